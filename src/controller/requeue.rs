@@ -121,7 +121,7 @@ pub(super) fn requeue_delay(
         delay = delay.min(AFTER_ATTEMPT);
     }
     if let Some(settings) = snapshot.desired.balance {
-        delay = delay.min(Duration::from_millis(settings.look_interval_ms().unsigned_abs()));
+        delay = delay.min(Duration::from_millis(settings.sample_interval_ms().unsigned_abs()));
     }
     if memory.published.is_deferred {
         delay = delay.min(PROGRESS_INTERVAL);

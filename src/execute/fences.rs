@@ -24,7 +24,7 @@ pub(super) fn keep_fences(ctx: &Ctx, snapshot: &Snapshot, plan: &Plan, memory: &
                 Some(Renewal { addr, access: access.clone(), fence: *fence, permit: Arc::clone(&permit) })
             }
             // An armed fence trips when it is no longer renewed.
-            (Some(FenceOrder::LetClose), _) | (Some(FenceOrder::Arm(_)), None) => None,
+            (Some(FenceOrder::LetTrip), _) | (Some(FenceOrder::Arm(_)), None) => None,
             // A fence without an entry is disarmed.
             (None, _) => continue,
         };

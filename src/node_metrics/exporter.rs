@@ -82,7 +82,7 @@ impl NodePage {
             Err(error) => {
                 let why = format!("{error:#}");
                 tracing::warn!(why, "failed to scrape the node");
-                page.add_silent(None);
+                page.add_unresponsive(None);
                 page.add_error(Some(&why));
             }
         }

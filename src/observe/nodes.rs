@@ -63,7 +63,7 @@ pub(super) async fn probe_members(
         },
     };
     let long_silent =
-        past.unreachable_since.keys().filter(|uid| past.silent_for_ms(uid, now) >= UNREACHABLE_MS);
+        past.unreachable_since.keys().filter(|uid| past.unreachable_for_ms(uid, now) >= UNREACHABLE_MS);
     let context = ProbeContext {
         now,
         shards: &ShardMembership::new(pods.values(), spec.copies()),

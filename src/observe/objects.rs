@@ -48,7 +48,7 @@ pub(super) async fn add_outdated_objects(ctx: &Ctx, s: &mut Snapshot) {
     let desired = &s.desired;
     let (namespace, name) = (&desired.key.namespace, labels::common_name(&desired.key.name));
     let mut services = Comparison::Same;
-    for expected in resources::build_services(desired, s.is_deserted()) {
+    for expected in resources::build_services(desired, s.has_lost_all_ready_members()) {
         let cached = ctx.service(namespace, &expected.name_any());
         services = services.max(compare_object(ctx, desired, &expected, cached).await);
     }

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
-use crate::model::balance::{BalanceSettings, Load, LoadObservation, LoadWindow, Look, Reading};
+use crate::model::balance::{BalanceSettings, Load, LoadObservation, LoadSample, LoadWindow, Reading};
 use crate::model::{Moment, Shard};
 use crate::util::parallel;
 use crate::valkey::load::{read_counters, sample_key_sizes};
@@ -91,7 +91,7 @@ async fn sample_primaries(
     connector: &dyn Connector,
     window: &mut LoadWindow,
     now: Moment,
-) -> Result<Look, ValkeyError> {
+) -> Result<LoadSample, ValkeyError> {
     let needs_sizes = window.needs_key_sizes(&config.settings, now) && !config.primaries.is_empty();
     let reads =
         config.primaries.values().map(|addr| read_primary(config, connector, *addr, needs_sizes).boxed());

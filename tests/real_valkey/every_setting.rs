@@ -9,7 +9,7 @@ use simulation::sim::run::script::Who;
 use testkit::suite::is_full_suite;
 use testkit::valkey::programs_by_version;
 use valkey_cluster_operator::api::config_keys::{Owner, owner};
-use valkey_cluster_operator::model::setting_names::main_name;
+use valkey_cluster_operator::model::setting_names::canonical_name;
 use valkey_cluster_operator::model::setting_values::is_same_value;
 use valkey_cluster_operator::model::valkey_config::{
     DATABASES, GUARD_MARK, PING_INTERVAL, SYNC_DELAY, SYNC_LOAD, UNCOUNTED_REPLIES,
@@ -74,7 +74,7 @@ async fn other_values(node: &dyn Connection) -> Settings {
             let after = accepted_settings(node).await;
             node.call(&["CONFIG", "SET", key, current]).await.unwrap();
             let changed = after.keys().filter(|name| after[*name] != before[*name]);
-            let names: BTreeSet<&str> = changed.map(|name| main_name(name).unwrap_or(name)).collect();
+            let names: BTreeSet<&str> = changed.map(|name| canonical_name(name).unwrap_or(name)).collect();
             assert!(names.len() <= 1, "unknown aliases: {names:?}");
         }
         others.insert(key.clone(), other);
@@ -102,7 +102,7 @@ async fn apply_and_check(world: &mut World, config: &Settings) {
     for who in [Who::Primary(0), Who::Replica(0)] {
         let shown = accepted_settings(connect(world, who).await.as_ref()).await;
         for (key, value) in config.iter().filter(|(key, _)| !IGNORED.contains(&key.as_str())) {
-            let is_reported = reported.contains(&format!(" {} ", main_name(key).unwrap_or(key)));
+            let is_reported = reported.contains(&format!(" {} ", canonical_name(key).unwrap_or(key)));
             assert!(
                 is_same_value(key, &shown[key], value) || is_reported,
                 "{key} is {}, not {value}: {reported}",
@@ -125,7 +125,7 @@ async fn every_setting_settles_or_is_reported() {
         world.set_operators(0);
         let all = other_values(connect(&mut world, Who::Primary(0)).await.as_ref()).await;
         let (aliases, main): (Settings, Settings) =
-            all.into_iter().partition(|(key, _)| main_name(key).is_some());
+            all.into_iter().partition(|(key, _)| canonical_name(key).is_some());
         println!("Valkey {version}: {} settings and {} aliases", main.len(), aliases.len());
         assert!(main.len() > 100 && aliases.len() > 10);
         apply_and_check(&mut world, &aliases).await;

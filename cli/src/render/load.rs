@@ -3,7 +3,7 @@
 use kube::ResourceExt as _;
 use valkey_cluster_core::api::ValkeyCluster;
 use valkey_cluster_core::api::balance::PlannedFor;
-use valkey_cluster_core::model::balance::{LOOKS, Layout, LoadFacts, Measure, part_of};
+use valkey_cluster_core::model::balance::{Layout, LoadFacts, Measure, SAMPLES_PER_WINDOW, part_of};
 use valkey_cluster_core::model::{Moment, Shard, Slots};
 use valkey_cluster_core::plan::algorithms::balance::{BalanceRemedy, Imbalance, imbalance, round_layout};
 use valkey_cluster_core::plan::algorithms::slot_moves::{SlotMove, moves_between};
@@ -141,7 +141,7 @@ pub(super) fn list_keys_command(cluster: &ValkeyCluster, shard: Shard, slot: u16
 fn tolerated_entries(facts: &LoadFacts) -> Vec<Entry> {
     let verdict = |tone, sentence: String| vec![Entry::new(tone, VERDICT, sentence)];
     let Some((shard, load)) = facts.load.busiest(&facts.owners).filter(|_| facts.is_current()) else {
-        let interval = format_duration(facts.settings.look_interval_ms() / 1000);
+        let interval = format_duration(facts.settings.sample_interval_ms() / 1000);
         return verdict(
             Tone::Busy,
             format!(
@@ -159,11 +159,11 @@ fn tolerated_entries(facts: &LoadFacts) -> Vec<Entry> {
         let floor = format_load(facts, facts.floor);
         return verdict(Tone::Good, format!("low load: {excess}, but rebalancing only starts at {floor}"));
     }
-    let looks = facts.load.looks_above(shard, facts.settings.tolerance_percent);
+    let looks = facts.load.samples_above(shard, facts.settings.tolerance_percent);
     let mut entries = verdict(
         Tone::Busy,
         format!(
-            "watching: {excess}; it exceeded the tolerance in {looks} of the {LOOKS} samples required to \
+            "watching: {excess}; it exceeded the tolerance in {looks} of the {SAMPLES_PER_WINDOW} samples required to \
              rebalance"
         ),
     );

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use valkey_cluster_core::api::{ValkeyCluster, desired};
 use valkey_cluster_core::model::SLOTS;
-use valkey_cluster_core::model::balance::{LOOKS, Load, LoadFacts, PerSlot};
+use valkey_cluster_core::model::balance::{Load, LoadFacts, PerSlot, SAMPLES_PER_WINDOW};
 
 use super::{expect, healthy, planned, sizes, style, titled};
 
@@ -65,7 +65,7 @@ fn facts(cluster: &ValkeyCluster, hot: &[(u16, u64)]) -> LoadFacts {
     let weights = per_slot(30_000, |load| load * MILLICORE);
     let load = Load {
         by: settings.by,
-        looks: vec![weights.by_shard(&owners); LOOKS],
+        looks: vec![weights.by_shard(&owners); SAMPLES_PER_WINDOW],
         weights,
         bytes: per_slot(64 << 10, |_| 20 << 20),
         keys: per_slot(60, |_| 20_000),

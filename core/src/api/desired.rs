@@ -20,7 +20,7 @@ use crate::model::addresses::external::Access;
 use crate::model::ambient_mesh::DATAPLANE_MODE;
 use crate::model::fence::SAFE_NODE_TIMEOUT_MS;
 use crate::model::node_timeout::min_node_timeout_ms;
-use crate::model::setting_names::with_main_names;
+use crate::model::setting_names::with_canonical_names;
 use crate::model::{ClusterKey, Desired, SpecSource, Template, TlsSettings};
 
 /// Converts the custom resource into the desired state.
@@ -87,7 +87,7 @@ pub fn desired(cr: &ValkeyCluster) -> Result<Desired, String> {
         max_disrupted_shards: max_disrupted(&spec.max_disrupted_shards, spec.shards)?,
         canary_shards: canary_shards(spec)?,
         budget: spec.pod_disruption_budget.mode == DisruptionBudgetMode::Cluster,
-        config: with_main_names(spec.config.clone()),
+        config: with_canonical_names(spec.config.clone()),
         purge: spec.purge_keys_on_rebalance,
         users: users::desired_users(&cr.name_any(), &valkey_io::users(&spec.users, spec.acl.as_ref())?)?,
         host_names: host_names(&networking),

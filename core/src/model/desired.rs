@@ -316,7 +316,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_new_pod_is_pinned_by_its_shard_and_index() {
+    fn pins_zone_by_shard_and_index() {
         let pinned = ["c", "a", "b"].map(Zone::new).to_vec();
         let scheduling = Scheduling { pinned, ..Scheduling::default() };
         let zones = |shard| scheduling.zones_of(Shard(shard), 2).iter().map(ToString::to_string).collect();

@@ -19,9 +19,9 @@ use super::writes::{MAX_LAG, MIN_REPLICAS};
 pub const RENEWAL_MS: u64 = 1_500;
 
 /// How long after its last renewal a fence trips, in milliseconds.
-pub const CLOSES_AFTER_MS: u64 = 3_000;
+pub const TRIPS_AFTER_MS: u64 = 3_000;
 
-/// [`CLOSES_AFTER_MS`] is split into two waits, and this is the length of the second. It gives a node
+/// [`TRIPS_AFTER_MS`] is split into two waits, and this is the length of the second. It gives a node
 /// that was busy during the first wait time to read the renewal and its replicas' acknowledgements.
 pub const LAST_WAIT_MS: u64 = 500;
 
@@ -70,7 +70,7 @@ impl WriteCondition {
 
     /// Returns the condition that applies until the fence trips, taken from `spec.config` or Valkey's
     /// defaults.
-    pub fn of_spec(desired: &Desired) -> Self {
+    pub fn from_spec(desired: &Desired) -> Self {
         Self {
             replicas: number_in(&desired.config, MIN_REPLICAS).unwrap_or(Self::DEFAULT.replicas),
             lag_s: number_in(&desired.config, MAX_LAG).unwrap_or(Self::DEFAULT.lag_s),
@@ -85,7 +85,7 @@ impl WriteCondition {
     /// Returns the condition for a tripped fence that requires `replicas` replicas. It is never weaker
     /// than `self`.
     #[must_use]
-    pub fn closed(self, replicas: u64) -> Self {
+    pub fn tripped(self, replicas: u64) -> Self {
         if self.lag_s == 0 {
             return Self { replicas, lag_s: LAG_S };
         }
@@ -102,7 +102,7 @@ impl WriteCondition {
 
 /// Whether this setting is managed by the fence rather than by the `spec.config` rule. Invalid values
 /// are left to that rule, which reports Valkey's error.
-pub fn is_setting_of_fence(desired: &Desired, key: &str) -> bool {
+pub fn is_fence_setting(desired: &Desired, key: &str) -> bool {
     [MIN_REPLICAS, MAX_LAG].contains(&key)
         && (!desired.config.contains_key(key) || number_in(&desired.config, key).is_some())
 }
@@ -118,7 +118,7 @@ pub struct Fence {
     /// The normal condition, from the spec.
     pub open: WriteCondition,
     /// The condition that is set when the fence trips.
-    pub closed: WriteCondition,
+    pub tripped: WriteCondition,
     /// How long until a tripped fence resets by itself, in milliseconds; `None` if only an operator
     /// resets it.
     pub expires_after_ms: Option<u64>,
@@ -133,7 +133,7 @@ pub enum FenceOrder {
     /// Arms the fence and keeps renewing it. A late renewal also resets it.
     Arm(Fence),
     /// Lets the fence trip by neither renewing nor disarming it.
-    LetClose,
+    LetTrip,
 }
 
 /// The last state that a node's monitor read before it lost its connection.
@@ -160,21 +160,21 @@ mod tests {
 
     #[test]
     fn tripped_fence_never_weakens_spec() {
-        let closed = |settings: &[(&str, &str)]| {
-            let WriteCondition { replicas, lag_s } = WriteCondition::of_spec(&spec(settings)).closed(1);
+        let tripped = |settings: &[(&str, &str)]| {
+            let WriteCondition { replicas, lag_s } = WriteCondition::from_spec(&spec(settings)).tripped(1);
             (replicas, lag_s)
         };
-        assert_eq!(closed(&[]), (1, 2));
-        assert_eq!(closed(&[(MIN_REPLICAS, "2"), (MAX_LAG, "1")]), (2, 1));
-        assert_eq!(closed(&[(MIN_REPLICAS, "2"), (MAX_LAG, "0")]), (1, 2), "a lag of 0 switches it off");
+        assert_eq!(tripped(&[]), (1, 2));
+        assert_eq!(tripped(&[(MIN_REPLICAS, "2"), (MAX_LAG, "1")]), (2, 1));
+        assert_eq!(tripped(&[(MIN_REPLICAS, "2"), (MAX_LAG, "0")]), (1, 2), "a lag of 0 switches it off");
     }
 
     #[test]
     fn leaves_invalid_values_to_config_rule() {
         for value in ["many", "-1", "3000000000"] {
-            assert!(!is_setting_of_fence(&spec(&[(MIN_REPLICAS, value)]), MIN_REPLICAS), "{value}");
+            assert!(!is_fence_setting(&spec(&[(MIN_REPLICAS, value)]), MIN_REPLICAS), "{value}");
         }
-        assert!(is_setting_of_fence(&spec(&[(MIN_REPLICAS, "1")]), MIN_REPLICAS));
-        assert!(is_setting_of_fence(&spec(&[]), MAX_LAG));
+        assert!(is_fence_setting(&spec(&[(MIN_REPLICAS, "1")]), MIN_REPLICAS));
+        assert!(is_fence_setting(&spec(&[]), MAX_LAG));
     }
 }

@@ -80,12 +80,12 @@ pub struct CopyHistory {
     pub attempts: BTreeMap<NodeId, SyncAttempts>,
     /// Unresponsive slot owners. If such a node returns as a replica, it was deposed by a failover
     /// while still running.
-    pub silent_owners: BTreeSet<NodeId>,
+    pub unresponsive_owners: BTreeSet<NodeId>,
     /// The last observed state of each responsive slot owner.
-    pub leading: BTreeMap<NodeId, LeadingNode>,
-    /// Replicas that were not in `silent_owners` when last seen. A role label that still marks such a
+    pub leading: BTreeMap<NodeId, LastSeenPrimary>,
+    /// Replicas that were not in `unresponsive_owners` when last seen. A role label that still marks such a
     /// replica as deposed is outdated.
-    pub sound_replicas: BTreeSet<NodeId>,
+    pub trusted_replicas: BTreeSet<NodeId>,
     /// When each previously in-sync replica lost its link to a primary that kept running.
     pub unlinked_since: BTreeMap<NodeId, Moment>,
     /// Replicas that are known to be missing writes from their primary.
@@ -99,7 +99,7 @@ pub struct CopyHistory {
 /// The state needed to tell a planned failover from an unplanned one when a slot owner reappears as a
 /// replica.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct LeadingNode {
+pub struct LastSeenPrimary {
     /// The replication ID.
     pub stream: String,
     /// The number of planned failover requests that the node has received.

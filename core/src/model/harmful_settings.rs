@@ -1,7 +1,7 @@
 //! Values that Valkey accepts, but that would lock out the operator or the other nodes.
 
 use super::Desired;
-use super::setting_names::main_name;
+use super::setting_names::canonical_name;
 use super::setting_values::{buffer_limits, parse_bytes, without_quotes};
 use super::valkey_config::{BUFFER_LIMITS, CLIENT_MEMORY};
 
@@ -15,7 +15,7 @@ const SHORTEST_REPLICATION_TIMEOUT_S: u64 = 3;
 
 /// Returns an error message with a suggested fix if this `spec.config` entry must not be applied.
 pub fn refusal(desired: &Desired, key: &str, value: &str) -> Option<String> {
-    if let Some(name) = main_name(key) {
+    if let Some(name) = canonical_name(key) {
         return Some(format!(
             "{key} is another name for {name}, which has a different value; remove one of them"
         ));

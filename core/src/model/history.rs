@@ -319,7 +319,7 @@ impl ObservationHistory {
 
     /// Whether all moves are in backoff after a scheduling failure. The backoff doubles with each
     /// recorded failure on any worker.
-    pub fn rests_after_refusal(&self, now: Moment) -> bool {
+    pub fn is_in_move_backoff(&self, now: Moment) -> bool {
         let refusals = self.refused_workers.values();
         let further = refusals.clone().map(|refused| refused.times).sum::<u32>().saturating_sub(1);
         let pause = doubled_delay(RefusedWorker::CLUSTER_PAUSE_MS, further, RefusedWorker::LONGEST_MS);
@@ -358,7 +358,7 @@ impl ObservationHistory {
     }
 
     /// Returns how long this Pod's node has been unreachable, in milliseconds.
-    pub fn silent_for_ms(&self, uid: &PodUid, now: Moment) -> i64 {
+    pub fn unreachable_for_ms(&self, uid: &PodUid, now: Moment) -> i64 {
         self.unreachable_since.get(uid).map_or(0, |since| now.since(*since))
     }
 }

@@ -29,14 +29,14 @@ const LAST: Version = Version::new(u16::MAX, u16::MAX, u16::MAX);
 /// The first version that encodes the lengths 16383, 2097151 and 268435455 with one byte fewer.
 const SHORTER_LENGTHS: Version = Version::new(9, 1, 0);
 /// The first version that fixes the length encoding incompatibility, according to its release notes.
-const LENGTHS_MENDED: Version = Version::new(9, 1, 3);
+const LENGTHS_FIXED: Version = Version::new(9, 1, 3);
 
 /// A bug in a running version.
 struct RunningFault {
     /// A stable name for `status.reported`.
     id: &'static str,
     /// The first fixed release in each affected release line.
-    mended: &'static [Version],
+    fixed: &'static [Version],
     /// The setting that enables the bug, and the value that turns it off.
     needs: Option<(&'static str, &'static str)>,
     /// The effect, worded to follow "Valkey 1.2.3" in a message.
@@ -47,7 +47,7 @@ struct RunningFault {
 const RUNNING_FAULTS: [RunningFault; 3] = [
     RunningFault {
         id: "publish",
-        mended: &[
+        fixed: &[
             Version::new(8, 0, 12),
             Version::new(8, 1, 11),
             Version::new(9, 0, 7),
@@ -58,7 +58,7 @@ const RUNNING_FAULTS: [RunningFault; 3] = [
     },
     RunningFault {
         id: "maxmemory-clients",
-        mended: &[
+        fixed: &[
             Version::new(8, 0, 13),
             Version::new(8, 1, 12),
             Version::new(9, 0, 8),
@@ -74,21 +74,21 @@ const RUNNING_FAULTS: [RunningFault; 3] = [
 /// Measured with Valkey 8.0.1.
 const STATISTICS_CRASH: RunningFault = RunningFault {
     id: "slot-stats",
-    mended: &[Version::new(8, 0, 3), Version::new(8, 1, 1)],
+    fixed: &[Version::new(8, 0, 3), Version::new(8, 1, 1)],
     needs: Some(("cluster-slot-stats-enabled", "no")),
     effect: "crashes on the first write after a failover while cluster-slot-stats-enabled is yes",
 };
 
 impl RunningFault {
     /// Returns the release with the fix if `version` is affected.
-    fn mended_in(&self, version: Version) -> Option<Version> {
-        self.mended.iter().copied().find(|mended| mended.line() == version.line() && version < *mended)
+    fn fixed_in(&self, version: Version) -> Option<Version> {
+        self.fixed.iter().copied().find(|fixed| fixed.line() == version.line() && version < *fixed)
     }
 }
 
 /// Returns the release with the fix if slot statistics crash this version.
 pub fn statistics_crash_until(version: Version) -> Option<Version> {
-    STATISTICS_CRASH.mended_in(version)
+    STATISTICS_CRASH.fixed_in(version)
 }
 
 /// Returns a warning about the known bugs in a running version, naming the release that fixes them all.
@@ -97,12 +97,12 @@ pub fn running_version_warning<'a>(
     version: Version,
     setting: impl Fn(&str) -> Option<&'a str>,
 ) -> Option<Warning> {
-    let mended = |fault: &RunningFault| fault.mended_in(version);
+    let fixed = |fault: &RunningFault| fault.fixed_in(version);
     let is_on =
         |fault: &&RunningFault| fault.needs.is_none_or(|(key, off)| setting(key).is_some_and(|v| v != off));
-    let found = RUNNING_FAULTS.iter().filter(is_on).filter(|fault| mended(fault).is_some());
+    let found = RUNNING_FAULTS.iter().filter(is_on).filter(|fault| fixed(fault).is_some());
     let (ids, effects): (Vec<&str>, Vec<&str>) = found.map(|fault| (fault.id, fault.effect)).unzip();
-    let newest = RUNNING_FAULTS.iter().filter_map(mended).max().filter(|_| !effects.is_empty())?;
+    let newest = RUNNING_FAULTS.iter().filter_map(fixed).max().filter(|_| !effects.is_empty())?;
     let effects = effects.join(", and ");
     let message =
         format!("Valkey {version} {effects}: set spec.image to an image with Valkey {newest} or newer");
@@ -127,13 +127,13 @@ const FAULTS: [Fault; 3] = [
     Fault {
         id: "stream-upgrade",
         from: (FIRST, SHORTER_LENGTHS),
-        to: (SHORTER_LENGTHS, LENGTHS_MENDED),
+        to: (SHORTER_LENGTHS, LENGTHS_FIXED),
         warning: "Valkey 9.1.0 to 9.1.2 crashes when it copies a stream with a field or value of exactly 16378, 2097146 or 268435450 bytes from \
                an earlier version: the upgrade then stops at the first new Pod and nothing is lost; use 9.1.3 or newer",
     },
     Fault {
         id: "stream-downgrade",
-        from: (SHORTER_LENGTHS, LENGTHS_MENDED),
+        from: (SHORTER_LENGTHS, LENGTHS_FIXED),
         to: (FIRST, SHORTER_LENGTHS),
         warning: "Valkey older than 9.1 crashes when it reads a stream with a field or value of exactly \
              16378, 2097146 or 268435450 bytes written by 9.1.0 to 9.1.2, and its data is lost: remove such \
@@ -183,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_tag_names_a_version_or_nothing() {
+    fn parses_version_from_image_tag() {
         let newest = u16::MAX - 1;
         for (image, version) in [
             ("docker.io/valkey/valkey:9.1.2", Some((9, 1, 2))),
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn upgrades_and_downgrades_report_only_the_faults_that_apply() {
+    fn reports_only_applicable_upgrade_faults() {
         let count =
             |from: &str, to: &str| upgrade_faults_between(from.parse().unwrap(), to.parse().unwrap()).count();
         assert_eq!((count("8.1.1", "9.1.2"), count("9.1.2", "8.1.1")), (1, 1));
@@ -212,18 +212,18 @@ mod tests {
     }
 
     #[test]
-    fn a_running_version_has_each_fault_until_its_fix() {
+    fn warns_until_fixed_version() {
         let warning = |version: &str, on: &str| {
             running_version_warning(version.parse().unwrap(), |key| (key == on).then_some("1"))
                 .map(|warning| warning.message)
                 .unwrap_or_default()
         };
-        for (faulty, mended) in
+        for (faulty, fixed) in
             [("8.0.11", "8.0.12"), ("8.1.10", "8.1.11"), ("9.0.6", "9.0.7"), ("9.1.2", "9.1.3")]
         {
             assert!(warning(faulty, "").contains("GHSA-f4q9-j22m-xqq9"), "{faulty}");
-            assert_eq!(warning(mended, ""), "");
-            assert!(warning(mended, "maxmemory-clients").contains("CVE-2026-130822"), "{mended}");
+            assert_eq!(warning(fixed, ""), "");
+            assert!(warning(fixed, "maxmemory-clients").contains("CVE-2026-130822"), "{fixed}");
         }
         assert!(warning("9.1.2", "").ends_with("an image with Valkey 9.1.4 or newer"));
         assert_eq!([warning("9.1.4", "maxmemory-clients"), warning("9.2.1", "maxmemory-clients")], ["", ""]);

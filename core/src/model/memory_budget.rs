@@ -9,7 +9,7 @@ use super::valkey_config::{BACKLOG, BUFFER_LIMITS, CLIENT_MEMORY, MAXMEMORY, UNC
 /// keys or reject writes.
 pub const DATA_PERCENT: u64 = 65;
 /// The replication backlog size when there is no memory limit, in bytes.
-pub const USUAL_BACKLOG: u64 = 64 << 20;
+pub const DEFAULT_BACKLOG: u64 = 64 << 20;
 /// The limit is divided by this to size the backlog and each slot migration.
 const SMALL_SHARE: u64 = 32;
 /// How many slot migrations must fit in the target's replica buffer.
@@ -58,10 +58,10 @@ impl MemoryBudget {
             _ => None,
         };
         let share = (limit / SMALL_SHARE).max(SMALLEST_BACKLOG);
-        // Any backlog beyond `USUAL_BACKLOG` is added to `maxmemory`, so that it does not displace
+        // Any backlog beyond `DEFAULT_BACKLOG` is added to `maxmemory`, so that it does not displace
         // keys.
-        let default_backlog = if given_data.is_some() { share.min(USUAL_BACKLOG) } else { share };
-        let default_data = percent_of(limit, DATA_PERCENT) + share.saturating_sub(USUAL_BACKLOG);
+        let default_backlog = if given_data.is_some() { share.min(DEFAULT_BACKLOG) } else { share };
+        let default_data = percent_of(limit, DATA_PERCENT) + share.saturating_sub(DEFAULT_BACKLOG);
         let data = given_data.unwrap_or(default_data);
         let default_spare = spare_memory(limit, default_data);
         let free = spare_memory(limit, data).clamp(default_spare / 2, default_spare);

@@ -7,7 +7,7 @@ pub const ON_WRITE_ERROR: &str = "propagation-error-behavior";
 
 /// The [`ON_WRITE_ERROR`] value that makes the replica exit. By default, it skips the write and still
 /// counts as in sync (measured on Valkey 8.0.1, 8.1.1 and 9.1.2).
-pub const REPLICA_ENDS: &str = "panic-on-replicas";
+pub const PANIC_ON_REPLICAS: &str = "panic-on-replicas";
 
 /// Name of the image that bundles Valkey with its official modules.
 pub const BUNDLE: &str = "valkey-bundle";
@@ -86,7 +86,7 @@ impl LoadedModules {
     }
 
     /// Whether the node can keep its keys while it receives a full sync.
-    pub fn allow_sync_beside_keys(&self) -> bool {
+    pub fn support_async_load(&self) -> bool {
         self.options.values().all(|options| options.handles_async_load)
     }
 }

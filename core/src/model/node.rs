@@ -240,7 +240,7 @@ impl NodeReport {
     }
 
     /// Whether the node, as a replica, exits instead of skipping a write that it cannot apply.
-    pub fn ends_on_write_error(&self) -> bool {
+    pub fn exits_on_write_error(&self) -> bool {
         self.config.get(ON_WRITE_ERROR).is_some_and(|behavior| behavior.starts_with("panic"))
     }
 
@@ -316,7 +316,7 @@ pub fn share_equal_peer_lists<'a>(seen: impl Iterator<Item = &'a mut Observed<No
     let mut lists: Vec<Peers> = Vec::new();
     for seen in seen {
         let Observed::Reported(node) = seen else { continue };
-        match lists.iter().find(|list| list.says_the_same_as(&node.peers)) {
+        match lists.iter().find(|list| list.has_same_entries(&node.peers)) {
             Some(list) => node.peers.lines = list.shared_lines(),
             None => lists.push(node.peers.clone()),
         }

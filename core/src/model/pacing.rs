@@ -13,13 +13,13 @@ use std::num::NonZeroU64;
 
 /// The copy-on-write cost of changing one key, in bytes. It covers pages in the hash table, the key and
 /// the allocator. Small values copied one to three 4 kB pages (measured on Valkey 9.1.2).
-const BYTES_A_CHANGE: u64 = 16 << 10;
+const BYTES_PER_CHANGE: u64 = 16 << 10;
 /// A write can be in memory three times: in the client's buffer, the value and the replica buffer.
-const COPIES_OF_A_WRITE: u64 = 3;
+const COPIES_PER_WRITE: u64 = 3;
 /// The maximum memory growth rate, in bytes per millisecond: one page fault per microsecond.
 const FASTEST_GROWTH: u64 = 4 << 20;
 /// The factor by which copy-on-write increases the CPU time of writes.
-const SLOWDOWN_IN_A_FORK: u64 = 5;
+const FORK_SLOWDOWN: u64 = 5;
 /// Size of a short write, in bytes.
 const SHORT_WRITE: u64 = 64;
 /// Part of `used_memory_rss` that is code, which the kernel can reclaim, in bytes.
@@ -105,7 +105,7 @@ impl ForkSample {
     /// primary does not.
     #[must_use]
     pub fn with_fork_of(self, replica: &Self) -> Self {
-        let cpu_us = self.cpu_us.map(|us| us.saturating_mul(SLOWDOWN_IN_A_FORK));
+        let cpu_us = self.cpu_us.map(|us| us.saturating_mul(FORK_SLOWDOWN));
         Self {
             resident: replica.resident,
             allocated: replica.allocated,
@@ -222,13 +222,13 @@ impl Cost {
     /// Returns an upper bound for the cost of the writes between two samples.
     fn between(earlier: &ForkSample, later: &ForkSample, limits: &ForkLimits) -> Self {
         let buffer = later.written.saturating_sub(earlier.written);
-        let pages = later.changes.saturating_sub(earlier.changes).saturating_mul(BYTES_A_CHANGE);
-        let by_writes = pages.saturating_add(buffer.saturating_mul(COPIES_OF_A_WRITE));
+        let pages = later.changes.saturating_sub(earlier.changes).saturating_mul(BYTES_PER_CHANGE);
+        let by_writes = pages.saturating_add(buffer.saturating_mul(COPIES_PER_WRITE));
         let mut memory = by_writes;
         // Many changes to one key, such as the fields of a small hash, copy its pages only once. The
         // CPU time that was spent caps how much can have been copied.
         if let (Some(earlier_us), Some(later_us)) = (earlier.cpu_us, later.cpu_us) {
-            let slowdown = if earlier.child.is_some() { 1 } else { SLOWDOWN_IN_A_FORK };
+            let slowdown = if earlier.child.is_some() { 1 } else { FORK_SLOWDOWN };
             let bytes_per_us = FASTEST_GROWTH / 1000 * slowdown;
             memory = memory.min(later_us.saturating_sub(earlier_us).saturating_mul(bytes_per_us));
         }
@@ -305,7 +305,7 @@ impl Pacer {
             .rate
             .memory_per_ms
             .checked_div(self.rate.buffer_per_ms)
-            .unwrap_or(BYTES_A_CHANGE / SHORT_WRITE);
+            .unwrap_or(BYTES_PER_CHANGE / SHORT_WRITE);
         let queued_cost = queued.saturating_mul(memory_per_byte.max(1));
         let is_too_much = self.free_memory.is_some_and(|free| queued_cost > free / 2);
         if is_too_much && matches!(pace, Pace::Slowed { .. }) {

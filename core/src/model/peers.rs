@@ -42,7 +42,7 @@ impl Peers {
     }
 
     /// Whether both lists have identical entries, including those for the reporting nodes.
-    pub(crate) fn says_the_same_as(&self, other: &Peers) -> bool {
+    pub(crate) fn has_same_entries(&self, other: &Peers) -> bool {
         self.own.is_some() && other.own.is_some() && self.lines == other.lines
     }
 

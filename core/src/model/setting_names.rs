@@ -22,13 +22,13 @@ pub const ALIASES: [(&str, &str); 13] = [
 ];
 
 /// Returns the canonical name if `key` is an alias.
-pub fn main_name(key: &str) -> Option<&'static str> {
+pub fn canonical_name(key: &str) -> Option<&'static str> {
     ALIASES.iter().find(|(alias, _)| *alias == key).map(|(_, name)| *name)
 }
 
 /// Replaces aliases with canonical names. An alias with a conflicting value is kept, so that it is
 /// rejected later.
-pub fn with_main_names(mut config: BTreeMap<String, String>) -> BTreeMap<String, String> {
+pub fn with_canonical_names(mut config: BTreeMap<String, String>) -> BTreeMap<String, String> {
     for (alias, name) in ALIASES {
         let Some(value) = config.remove(alias) else { continue };
         let is_contradicted = config.get(name).is_some_and(|other| *other != value);

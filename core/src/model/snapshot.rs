@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::acl::{AppliedValues, Digest, SystemUserHashes};
-use super::addresses::external::{PresentService, ServiceState, ServiceTarget};
+use super::addresses::external::{ExistingService, ServiceState, ServiceTarget};
 use super::addresses::{Addresses, PodAddresses, Route};
 use super::advice::Warning;
 use super::balance::{BalanceRecord, Layout, LoadObservation, SizeObservation};
@@ -101,7 +101,7 @@ pub struct FailedRead {
 impl KubernetesState {
     /// Whether the cluster had ready members, but now has none: each is terminating, has a failing
     /// container, or is on an unreachable worker.
-    pub fn is_deserted(&self) -> bool {
+    pub fn has_lost_all_ready_members(&self) -> bool {
         let worker_of = |p: &Pod| self.workers.get(p.worker.as_ref()?);
         let is_reachable = |p: &Pod| worker_of(p).is_none_or(|w| w.unreachable_since.is_none());
         let runs = |p: &&Pod| p.gate.is_some() && p.phase == Phase::Running;
@@ -111,7 +111,7 @@ impl KubernetesState {
     }
 
     /// Returns a Service if it exists and belongs to this cluster.
-    pub fn service(&self, target: ServiceTarget) -> Option<&PresentService> {
+    pub fn service(&self, target: ServiceTarget) -> Option<&ExistingService> {
         self.services.get(&target)?.present()
     }
 
@@ -132,7 +132,7 @@ impl KubernetesState {
 
     /// Whether Karpenter manages workers that the spec allows.
     pub fn has_karpenter(&self) -> bool {
-        self.workers.values().any(|worker| worker.is_of_karpenter && worker.excluded_by.is_none())
+        self.workers.values().any(|worker| worker.is_karpenter_managed && worker.excluded_by.is_none())
     }
 
     /// Returns the `kubernetes.io/hostname` value for a Pod's preferred node affinity to the chosen
@@ -362,8 +362,8 @@ impl Snapshot {
         self.kubernetes.workers.values().any(|w| w.schedulable)
     }
 
-    /// See [`KubernetesState::is_deserted`].
-    pub fn is_deserted(&self) -> bool {
-        self.kubernetes.is_deserted()
+    /// See [`KubernetesState::has_lost_all_ready_members`].
+    pub fn has_lost_all_ready_members(&self) -> bool {
+        self.kubernetes.has_lost_all_ready_members()
     }
 }

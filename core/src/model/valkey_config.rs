@@ -298,7 +298,7 @@ pub fn stored_refusal<'a>(
 }
 
 /// Whether the node has rejected `key` as immutable.
-pub fn is_read_once(node: &NodeReport, key: &str, applied: &AppliedValues) -> bool {
+pub fn is_reported_immutable(node: &NodeReport, key: &str, applied: &AppliedValues) -> bool {
     let reply = stored_answer(node, key, applied).and_then(|(_, reply)| acl::refusal_in(reply));
     reply.is_some_and(|why| why.contains("immutable config"))
 }

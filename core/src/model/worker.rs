@@ -28,7 +28,7 @@ pub struct Worker {
     /// discourages scheduling on it.
     pub avoid: bool,
     /// Whether Karpenter created the worker.
-    pub is_of_karpenter: bool,
+    pub is_karpenter_managed: bool,
     /// How many members its allocatable resources could hold if nothing else ran on it; `None` if
     /// unknown.
     pub capacity: Option<usize>,

@@ -17,7 +17,7 @@ pub struct WriteState {
     /// The number of replicas that count towards [`MIN_REPLICAS`]; `None` if that setting is disabled.
     pub good_replicas: Option<u64>,
     /// Whether the append-only file is on, and the last write to it has failed.
-    pub is_log_failing: bool,
+    pub is_aof_failing: bool,
     /// Whether the last snapshot has failed.
     pub has_failed_snapshot: bool,
 }
@@ -45,8 +45,8 @@ impl WriteState {
     /// Returns why a primary with these settings does not accept writes.
     pub fn refusal(self, config: &BTreeMap<String, String>) -> Option<WriteRefusal> {
         let setting = |key: &str| config.get(key).map(String::as_str);
-        let Self { paused_ms, good_replicas, is_log_failing, has_failed_snapshot } = self;
-        if is_log_failing {
+        let Self { paused_ms, good_replicas, is_aof_failing, has_failed_snapshot } = self;
+        if is_aof_failing {
             return Some(WriteRefusal::FailingLog);
         }
         if has_failed_snapshot

@@ -45,11 +45,11 @@ pub enum ValkeyError {
 
 /// The maximum displayed length of a node's message, in characters. This bounds the size of logs,
 /// events and conditions.
-const SHOWN: usize = 300;
+const MAX_SHOWN_CHARS: usize = 300;
 
 /// Truncates a node's message and flattens it to one line.
 fn shortened_message(text: &str) -> String {
-    text.chars().take(SHOWN).map(|c| if c.is_control() { ' ' } else { c }).collect()
+    text.chars().take(MAX_SHOWN_CHARS).map(|c| if c.is_control() { ' ' } else { c }).collect()
 }
 
 impl From<io::Error> for ValkeyError {
@@ -135,7 +135,7 @@ mod tests {
 
     /// The error messages were captured from Valkey 8.0.1, 8.1.1 and 9.1.2.
     #[test]
-    fn answers_fall_into_their_categories() {
+    fn classifies_error_replies() {
         let cases = [
             ("NOAUTH Authentication required.", "Auth"),
             ("WRONGPASS invalid username-password pair or user is disabled.", "Auth"),
@@ -155,7 +155,7 @@ mod tests {
         assert_eq!(full.probe_failure(), ProbeFailure::TooManyClients);
         let long = ValkeyError::from_answer(&format!("ERR one\r\ntwo{}", "!".repeat(100_000))).to_string();
         assert!(long.starts_with("the node returned an error: ERR one  two!"), "{long}");
-        assert!(long.len() < 2 * SHOWN, "{long}");
+        assert!(long.len() < 2 * MAX_SHOWN_CHARS, "{long}");
         let unknown = ValkeyError::from_answer("ERR Unknown node 0000000000000000000000000000000000000000");
         assert!(unknown.is_unknown_node() && !unknown.is_unknown_command() && !unknown.is_connection());
         assert!(

@@ -4,7 +4,7 @@
 
 use super::guard_commands::{Burst, burst, switch_key_in, wait};
 use crate::model::Slots;
-use crate::model::fence::{CLOSES_AFTER_MS, Fence, LAST_WAIT_MS, WriteCondition};
+use crate::model::fence::{Fence, LAST_WAIT_MS, TRIPS_AFTER_MS, WriteCondition};
 use crate::model::writes::{MAX_LAG, MIN_REPLICAS};
 
 /// Returns the command that disarms a fence by killing its connection. If there is no fence yet, it is
@@ -19,9 +19,9 @@ pub fn arm(fence: &Fence) -> Burst {
     let key = fence.replicated_slot.and_then(|slot| switch_key_in(&Slots::from_iter([slot])));
     let key = key.as_deref();
     let mut commands = if key.is_some() { burst("READONLY") } else { Burst::new() };
-    commands.extend(wait(CLOSES_AFTER_MS - LAST_WAIT_MS, key));
+    commands.extend(wait(TRIPS_AFTER_MS - LAST_WAIT_MS, key));
     commands.extend(wait(LAST_WAIT_MS, key));
-    commands.extend(set(fence.closed));
+    commands.extend(set(fence.tripped));
     if let Some(ms) = fence.expires_after_ms {
         commands.extend(wait(ms, key));
         commands.extend(open(fence));

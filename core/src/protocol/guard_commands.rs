@@ -84,7 +84,7 @@ pub fn backup_switch(user: &str, key: Option<&str>) -> Burst {
 /// node only consumes one second of the countdown.
 fn countdown(owner: Owner, key: Option<&str>) -> Burst {
     let mut commands = if key.is_some() { burst("READONLY") } else { Burst::new() };
-    for _ in 0..owner.fuse_s() {
+    for _ in 0..owner.switch_timeout_s() {
         commands.extend(wait(1000, key));
     }
     commands

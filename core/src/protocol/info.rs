@@ -220,7 +220,7 @@ impl Info {
         WriteState {
             paused_ms: if is_paused { self.count("paused_timeout_milliseconds") } else { 0 },
             good_replicas: self.number("min_slaves_good_slaves").ok(),
-            is_log_failing: self.flag("aof_enabled") && self.get("aof_last_write_status") == Some("err"),
+            is_aof_failing: self.flag("aof_enabled") && self.get("aof_last_write_status") == Some("err"),
             has_failed_snapshot: self.get("rdb_last_bgsave_status") == Some("err"),
         }
     }

@@ -140,7 +140,7 @@ fn lasting_remedy(facts: &LoadFacts, found: BalanceRemedy, before: Option<&Condi
 fn busiest_shards(facts: &LoadFacts) -> Vec<Shard> {
     let loads = facts.load.weights.by_shard(&facts.owners);
     let least = part_of(loads.values().copied().max().unwrap_or(0), SIMILAR_PERCENT, 100);
-    let is_above = |shard: &Shard| facts.load.looks_above(*shard, facts.settings.tolerance_percent) > 0;
+    let is_above = |shard: &Shard| facts.load.samples_above(*shard, facts.settings.tolerance_percent) > 0;
     loads.into_iter().filter(|(_, load)| *load >= least).map(|(shard, _)| shard).filter(is_above).collect()
 }
 

@@ -23,7 +23,7 @@ use crate::view::{ClusterView, Member};
 
 /// Grace period before reporting an unhealthy node or a Pod that has not started, even if Kubernetes
 /// gives no reason, in milliseconds.
-const PATIENCE_MS: i64 = 10_000;
+const SERVICE_TIMEOUT_MS: i64 = 10_000;
 
 /// How long a replica that runs an older version than its primary may take to sync before it is
 /// reported, in milliseconds.
@@ -130,8 +130,9 @@ pub(super) fn all_problems(health: &Health<'_, '_>) -> Vec<Problem> {
 /// Reports nodes that return `CLUSTERDOWN` even though no primary is missing.
 fn cluster_down(health: &Health<'_, '_>) -> Option<Problem> {
     let s = health.view.snapshot;
-    let long =
-        |uid| s.history.cluster_down_since.get(uid).is_some_and(|since| s.now.since(*since) > PATIENCE_MS);
+    let long = |uid| {
+        s.history.cluster_down_since.get(uid).is_some_and(|since| s.now.since(*since) > SERVICE_TIMEOUT_MS)
+    };
     let down =
         health.view.responding().filter(|(m, _)| long(&m.pod.uid)).map(|(m, _)| m.pod.name.to_string());
     let names: Vec<String> = down.collect();
@@ -192,7 +193,7 @@ fn replicas_blocked_by_downgrade(view: &ClusterView<'_>) -> Option<Problem> {
 fn silent_nodes(view: &ClusterView<'_>) -> Vec<Problem> {
     let mut found: BTreeMap<ProbeFailure, Vec<String>> = BTreeMap::new();
     let past = &view.snapshot.history;
-    let long = |since: &Moment| view.snapshot.now.since(*since) > PATIENCE_MS;
+    let long = |since: &Moment| view.snapshot.now.since(*since) > SERVICE_TIMEOUT_MS;
     for m in view.all_members().filter(|m| m.pod.phase == Phase::Running && !m.pod.terminating) {
         let kind = match m.observed {
             _ if past.loading.get(&m.pod.uid).is_some_and(long) => ProbeFailure::Busy,
@@ -357,10 +358,10 @@ fn is_for_optional_move(view: &ClusterView<'_>, pod: &Pod) -> bool {
 
 fn stuck_pod_problem(view: &ClusterView<'_>, pod: &Pod) -> Option<Problem> {
     let Some(problem) = &pod.problem else {
-        return (view.snapshot.now.since(pod.created) > PATIENCE_MS).then(|| {
+        return (view.snapshot.now.since(pod.created) > SERVICE_TIMEOUT_MS).then(|| {
             let message = format!(
                 "Pod {name} did not start within {} s; to see why, run: kubectl describe pod {name} -n {}",
-                PATIENCE_MS / 1000,
+                SERVICE_TIMEOUT_MS / 1000,
                 view.snapshot.desired.key.namespace,
                 name = pod.name
             );

@@ -18,7 +18,8 @@ use super::{pod_revision, valkey_conf};
 use crate::model::acl::AppliedValues;
 use crate::model::modules::is_module_setting;
 use crate::model::valkey_config::{
-    CLUSTER_DATABASES, DATABASES, THREADS_DO_READS, check_start_value, is_live, is_live_on, is_read_once,
+    CLUSTER_DATABASES, DATABASES, THREADS_DO_READS, check_start_value, is_live, is_live_on,
+    is_reported_immutable,
 };
 use crate::model::{Desired, NodeReport, Observed, Phase, Pod, PodName, PodUid};
 
@@ -85,7 +86,7 @@ impl<'a> Running<'a> {
     ) -> Option<(String, String)> {
         let kept = in_file.get(key).map(String::as_str);
         let nodes = || self.pods().filter_map(|p| self.node(p));
-        if is_live(key) && kept.is_none() && !nodes().any(|n| is_read_once(n, key, self.applied)) {
+        if is_live(key) && kept.is_none() && !nodes().any(|n| is_reported_immutable(n, key, self.applied)) {
             return None;
         }
         // During a canary, Pods of every running image start from this file.

@@ -10,7 +10,7 @@ use std::fmt::Write;
 use super::quantity;
 use super::tls::secret;
 use crate::model::certificates::AUTH_CLIENTS;
-use crate::model::memory_budget::{MemoryBudget, USUAL_BACKLOG};
+use crate::model::memory_budget::{DEFAULT_BACKLOG, MemoryBudget};
 use crate::model::modules::Module;
 use crate::model::valkey_config::REPLICATION_TIMEOUT_S;
 use crate::model::{Desired, EffectiveSpec, valkey_config};
@@ -40,7 +40,7 @@ const FROM_SPEC: &str = "# From spec.config, as far as a running server does not
 pub fn valkey_conf(desired: &EffectiveSpec) -> String {
     // Ignore `spec.config` here. The memory budget is adjusted when those settings are applied live.
     let budget = memory_limit(desired).map(|limit| MemoryBudget::new(limit, &BTreeMap::new()));
-    let backlog = budget.map_or(USUAL_BACKLOG, |budget| budget.backlog);
+    let backlog = budget.map_or(DEFAULT_BACKLOG, |budget| budget.backlog);
     let replica_buffer =
         budget.map_or("512mb 256mb 60".to_owned(), |budget| format!("{} 0 0", budget.replica_buffer));
     let timeout = desired.node_timeout_ms();

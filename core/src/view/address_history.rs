@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::model::addresses::external::{ServiceState, ServiceTarget};
-use crate::model::addresses::history::{Announced, ClientHistory, PATIENCE_MS, PrimaryRecord, Visit};
+use crate::model::addresses::history::{Announced, ClientHistory, PrimaryRecord, SERVICE_TIMEOUT_MS, Visit};
 use crate::model::addresses::probes::{Probe, Verdict};
 use crate::model::ids::{Moment, NodeId, Shard};
 use crate::model::leadership::LeadershipState;
@@ -28,7 +28,7 @@ fn record_new_nodes(past: &mut ClientHistory, s: &Snapshot) {
         if s.desired.access.has_primary_service
             && (was_primary || node.redirects > 0 || node.refuses_clients())
         {
-            let visit = Visit::Ended(s.now.plus_ms(-PATIENCE_MS - 1));
+            let visit = Visit::Ended(s.now.plus_ms(-SERVICE_TIMEOUT_MS - 1));
             past.visits.entry(node.id.clone()).or_default().insert(ServiceTarget::Primary, visit);
             past.closed_at.insert(node.id.clone(), s.now.plus_ms(-1));
         }
@@ -151,7 +151,7 @@ fn record_visits(past: &mut ClientHistory, s: &Snapshot) {
     };
     for (target, visit) in past.visits.values_mut().flatten() {
         if let Visit::Open(selected_at) = *visit
-            && (has_arrived(*target) || s.now.since(selected_at) >= PATIENCE_MS)
+            && (has_arrived(*target) || s.now.since(selected_at) >= SERVICE_TIMEOUT_MS)
         {
             *visit = Visit::Ended(s.now);
         }

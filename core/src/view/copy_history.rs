@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::model::full_sync::{CopyHistory, LeadingNode, MeasuredSync, SyncAttempts};
+use crate::model::full_sync::{CopyHistory, LastSeenPrimary, MeasuredSync, SyncAttempts};
 use crate::model::history::{HAND_OVER_MS, ObservationHistory, SyncRecord};
 use crate::model::ids::{Moment, NodeId, Shard};
 use crate::model::node::{NodeReport, Role, one_per_peer_list};
@@ -37,7 +37,7 @@ pub(super) fn record_copies(past: &mut ObservationHistory, s: &Snapshot) {
 pub(super) fn record_former_primaries(past: &mut CopyHistory, s: &Snapshot) {
     let labelled = s.kubernetes.pods.values().filter(|pod| pod.is_labelled_primary());
     let nodes = labelled.filter_map(|pod| s.valkey.nodes.get(&pod.uid)?.reported());
-    past.silent_owners
+    past.unresponsive_owners
         .extend(nodes.filter(|node| matches!(node.role, Role::Replica { .. })).map(|node| node.id.clone()));
 }
 
@@ -45,9 +45,9 @@ impl CopyHistory {
     /// Drops the entries for nodes that do not match `is_known`.
     pub(super) fn retain(&mut self, is_known: impl Fn(&NodeId) -> bool) {
         self.attempts.retain(|id, _| is_known(id));
-        self.silent_owners.retain(&is_known);
+        self.unresponsive_owners.retain(&is_known);
         self.leading.retain(|id, _| is_known(id));
-        self.sound_replicas.retain(&is_known);
+        self.trusted_replicas.retain(&is_known);
         self.unlinked_since.retain(|id, _| is_known(id));
         self.behind.retain(&is_known);
         self.copying_since.retain(|id, _| is_known(id));
@@ -118,7 +118,7 @@ fn record_unseen_failovers(past: &mut CopyHistory, nodes: &Nodes<'_>) {
         let branch = successor.write_history.branch.as_ref();
         let was_replaced = branch.is_some_and(|branch| branch.id == before.stream);
         if was_replaced && !has_handed_over && !pod.terminating {
-            past.silent_owners.insert((*id).clone());
+            past.unresponsive_owners.insert((*id).clone());
         }
     }
 }
@@ -136,7 +136,7 @@ fn record_leading(past: &mut CopyHistory, nodes: &Nodes<'_>, now: Moment) {
             Some(_) | None => (node.hand_overs > 0).then_some(now),
         };
         let stream = node.write_history.end.id.clone();
-        past.leading.insert((*id).clone(), LeadingNode { stream, hand_overs: node.hand_overs, asked_at });
+        past.leading.insert((*id).clone(), LastSeenPrimary { stream, hand_overs: node.hand_overs, asked_at });
     }
 }
 
@@ -144,9 +144,9 @@ fn record_leading(past: &mut CopyHistory, nodes: &Nodes<'_>, now: Moment) {
 /// are marked as stale. Role labels preserve this state across operator restarts.
 fn record_silent_owners(past: &mut CopyHistory, nodes: &Nodes<'_>, s: &Snapshot) {
     let labelled = nodes.values().filter(|(pod, _)| pod.role_label == Some(RoleLabel::Deposed));
-    let unseen = labelled.map(|(_, node)| &node.id).filter(|id| !past.sound_replicas.contains(id));
-    past.silent_owners.extend(unseen.cloned());
-    past.silent_owners.retain(|id| {
+    let unseen = labelled.map(|(_, node)| &node.id).filter(|id| !past.trusted_replicas.contains(id));
+    past.unresponsive_owners.extend(unseen.cloned());
+    past.unresponsive_owners.retain(|id| {
         let Some((pod, node)) = nodes.get(id) else { return true };
         let is_rival = |other: &NodeReport| other.id != *id && other.slots().overlaps(node.slots());
         match primary_of(node, nodes) {
@@ -156,10 +156,10 @@ fn record_silent_owners(past: &mut CopyHistory, nodes: &Nodes<'_>, s: &Snapshot)
         }
     });
     for (id, (_, node)) in nodes {
-        if matches!(node.role, Role::Primary { .. }) || past.silent_owners.contains(id) {
-            past.sound_replicas.remove(id);
-        } else if !past.sound_replicas.contains(id) {
-            past.sound_replicas.insert((*id).clone());
+        if matches!(node.role, Role::Primary { .. }) || past.unresponsive_owners.contains(id) {
+            past.trusted_replicas.remove(id);
+        } else if !past.trusted_replicas.contains(id) {
+            past.trusted_replicas.insert((*id).clone());
         }
     }
     if !s.recorded.formation_started {
@@ -171,7 +171,7 @@ fn record_silent_owners(past: &mut CopyHistory, nodes: &Nodes<'_>, s: &Snapshot)
     let known = past.attempts.keys().filter(|id| !nodes.contains_key(id));
     let silent: BTreeSet<&NodeId> = silent.map(|(id, _)| id).chain(known).collect();
     let replies = |id: &NodeId| s.valkey.podless_nodes.get(id).is_some_and(|seen| seen.reported().is_some());
-    past.silent_owners.extend(silent.into_iter().filter(|id| !replies(id)).cloned());
+    past.unresponsive_owners.extend(silent.into_iter().filter(|id| !replies(id)).cloned());
 }
 
 /// Whether a deposed primary's data may have diverged from its successor's, with no full sync in

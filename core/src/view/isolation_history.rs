@@ -119,7 +119,7 @@ fn drop_settled_takeovers(past: &mut ObservationHistory, s: &Snapshot, reports: 
 fn record_unresponsive_workers(past: &mut ObservationHistory, s: &Snapshot) {
     past.unresponsive_workers.retain(|_, at| s.now.since(*at) < AVOIDED_MS);
     let transfers = &s.kubernetes.transfers;
-    let is_journal_silent = transfers.contact.as_ref().is_some_and(JournalContact::has_fallen_silent);
+    let is_journal_silent = transfers.contact.as_ref().is_some_and(JournalContact::has_stopped_responding);
     let journal =
         transfers.active_journal().filter(|_| is_journal_silent).and_then(|(_, pod)| pod.worker.clone());
     let members = s.kubernetes.pods.values().filter(|pod| {

@@ -108,7 +108,7 @@ fn record_locked_out(losses: &mut LossHistory, s: &Snapshot, lists: &[&NodeRepor
 
 fn has_unseen_failover(past: &ObservationHistory, pod: &Pod, node: &NodeReport) -> bool {
     let is_labelled = pod.role_label == Some(RoleLabel::Deposed) && !node.is_marked_stale();
-    is_labelled || past.copies.silent_owners.contains(&node.id)
+    is_labelled || past.copies.unresponsive_owners.contains(&node.id)
 }
 
 /// Compares a node that has returned with the primary of its shard. A node that still claims slots
@@ -142,7 +142,7 @@ fn compare_returned(losses: &mut LossHistory, s: &Snapshot, node: &NodeReport) {
         absence.is_compared |= has_led;
         let pod = absence.pod.as_ref().and_then(|name| s.kubernetes.pods.get(name));
         let is_labelled = pod.is_some_and(|pod| pod.role_label.is_some());
-        if link.in_sync() && !is_labelled && !s.history.copies.silent_owners.contains(&node.id) {
+        if link.in_sync() && !is_labelled && !s.history.copies.unresponsive_owners.contains(&node.id) {
             losses.absent.remove(&node.id);
         }
     }

@@ -129,7 +129,7 @@ pub struct Misplaced {
 /// Whether the replica would skip writes because it is missing one of this primary's modules. Its link
 /// status and offset do not reveal that.
 pub(crate) fn may_skip_writes(replica: &NodeReport, primary: &NodeReport) -> bool {
-    replica.modules.first_missing(&primary.modules).is_some() && !replica.ends_on_write_error()
+    replica.modules.first_missing(&primary.modules).is_some() && !replica.exits_on_write_error()
 }
 
 /// Whether the replica has all of this primary's data and is receiving its writes.

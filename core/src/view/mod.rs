@@ -281,7 +281,7 @@ fn is_stale(s: &Snapshot, pod: &Pod, node: &NodeReport, modules: &BTreeSet<&str>
     let primary = || s.valkey.nodes.values().filter_map(Observed::reported).find(|other| other.id == *of);
     let may_differ = || primary().is_none_or(|successor| copy_history::may_differ(pod, node, successor));
     node.is_marked_stale()
-        || (s.history.copies.silent_owners.contains(&node.id) && may_differ())
+        || (s.history.copies.unresponsive_owners.contains(&node.id) && may_differ())
         || (lacks_any(node, modules) && primary().is_some_and(|primary| may_skip_writes(node, primary)))
 }
 

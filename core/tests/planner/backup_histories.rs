@@ -223,8 +223,8 @@ impl World {
                 assert_eq!(chosen.cluster.name, key.name);
                 let covered: BTreeSet<&String> =
                     self.released.iter().chain([&chosen.name]).flat_map(|name| self.ancestry(name)).collect();
-                let passed_over = self.manifests.keys().find(|name| !covered.contains(name));
-                assert_eq!(passed_over, None, "latest has taken {}", chosen.name);
+                let newer_backups_warning = self.manifests.keys().find(|name| !covered.contains(name));
+                assert_eq!(newer_backups_warning, None, "latest has taken {}", chosen.name);
                 let spans_clusters =
                     self.ancestry(&chosen.name).any(|name| !name.ends_with(&chosen.cluster.uid));
                 if spans_clusters { "taken after a restore" } else { "taken" }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use valkey_cluster_core::model::balance::{
-    BalanceSettings, LOOKS, Layout, Load, LoadFacts, Measure, PerSlot, covers_all_slots_once,
+    BalanceSettings, Layout, Load, LoadFacts, Measure, PerSlot, SAMPLES_PER_WINDOW, covers_all_slots_once,
 };
 use valkey_cluster_core::model::{SLOTS, Shard, Slots};
 use valkey_cluster_core::plan::algorithms::balance::{BalanceRemedy, imbalance, round_layout, scaled_layout};
@@ -57,7 +57,7 @@ fn even(shards: u16) -> Layout {
 /// Returns the balancing inputs for a cluster with unlimited memory that has had this load for a full
 /// window.
 fn facts(owners: Layout, weights: PerSlot) -> LoadFacts {
-    let (by, looks) = (Measure::Traffic, vec![weights.by_shard(&owners); LOOKS]);
+    let (by, looks) = (Measure::Traffic, vec![weights.by_shard(&owners); SAMPLES_PER_WINDOW]);
     let (bytes, keys) = (PerSlot::default(), PerSlot::default());
     LoadFacts {
         settings: BalanceSettings { by, is_automatic: true, tolerance_percent: 25, window_ms: 300_000 },

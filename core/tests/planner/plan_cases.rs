@@ -45,10 +45,10 @@ fn write_fences(out: &mut String, plan: &Plan, s: &Snapshot) {
     for pod in s.kubernetes.pods.values() {
         let order = match plan.fences.get(&pod.uid) {
             None => continue,
-            Some(FenceOrder::LetClose) => "let it close".to_owned(),
+            Some(FenceOrder::LetTrip) => "let it close".to_owned(),
             Some(FenceOrder::Arm(fence)) => {
                 let expiry = fence.expires_after_ms.map(|ms| format!(", for {ms} ms")).unwrap_or_default();
-                format!("arm it for {} replicas{expiry}", fence.closed.replicas)
+                format!("arm it for {} replicas{expiry}", fence.tripped.replicas)
             }
         };
         writeln!(out, "fence of {} | {order}", pod.name).unwrap();

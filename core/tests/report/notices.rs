@@ -85,13 +85,13 @@ fn an_exporter_that_crashes_everywhere_hides_no_server_from_clients() {
     for pod in s.kubernetes.pods.values_mut() {
         pod.gate = Some(true);
     }
-    assert!(!s.is_deserted());
+    assert!(!s.has_lost_all_ready_members());
     for pod in s.kubernetes.pods.values_mut() {
         pod.unready = true;
     }
-    assert!(s.is_deserted(), "Kubernetes counts none as ready: the Service lists them all");
+    assert!(s.has_lost_all_ready_members(), "Kubernetes counts none as ready: the Service lists them all");
     s.kubernetes.pods.get_mut(&pod_name(0, 0)).unwrap().unready = false;
-    assert!(!s.is_deserted());
+    assert!(!s.has_lost_all_ready_members());
 }
 
 #[test]

@@ -9,7 +9,7 @@ use super::clusters::{change, formed, healthy, said};
 fn rejected_writes_quote_server_error() {
     type Change = fn(&mut NodeReport);
     let cases: [(Change, &str, &str); 4] = [
-        (|n| n.writes.is_log_failing = true, "PersistenceFailed", "MISCONF Errors writing to the AOF file"),
+        (|n| n.writes.is_aof_failing = true, "PersistenceFailed", "MISCONF Errors writing to the AOF file"),
         (
             |n| {
                 n.writes.has_failed_snapshot = true;

@@ -56,7 +56,9 @@ impl Executor<'_> {
     }
 
     pub(super) async fn apply_services(&self) -> kube::Result<Outcome> {
-        for service in resources::build_services(&self.snapshot.desired, self.snapshot.is_deserted()) {
+        for service in
+            resources::build_services(&self.snapshot.desired, self.snapshot.has_lost_all_ready_members())
+        {
             self.apply(&service, &[]).await?;
         }
         Ok(Outcome::Done)

@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 use super::outcome::{Done, StepError, refusal_error, stale_error, unreachable_error};
 use super::{ValkeyExecutor, guard};
 use crate::model::Target;
-use crate::model::memory_budget::USUAL_BACKLOG;
+use crate::model::memory_budget::DEFAULT_BACKLOG;
 use crate::model::writes::MIN_REPLICAS;
 use crate::valkey::commands::{self, Failover};
 use crate::valkey::connection::Connection;
@@ -52,7 +52,7 @@ impl ValkeyExecutor {
         let needs_replicas = settings.get(MIN_REPLICAS).is_some_and(|count| count != "0");
         // Keeps a running fork guard from lifting the pause until this function returns.
         let suspended_fork_guard = self.guards.suspend(&from.uid).await;
-        let has_small_backlog = (1..USUAL_BACKLOG).contains(&info.count("repl_backlog_size"));
+        let has_small_backlog = (1..DEFAULT_BACKLOG).contains(&info.count("repl_backlog_size"));
         let pauses_writes = suspended_fork_guard.is_some() || has_small_backlog || needs_replicas;
         if pauses_writes {
             pause::pause_writes(primary.as_ref(), WRITE_PAUSE_MS)

@@ -11,7 +11,7 @@ use anyhow::bail;
 use rustls::ClientConfig;
 use tokio::time::{Instant, timeout};
 
-use crate::model::fence::{CLOSES_AFTER_MS, Fence};
+use crate::model::fence::{Fence, TRIPS_AFTER_MS};
 use crate::valkey::connection::ConnectOptions;
 use crate::valkey::login::{self, Login};
 use crate::valkey::protocol::fence_commands;
@@ -41,10 +41,10 @@ const LOGIN: Duration = Duration::from_secs(2);
 
 /// Timeout for confirming a renewal. Even without a reply the node may have armed the fence, so the
 /// connection must stay open until the fence has tripped.
-const CONFIRMATION: Duration = Duration::from_millis(2 * CLOSES_AFTER_MS);
+const CONFIRMATION: Duration = Duration::from_millis(2 * TRIPS_AFTER_MS);
 
 /// The age at which a fence may trip before its renewal arrives.
-const LATE: Duration = Duration::from_millis(CLOSES_AFTER_MS - 500);
+const LATE: Duration = Duration::from_millis(TRIPS_AFTER_MS - 500);
 
 /// Maximum reply size in bytes. All expected replies are short lines.
 const LONGEST_REPLY: usize = 512;

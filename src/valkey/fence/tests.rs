@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use valkey_cluster_transfer::{Access, Connection as Client};
 
 use super::*;
-use crate::model::fence::{CLOSES_AFTER_MS, Fence, WriteCondition};
+use crate::model::fence::{Fence, TRIPS_AFTER_MS, WriteCondition};
 use crate::resources::system_users::{OPERATOR_USER, user_permissions};
 use crate::valkey::connection::ConnectOptions;
 use crate::valkey::protocol::Info;
@@ -20,7 +20,7 @@ use crate::valkey::{Connection, Connector, FredConnector, commands};
 const UNFENCED: WriteCondition = WriteCondition { replicas: 0, lag_s: 10 };
 
 /// Long enough for an unrenewed fence to trip.
-const PAST_TRIP_TIME: Duration = Duration::from_millis(CLOSES_AFTER_MS + 1000);
+const PAST_TRIP_TIME: Duration = Duration::from_millis(TRIPS_AFTER_MS + 1000);
 
 struct Node {
     server: Server,
@@ -74,7 +74,7 @@ fn pod() -> PodUid {
 }
 
 fn fence() -> Fence {
-    Fence { open: UNFENCED, closed: UNFENCED.closed(1), expires_after_ms: None, replicated_slot: None }
+    Fence { open: UNFENCED, tripped: UNFENCED.tripped(1), expires_after_ms: None, replicated_slot: None }
 }
 
 fn always() -> Permit {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::health_info::HealthInfo;
-use crate::model::fence::{CLOSES_AFTER_MS, LastContact};
+use crate::model::fence::{LastContact, TRIPS_AFTER_MS};
 
 /// State derived from one node's `INFO` replies.
 #[derive(Default)]
@@ -23,7 +23,7 @@ impl ContactLog {
         if self.renewals.replace(info.renewals.clone()).is_some_and(|before| before != info.renewals) {
             self.renewed_at = Some(now);
         }
-        let is_renewed = self.renewed_at.is_some_and(|at| now - at < Duration::from_millis(CLOSES_AFTER_MS));
+        let is_renewed = self.renewed_at.is_some_and(|at| now - at < Duration::from_millis(TRIPS_AFTER_MS));
         self.last = Some(LastContact { was_armed: is_renewed && info.has_blocked_clients, changes });
     }
 }

@@ -21,7 +21,7 @@ pub fn worker(name: &str, zone: Option<Zone>) -> Worker {
         unreachable_since: None,
         out_of_service: false,
         avoid: false,
-        is_of_karpenter: false,
+        is_karpenter_managed: false,
         capacity: None,
         excluded_by: None,
     }

@@ -41,7 +41,7 @@ impl StatusTracker {
         let (stored, backup_summary) = self.stored.as_ref().zip(self.backup_summary.as_ref())?;
         if stored.needs_snapshot && recorder.needs_snapshot() {
             let why = if backup_summary.base.is_some() {
-                recorder.flaw_of_base().unwrap_or("the journal has a gap")
+                recorder.base_problem().unwrap_or("the journal has a gap")
             } else {
                 "the journal has no base backup"
             };

@@ -83,7 +83,7 @@ fn load_named(shards: ClosedShards<'_>, sources: Sources<'_>, name: &str) -> Res
         )));
     };
     let mut loaded = shards.load(&sources.best_from(backup, Extent::Snapshot)?)?;
-    if let Some(warning) = catalog.passed_over(backup) {
+    if let Some(warning) = catalog.newer_backups_warning(backup) {
         loaded.warn(&warning);
     }
     Ok(Some(loaded))

@@ -74,7 +74,7 @@ impl NodeReport {
     }
 
     /// Whether the node redirects clients by hostname.
-    pub fn refers_to_names(&self) -> bool {
+    pub fn redirects_by_hostname(&self) -> bool {
         self.config.get(ENDPOINT_TYPE).is_some_and(|kind| kind == BY_NAME)
     }
 }

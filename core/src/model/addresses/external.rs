@@ -150,19 +150,19 @@ pub enum ServiceState {
     /// The Service has another owner, as the message explains.
     Foreign(String),
     /// The Service belongs to this cluster.
-    Present(PresentService),
+    Present(ExistingService),
 }
 
 impl ServiceState {
     /// Returns the Service if it belongs to this cluster.
-    pub fn present(&self) -> Option<&PresentService> {
+    pub fn present(&self) -> Option<&ExistingService> {
         if let Self::Present(service) = self { Some(service) } else { None }
     }
 }
 
 /// An existing Service that this cluster owns.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct PresentService {
+pub struct ExistingService {
     /// The Service type.
     pub kind: ServiceKind,
     /// The port that clients connect to; `None` while the Service has no address or is terminating.

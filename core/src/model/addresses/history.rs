@@ -12,7 +12,7 @@ use crate::model::ids::{Moment, NodeId};
 
 /// How long the operator waits for a Service, in milliseconds. After that, the member falls back to its
 /// Pod IP or exits, because a broken route must not block rolling updates and drains.
-pub const PATIENCE_MS: i64 = 20_000;
+pub const SERVICE_TIMEOUT_MS: i64 = 20_000;
 
 /// How long a node's clients are monitored closely after a Service stops selecting it, in milliseconds.
 pub const WATCH_MS: i64 = 60_000;

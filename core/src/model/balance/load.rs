@@ -87,7 +87,7 @@ pub struct Load {
     pub keys: PerSlot,
     /// The slot layout while the samples were taken.
     pub owners: Layout,
-    /// Per-shard load in up to [`super::LOOKS`] recent samples, oldest first. Cleared by a failed
+    /// Per-shard load in up to [`super::SAMPLES_PER_WINDOW`] recent samples, oldest first. Cleared by a failed
     /// sample, a failover or a slot migration.
     pub looks: Vec<BTreeMap<Shard, u64>>,
 }
@@ -104,7 +104,7 @@ impl Load {
     }
 
     /// Counts the samples in which the shard exceeded the mean by more than `tolerance_percent`.
-    pub fn looks_above(&self, shard: Shard, tolerance_percent: u16) -> usize {
+    pub fn samples_above(&self, shard: Shard, tolerance_percent: u16) -> usize {
         let is_above = |sample: &&BTreeMap<Shard, u64>| {
             let total = sample.values().copied().fold(0, u64::saturating_add);
             let shards = u64::try_from(sample.len()).unwrap_or(u64::MAX);

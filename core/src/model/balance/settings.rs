@@ -5,7 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 /// The number of load samples per window.
-pub const LOOKS: usize = 5;
+pub const SAMPLES_PER_WINDOW: usize = 5;
 
 /// The pause between rebalancing rounds, in windows.
 const PAUSE_WINDOWS: i64 = 12;
@@ -64,8 +64,8 @@ pub struct BalanceSettings {
 
 impl BalanceSettings {
     /// Returns the sampling interval, in milliseconds.
-    pub fn look_interval_ms(&self) -> i64 {
-        self.window_ms / i64::try_from(LOOKS).unwrap_or(1)
+    pub fn sample_interval_ms(&self) -> i64 {
+        self.window_ms / i64::try_from(SAMPLES_PER_WINDOW).unwrap_or(1)
     }
 
     /// Returns the pause between rebalancing rounds, in milliseconds.

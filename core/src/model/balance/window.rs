@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::load::{Load, PerSlot, part_of};
 use super::record::{Layout, covers_all_slots_once};
-use super::settings::{BalanceSettings, LOOKS, Measure};
+use super::settings::{BalanceSettings, Measure, SAMPLES_PER_WINDOW};
 use crate::model::ids::{Moment, NodeId, Shard};
 use crate::model::slots::{SLOTS, Slots};
 
@@ -67,13 +67,13 @@ impl Reading {
 }
 
 /// A load sample: one reading from each primary.
-pub type Look = BTreeMap<Shard, Reading>;
+pub type LoadSample = BTreeMap<Shard, Reading>;
 
 /// A sliding window of a cluster's load samples.
 #[derive(Clone, Debug)]
 pub struct LoadWindow {
     by: Measure,
-    last: Option<Look>,
+    last: Option<LoadSample>,
     /// The weights for each interval between consecutive samples, oldest first.
     intervals: VecDeque<PerSlot>,
     /// When keys were last sampled, and each slot's mean key size in bytes.
@@ -95,18 +95,21 @@ impl LoadWindow {
     /// Returns the time until the next sample, in milliseconds.
     pub fn interval_ms(&self, settings: &BalanceSettings) -> i64 {
         let longest = if self.load.is_some() { i64::MAX } else { FIRST_INTERVAL_MS };
-        settings.look_interval_ms().min(longest)
+        settings.sample_interval_ms().min(longest)
     }
 
     /// Whether this sample should also measure key sizes. That costs five commands per slot, so it
     /// happens every window only when balancing by memory or when the load is uneven.
     pub fn needs_key_sizes(&self, settings: &BalanceSettings, now: Moment) -> bool {
         let is_uneven = |load: &Arc<Load>| {
-            load.owners.keys().any(|shard| load.looks_above(*shard, settings.tolerance_percent) > 0)
+            load.owners.keys().any(|shard| load.samples_above(*shard, settings.tolerance_percent) > 0)
         };
         let sizes_matter = self.by == Measure::Memory || self.load.as_ref().is_some_and(is_uneven);
-        let oldest =
-            if sizes_matter { settings.window_ms - settings.look_interval_ms() } else { settings.pause_ms() };
+        let oldest = if sizes_matter {
+            settings.window_ms - settings.sample_interval_ms()
+        } else {
+            settings.pause_ms()
+        };
         self.key_sizes.as_ref().is_none_or(|(at, _)| now.since(*at) >= oldest)
     }
 
@@ -116,7 +119,7 @@ impl LoadWindow {
     }
 
     /// Records a sample. Pass `None` if any primary did not respond.
-    pub fn record(&mut self, sample: Option<Look>) {
+    pub fn record(&mut self, sample: Option<LoadSample>) {
         let sample = sample.filter(|sample| covers_all_slots_once(&owners_in(sample)));
         let before = std::mem::replace(&mut self.last, sample);
         let Some((before, now)) = before.as_ref().zip(self.last.as_ref()) else { return self.restart() };
@@ -126,7 +129,7 @@ impl LoadWindow {
         let Some(weights) = self.weights_between(before, now, &bytes) else { return self.restart() };
         let owners = owners_in(now);
         let keys = now.values().flat_map(|reading| &reading.slots).map(|s| (s.slot, s.keys)).collect();
-        if self.intervals.len() == LOOKS {
+        if self.intervals.len() == SAMPLES_PER_WINDOW {
             self.intervals.pop_front();
         }
         self.intervals.push_back(weights);
@@ -149,7 +152,7 @@ impl LoadWindow {
     }
 
     /// Returns the weights between two samples, or `None` if the samples are not comparable.
-    fn weights_between(&self, before: &Look, now: &Look, bytes: &PerSlot) -> Option<PerSlot> {
+    fn weights_between(&self, before: &LoadSample, now: &LoadSample, bytes: &PerSlot) -> Option<PerSlot> {
         if owners_in(before) != owners_in(now) {
             return None;
         }
@@ -175,7 +178,7 @@ impl LoadWindow {
     }
 }
 
-fn owners_in(sample: &Look) -> Layout {
+fn owners_in(sample: &LoadSample) -> Layout {
     sample
         .iter()
         .map(|(shard, reading)| (*shard, reading.slots.iter().map(|s| s.slot).collect::<Slots>()))

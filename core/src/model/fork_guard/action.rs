@@ -15,7 +15,7 @@ pub enum Owner {
 impl Owner {
     /// Returns the timeout of the dead man's switch, in seconds. The switch aborts the fork unless it
     /// is renewed in time.
-    pub fn fuse_s(self) -> u64 {
+    pub fn switch_timeout_s(self) -> u64 {
         match self {
             Self::Operator => 5,
             Self::Backup => 3,

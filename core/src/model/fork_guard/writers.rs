@@ -340,7 +340,7 @@ impl Writers {
 
     /// Returns the length of a backup's pause, which only has to outlast the dead man's switch.
     fn backup_pause_ms(&self, limits: &ForkLimits) -> u64 {
-        (self.owner.fuse_s() * 1000 + MARGIN_MS + fork_ms(limits)).min(LONGEST_PAUSE_MS)
+        (self.owner.switch_timeout_s() * 1000 + MARGIN_MS + fork_ms(limits)).min(LONGEST_PAUSE_MS)
     }
 }
 

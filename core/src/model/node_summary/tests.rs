@@ -49,13 +49,13 @@ fn last(n: u8) -> NodeReport {
     }
 }
 
-fn brief(n: u8, slots: &str, copies: Option<u8>) -> NodeSummary {
+fn summary(n: u8, slots: &str, primary: Option<u8>) -> NodeSummary {
     NodeSummary {
         id: id(n),
         counters: ClusterCounters { known_nodes: 3, size: 2, current_epoch: 7, slots_assigned: 16384 },
         state_ok: true,
         epoch: 7,
-        primary_link: copies.map(|of| (ip(of), UP)),
+        primary_link: primary.map(|of| (ip(of), UP)),
         slots: slots.parse().unwrap(),
         online_replicas: BTreeSet::from([ip(2)]),
         has_waiting: false,
@@ -67,49 +67,52 @@ fn brief(n: u8, slots: &str, copies: Option<u8>) -> NodeSummary {
 }
 
 #[test]
-fn a_report_has_the_own_state_and_the_common_list() {
+fn infers_report_from_summary_and_shared_list() {
     let lines = Arc::new(lines());
-    let owner = brief(1, "0-99", None).infer_report(&last(1), 500, &lines).unwrap();
+    let owner = summary(1, "0-99", None).infer_report(&last(1), 500, &lines).unwrap();
     assert_eq!((owner.slots().to_string().as_str(), owner.keys, owner.uptime_ms), ("0-99", 12, 1500));
     assert!(owner.peers.is_inferred() && owner.peers.len() == 2 && !owner.peers.contains_key(&id(1)));
-    let replica = brief(2, "", Some(1)).infer_report(&last(2), 0, &lines).unwrap();
+    let replica = summary(2, "", Some(1)).infer_report(&last(2), 0, &lines).unwrap();
     assert_eq!(replica.role, Role::Replica { of: id(1), link: UP });
 }
 
 #[test]
-fn a_summary_that_contradicts_the_lists_is_not_enough() {
+fn rejects_summary_contradicting_peer_list() {
     let lines = Arc::new(lines());
-    let odd = |brief: NodeSummary| {
-        brief.infer_report(&last(u8::from(brief.primary_link.is_some()) + 1), 0, &lines).is_none()
+    let is_rejected = |summary: NodeSummary| {
+        summary.infer_report(&last(u8::from(summary.primary_link.is_some()) + 1), 0, &lines).is_none()
     };
-    assert!(!odd(brief(1, "0-99", None)) && !odd(brief(2, "", Some(1))));
-    assert!(odd(brief(1, "0-98", None)), "other slots");
-    assert!(odd(brief(1, "", None)), "no slots any more");
-    assert!(odd(brief(2, "", Some(3))), "another primary");
-    assert!(odd(NodeSummary { primary_link: None, ..brief(2, "", None) }), "another role");
-    assert!(odd(NodeSummary { epoch: 8, ..brief(1, "0-99", None) }), "another epoch");
-    assert!(odd(NodeSummary { state_ok: false, ..brief(1, "0-99", None) }), "the cluster is down for it");
+    assert!(!is_rejected(summary(1, "0-99", None)) && !is_rejected(summary(2, "", Some(1))));
+    assert!(is_rejected(summary(1, "0-98", None)), "other slots");
+    assert!(is_rejected(summary(1, "", None)), "no slots any more");
+    assert!(is_rejected(summary(2, "", Some(3))), "another primary");
+    assert!(is_rejected(NodeSummary { primary_link: None, ..summary(2, "", None) }), "another role");
+    assert!(is_rejected(NodeSummary { epoch: 8, ..summary(1, "0-99", None) }), "another epoch");
     assert!(
-        odd(NodeSummary {
+        is_rejected(NodeSummary { state_ok: false, ..summary(1, "0-99", None) }),
+        "the cluster is down for it"
+    );
+    assert!(
+        is_rejected(NodeSummary {
             primary_link: Some((ip(1), ReplicationLink { up: false, ..UP })),
-            ..brief(2, "", None)
+            ..summary(2, "", None)
         }),
         "its link"
     );
-    assert!(odd(NodeSummary { id: id(3), ..brief(1, "100-16383", None) }), "another process");
-    let stranger = NodeSummary { id: id(9), ..brief(1, "0-99", None) };
+    assert!(is_rejected(NodeSummary { id: id(3), ..summary(1, "100-16383", None) }), "another process");
+    let stranger = NodeSummary { id: id(9), ..summary(1, "0-99", None) };
     assert!(stranger.infer_report(&last(9), 0, &lines).is_none(), "no node lists it");
     let promoted = NodeReport { role: last(2).role, ..last(1) };
-    assert!(brief(1, "0-99", None).infer_report(&promoted, 0, &lines).is_none(), "it was a replica");
+    assert!(summary(1, "0-99", None).infer_report(&promoted, 0, &lines).is_none(), "it was a replica");
     let moving = NodeReport {
         open_slots: OpenSlots { outgoing: BTreeMap::from([(id(3), Slots::all())]), ..OpenSlots::default() },
         ..last(1)
     };
-    assert!(brief(1, "0-99", None).infer_report(&moving, 0, &lines).is_none(), "slots were half way");
+    assert!(summary(1, "0-99", None).infer_report(&moving, 0, &lines).is_none(), "slots were half way");
 }
 
 #[test]
-fn different_entries_are_left_open() {
+fn conflicting_entries_become_unknown() {
     let a = Arc::new(lines());
     assert!(Arc::ptr_eq(&common_entries(&a, &Arc::new(lines())), &a), "equal lists stay shared");
     let other = [line(1, "0-49", None), line(2, "", Some(3)), line(4, "", None)];
@@ -119,7 +122,7 @@ fn different_entries_are_left_open() {
 }
 
 #[test]
-fn inferred_lists_contain_no_suspicion() {
+fn inferred_lists_have_no_failure_flags() {
     let clean = Arc::new(lines());
     assert!(Arc::ptr_eq(&without_suspicion(&clean), &clean));
     let mut lines = lines();

@@ -32,8 +32,8 @@ pub use settings::{
     Server, TransferKind, Turn, Work,
 };
 pub use storage::{
-    AzureContainer, Bucket, GcsBucket, Place, Proxy, SecretNeed, SecretUse, ServerSideEncryption, Storage,
-    secret_keys,
+    AzureContainer, Bucket, GcsBucket, Place, Proxy, RequiredSecret, SecretUse, ServerSideEncryption,
+    Storage, secret_keys,
 };
 pub use task::{
     JournalLink, NodeMemory, Order, Task, TransferPhase, TransferProgress, fingerprint_of,

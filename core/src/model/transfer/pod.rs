@@ -36,7 +36,7 @@ pub struct JournalContact {
 
 impl JournalContact {
     /// Whether the Pod has replied before, and has now missed several requests.
-    pub fn has_fallen_silent(&self) -> bool {
+    pub fn has_stopped_responding(&self) -> bool {
         self.report.is_some() && self.silent_ms >= SILENT_MS
     }
 }

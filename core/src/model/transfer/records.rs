@@ -30,14 +30,14 @@ pub struct LastRun {
 impl LastRun {
     /// Returns when to retry a failed run, or `None` after a success. A spec change triggers an
     /// immediate retry.
-    pub fn repeated_at(&self, generation: i64) -> Option<Moment> {
+    pub fn retry_at(&self, generation: i64) -> Option<Moment> {
         let delay = doubled_delay(FIRST_DELAY_MS, self.failures.checked_sub(1)?, LONGEST_DELAY_MS);
         Some(self.ended.plus_ms(if generation == self.generation { delay } else { 0 }))
     }
 
     /// Returns the deadline for retrying a failed run, even if the fix for the failure is still in
     /// progress.
-    pub fn repeated_at_the_latest(&self) -> Option<Moment> {
+    pub fn retry_deadline(&self) -> Option<Moment> {
         (self.failures > 0).then(|| self.ended.plus_ms(LONGEST_DELAY_MS))
     }
 }
@@ -122,9 +122,8 @@ mod tests {
     #[test]
     fn backs_off_until_spec_changes() {
         let after = |failures| LastRun { failures, generation: 1, ..LastRun::default() };
-        let delays =
-            [0, 1, 2, 7, u32::MAX].map(|failures| after(failures).repeated_at(1).map(|at| at.0 / 1000));
+        let delays = [0, 1, 2, 7, u32::MAX].map(|failures| after(failures).retry_at(1).map(|at| at.0 / 1000));
         assert_eq!(delays, [None, Some(10), Some(20), Some(600), Some(600)]);
-        assert_eq!(after(7).repeated_at(2), Some(Moment(0)));
+        assert_eq!(after(7).retry_at(2), Some(Moment(0)));
     }
 }

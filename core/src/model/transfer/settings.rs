@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::import::Follow;
 use super::key_filter::KeyFilter;
-use super::storage::{SecretNeed, SecretUse, Storage, secret_keys};
+use super::storage::{RequiredSecret, SecretUse, Storage, secret_keys};
 use crate::model::ids::Moment;
 
 /// The alias for the newest backup.
@@ -157,7 +157,7 @@ impl Work {
     }
 
     /// Returns the Secrets that the Pod mounts.
-    pub fn secrets(&self) -> Vec<SecretNeed<'_>> {
+    pub fn secrets(&self) -> Vec<RequiredSecret<'_>> {
         match self {
             Self::Import(server) => server.secrets(),
             other => other.storage().map(Storage::secrets).unwrap_or_default(),
@@ -275,13 +275,15 @@ pub struct Server {
 }
 
 impl Server {
-    fn secrets(&self) -> Vec<SecretNeed<'_>> {
+    fn secrets(&self) -> Vec<RequiredSecret<'_>> {
         let all: [(_, _, &[&[&str]]); 2] = [
             (&self.secret, SecretUse::Login, &[&["password", "sentinel-password"]]),
             (&self.ca_secret, SecretUse::Authority, &[&[secret_keys::CA]]),
         ];
         all.into_iter()
-            .filter_map(|(name, purpose, keys)| Some(SecretNeed { name: name.as_deref()?, purpose, keys }))
+            .filter_map(|(name, purpose, keys)| {
+                Some(RequiredSecret { name: name.as_deref()?, purpose, keys })
+            })
             .collect()
     }
 }

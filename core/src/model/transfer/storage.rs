@@ -147,7 +147,7 @@ pub enum SecretUse {
 
 /// A Secret that is required to access a storage.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct SecretNeed<'a> {
+pub struct RequiredSecret<'a> {
     /// The Secret name.
     pub name: &'a str,
     /// What it is for.
@@ -156,7 +156,7 @@ pub struct SecretNeed<'a> {
     pub keys: &'static [&'static [&'static str]],
 }
 
-impl SecretNeed<'_> {
+impl RequiredSecret<'_> {
     /// Describes the required keys, such as `the keys username and password`.
     pub fn describe_keys(&self) -> String {
         let all: Vec<String> = self.keys.iter().map(|alternatives| alternatives.join(" or ")).collect();
@@ -171,7 +171,7 @@ impl Storage {
     }
 
     /// Returns the Secrets that a transfer Pod mounts for this storage.
-    pub fn secrets(&self) -> Vec<SecretNeed<'_>> {
+    pub fn secrets(&self) -> Vec<RequiredSecret<'_>> {
         use secret_keys::{
             AZURE_KEY, AZURE_SAS, CA, ENCRYPTION, GCS_KEY_FILE, PROXY_PASSWORD, PROXY_USER, S3_KEY_ID,
             S3_SECRET,
@@ -190,7 +190,9 @@ impl Storage {
             (proxy, SecretUse::Proxy, &[&[PROXY_USER], &[PROXY_PASSWORD]]),
         ];
         all.into_iter()
-            .filter_map(|(name, purpose, keys)| Some(SecretNeed { name: name.as_deref()?, purpose, keys }))
+            .filter_map(|(name, purpose, keys)| {
+                Some(RequiredSecret { name: name.as_deref()?, purpose, keys })
+            })
             .collect()
     }
 }

@@ -8,7 +8,7 @@
 //! idle clients, and then for as long as it keeps rejecting commands.
 
 use crate::model::addresses::external::ServiceTarget;
-use crate::model::addresses::history::{PATIENCE_MS, Visit};
+use crate::model::addresses::history::{SERVICE_TIMEOUT_MS, Visit};
 use crate::model::step::Clients;
 use crate::model::{NodeReport, NodeStep, Plan, Proposal, Reason, Stage};
 use crate::plan::analysis::addresses::connections::{
@@ -56,9 +56,9 @@ fn stuck_clients(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) ->
     let left_at = services.iter().map(|(_, at)| *at).max()?;
     // A primary gets the maximum backoff, because most of its clients are connected to the right node.
     let backoff_ms = if node.slots().is_empty() {
-        (now.since(left_at) / 8).clamp(MIN_BACKOFF_MS, PATIENCE_MS)
+        (now.since(left_at) / 8).clamp(MIN_BACKOFF_MS, SERVICE_TIMEOUT_MS)
     } else {
-        PATIENCE_MS
+        SERVICE_TIMEOUT_MS
     };
     // A command rejected right after the last attempt may come from a client that has since
     // reconnected.

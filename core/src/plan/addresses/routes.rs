@@ -192,7 +192,7 @@ fn serves(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
         Observed::Unreachable(ProbeFailure::Refused) => false,
         Observed::Unreachable(_) | Observed::NotProbed => {
             let is_brief =
-                v.snapshot.history.silent_for_ms(&member.pod.uid, v.snapshot.now) < UNRESPONSIVE_MS;
+                v.snapshot.history.unreachable_for_ms(&member.pod.uid, v.snapshot.now) < UNRESPONSIVE_MS;
             member.pod.phase == Phase::Running && (is_brief || v.is_alive(member))
         }
     }

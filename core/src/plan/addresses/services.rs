@@ -3,7 +3,7 @@
 
 use crate::model::addresses::Route;
 use crate::model::addresses::external::{
-    KnownAddress, PresentService, ServiceKind, ServiceState, ServiceTarget,
+    ExistingService, KnownAddress, ServiceKind, ServiceState, ServiceTarget,
 };
 use crate::model::tls_mode::CLIENT_PORT;
 use crate::model::{ApiStep, BlockReason, Plan, Proposal, Reason, Shard, Stage};
@@ -110,7 +110,7 @@ fn write_service(
     plan.steps.push(Proposal::new(step, Reason::Settings, note));
 }
 
-fn differs(service: &PresentService, kind: ServiceKind) -> bool {
+fn differs(service: &ExistingService, kind: ServiceKind) -> bool {
     (service.kind != kind || !service.is_current) && !service.terminating
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::slot_moves::{SlotMove, balancing_moves, layout_after};
 use super::weighted_layout::{Draft, even_out_load};
 use crate::model::Shard;
-use crate::model::balance::{LOOKS, Layout, LoadFacts};
+use crate::model::balance::{Layout, LoadFacts, SAMPLES_PER_WINDOW};
 use crate::model::memory_budget::percent_of;
 
 /// The busiest shard's maximum load after a round, as a percentage of its load before. A smaller gain is not
@@ -39,7 +39,9 @@ pub enum BalanceRemedy {
 /// sample of the window.
 pub fn imbalance(facts: &LoadFacts) -> Option<Imbalance> {
     let (shard, load) = facts.load.busiest(&facts.owners).filter(|_| facts.is_current())?;
-    if load < facts.floor || facts.load.looks_above(shard, facts.settings.tolerance_percent) < LOOKS {
+    if load < facts.floor
+        || facts.load.samples_above(shard, facts.settings.tolerance_percent) < SAMPLES_PER_WINDOW
+    {
         return None;
     }
     Some(Imbalance { shard, remedy: remedy(facts, WORTHWHILE_PERCENT) })
@@ -65,7 +67,7 @@ fn remedy(facts: &LoadFacts, most_percent: u64) -> BalanceRemedy {
 /// neither a borderline load nor a failed sample causes status writes.
 pub fn imbalance_lingers(facts: &LoadFacts) -> bool {
     let is_above = |shard| {
-        facts.load.looks.is_empty() || facts.load.looks_above(shard, facts.settings.tolerance_percent) > 0
+        facts.load.looks.is_empty() || facts.load.samples_above(shard, facts.settings.tolerance_percent) > 0
     };
     facts.load.owners == facts.owners
         && facts

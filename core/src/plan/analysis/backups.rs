@@ -55,7 +55,7 @@ fn next_for_journal(s: &Snapshot, last: &BackupRecord) -> Option<(Moment, &'stat
 /// Returns when the next scheduled backup or retry is due, and why.
 pub(crate) fn next_planned_backup(desired: &Desired, last: &BackupRecord) -> Option<(Moment, &'static str)> {
     let schedule = desired.backup.as_ref()?.schedule.as_ref();
-    let retry = last.run.repeated_at(desired.generation).map(|at| (at, "the last backup failed"));
+    let retry = last.run.retry_at(desired.generation).map(|at| (at, "the last backup failed"));
     let scheduled = schedule.and_then(|text| next_scheduled(text, last.started).ok());
     retry.into_iter().chain(scheduled.map(|at| (at, "it is scheduled"))).min()
 }

@@ -112,8 +112,8 @@ pub fn has_tripped_fence(s: &Snapshot) -> bool {
 
 fn shows_tripped_fence(s: &Snapshot, node: &NodeReport) -> bool {
     let Some(shown) = WriteCondition::in_settings(&node.config) else { return false };
-    let open = WriteCondition::of_spec(&s.desired);
-    shown != open && shown == open.closed(shown.replicas.max(1))
+    let open = WriteCondition::from_spec(&s.desired);
+    shown != open && shown == open.tripped(shown.replicas.max(1))
 }
 
 /// Whether a lost primary's fence will reject writes within

@@ -34,7 +34,7 @@ pub(crate) fn cannot_sync_beside_keys(replica: &Member<'_>, primary: &NodeReport
     let own = replica.node().unwrap_or(primary);
     let room = member_budget(replica, desired).map(|budget| budget.data.min(budget.limit / 3 * 2));
     let fits = room.is_none_or(|room| used(own) + used(primary) <= room);
-    own.keys > 0 && !(fits && own.modules.allow_sync_beside_keys())
+    own.keys > 0 && !(fits && own.modules.support_async_load())
 }
 
 /// Whether the replica is waiting for its primary's next fork but must not receive a full sync.

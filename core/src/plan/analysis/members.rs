@@ -61,7 +61,7 @@ pub(crate) fn is_missing(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let is_host_lost = v.snapshot.is_unacknowledged(m.pod);
     let is_small = primary.memory.is_some_and(|memory| memory.data <= SMALL_SHARD_BYTES);
     let timeout_ms = if is_host_lost && is_small { SMALL_SHARD_TIMEOUT_MS } else { UNREACHABLE_MS };
-    if v.snapshot.history.silent_for_ms(&m.pod.uid, v.snapshot.now) < timeout_ms {
+    if v.snapshot.history.unreachable_for_ms(&m.pod.uid, v.snapshot.now) < timeout_ms {
         return false;
     }
     let mut witnesses = 0;
@@ -91,7 +91,7 @@ pub(crate) fn recently_lacked_capacity(v: &ClusterView<'_>) -> bool {
 /// Whether the node has not responded to this operator for a long time.
 pub(crate) fn is_silent(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     *m.observed == Observed::Unreachable(ProbeFailure::Timeout)
-        && v.snapshot.history.silent_for_ms(&m.pod.uid, v.snapshot.now) >= UNREACHABLE_MS
+        && v.snapshot.history.unreachable_for_ms(&m.pod.uid, v.snapshot.now) >= UNREACHABLE_MS
 }
 
 /// Whether slots may still be migrating to or from the member. A replica mirrors its primary's partly

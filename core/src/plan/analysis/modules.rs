@@ -2,7 +2,7 @@
 //!
 //! See docs/contribute/design/configuration.md.
 
-use crate::model::modules::{ON_WRITE_ERROR, REPLICA_ENDS};
+use crate::model::modules::{ON_WRITE_ERROR, PANIC_ON_REPLICAS};
 use crate::model::{BlockReason, Blocked, NodeReport, Shard};
 use crate::view::{ClusterView, Member};
 
@@ -13,7 +13,7 @@ use crate::view::{ClusterView, Member};
 /// A stale member is left as it is, since the setting would hide that it may have skipped writes.
 pub(crate) fn must_exit_on_write_error(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> bool {
     let is_set = m.pod.original_config.contains_key(ON_WRITE_ERROR)
-        && node.config.get(ON_WRITE_ERROR).is_some_and(|behavior| behavior == REPLICA_ENDS);
+        && node.config.get(ON_WRITE_ERROR).is_some_and(|behavior| behavior == PANIC_ON_REPLICAS);
     let is_any_silent = || !v.listed_ids_without_reply().is_empty();
     (v.lacks_a_module(node) && (is_set || !m.is_stale())) || (is_set && is_any_silent())
 }
@@ -21,7 +21,7 @@ pub(crate) fn must_exit_on_write_error(v: &ClusterView<'_>, m: &Member<'_>, node
 /// Whether every member could replicate from any other member of the shard without skipping writes.
 pub(crate) fn can_all_replicate(v: &ClusterView<'_>, shard: Shard) -> bool {
     let mut nodes = v.members(shard).iter().filter(|m| !m.is_stale()).filter_map(Member::node);
-    nodes.all(|node| !v.lacks_a_module(node) || node.ends_on_write_error())
+    nodes.all(|node| !v.lacks_a_module(node) || node.exits_on_write_error())
 }
 
 /// Whether the member is still building its search indexes. valkey-search 1.0 rebuilds them after each

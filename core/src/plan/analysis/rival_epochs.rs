@@ -48,5 +48,5 @@ fn has_been_primary(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
         return true;
     }
     let Some(ip) = member.pod.ip else { return false };
-    v.snapshot.history.copies.silent_owners.iter().any(|id| v.peer_lists().address(id) == Some(ip))
+    v.snapshot.history.copies.unresponsive_owners.iter().any(|id| v.peer_lists().address(id) == Some(ip))
 }

@@ -7,7 +7,7 @@ use super::closed_shards::{admits_restore, closed_shards, wanted_load};
 use super::forks;
 use super::journal::journal_settings;
 use super::shard_memory::{backlog_would_evict, default_maxmemory, largest_backlog, smallest_limit};
-use crate::model::fence::is_setting_of_fence;
+use crate::model::fence::is_fence_setting;
 use crate::model::memory_budget::MemoryBudget;
 use crate::model::modules::is_module_setting;
 use crate::model::transfer::journal::TERMS;
@@ -15,7 +15,7 @@ use crate::model::transfer::{BackupChoice, RestoreReason, Work};
 use crate::model::valkey_config::{
     BACKLOG, CLUSTER_DATABASES, COMPRESSION, DATABASES, DUAL_CHANNEL, GUARD_MARK, IMPORT_MODE, MAXMEMORY,
     SERVE_STALE_DATA, SYNC_DELAY, SYNC_LOAD, SYNCS_WAIT, WITHOUT_FILES, WITHOUT_SWAP, check_start_value,
-    is_in_effect, is_live, is_live_on, is_marked_by_guard, is_read_once, stored_refusal,
+    is_in_effect, is_live, is_live_on, is_marked_by_guard, is_reported_immutable, stored_refusal,
 };
 use crate::model::{NodeReport, harmful_settings, setting_values};
 use crate::plan::algorithms::setting_spelling::corrected_spelling;
@@ -74,7 +74,7 @@ pub(crate) fn setting_change(
     let error_text: String =
         why.chars().take(REPORTED_CHARACTERS).map(|c| if c.is_control() { ' ' } else { c }).collect();
     let advice = match corrected_spelling(value, shown, why, lower_memory_limit(v, member)) {
-        _ if is_module_setting(key) && is_read_once(node, key, &v.snapshot.valkey.applied) => {
+        _ if is_module_setting(key) && is_reported_immutable(node, key, &v.snapshot.valkey.applied) => {
             "pass it to the module through args in spec.modules".to_owned()
         }
         Some(better) => format!("use {better}"),
@@ -135,7 +135,7 @@ pub(crate) fn memory_settings(
 ) -> BTreeMap<String, String> {
     let desired = &v.snapshot.desired;
     let mut all: BTreeMap<_, _> = WITHOUT_FILES.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
-    if !node.modules.allow_sync_beside_keys() {
+    if !node.modules.support_async_load() {
         all.extend(WITHOUT_SWAP.map(|(key, value)| (key.to_owned(), value.to_owned())));
     }
     if let Some(mut budget) = forks::member_budget(member, desired) {
@@ -227,10 +227,10 @@ pub(crate) fn is_overridden(v: &ClusterView<'_>, member: &Member<'_>, key: &str)
                 || v.snapshot.is_resizing(member.pod)
         }
         SERVE_STALE_DATA => lacks_data(member),
-        DUAL_CHANNEL => member.node().is_some_and(|node| !node.modules.allow_sync_beside_keys()),
+        DUAL_CHANNEL => member.node().is_some_and(|node| !node.modules.support_async_load()),
         SYNC_DELAY | GUARD_MARK => forks::are_syncs_gated(v, member),
         COMPRESSION => forks::running_guard(v, member).is_some(),
-        _ => is_setting_of_fence(&v.snapshot.desired, key),
+        _ => is_fence_setting(&v.snapshot.desired, key),
     }
 }
 

@@ -13,8 +13,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::model::certificates::{AUTH_CLIENTS, AUTH_CLIENTS_USER, CertificateLogin};
-use crate::model::modules::{ON_WRITE_ERROR, REPLICA_ENDS};
-use crate::model::setting_names::main_name;
+use crate::model::modules::{ON_WRITE_ERROR, PANIC_ON_REPLICAS};
+use crate::model::setting_names::canonical_name;
 use crate::model::valkey_config::{
     self, FORMING_TIMEOUT_LARGE_MS, FORMING_TIMEOUT_MS, NODE_TIMEOUT, PING_INTERVAL, SERVE_STALE_DATA,
     SLOT_STATISTICS, is_in_effect, managed_settings,
@@ -190,7 +190,7 @@ fn spec_settings<'a>(
 ) -> impl Iterator<Item = (&'a str, &'a str)> + use<'a> {
     let desired = &v.snapshot.desired;
     let statistics = wants_statistics(desired, node).then_some((SLOT_STATISTICS, "yes"));
-    let strict = must_exit_on_write_error(v, member, node).then_some((ON_WRITE_ERROR, REPLICA_ENDS));
+    let strict = must_exit_on_write_error(v, member, node).then_some((ON_WRITE_ERROR, PANIC_ON_REPLICAS));
     let given = desired.config.iter().map(|(key, value)| (key.as_str(), value.as_str()));
     given.filter(move |(key, _)| strict.is_none() || *key != ON_WRITE_ERROR).chain(statistics).chain(strict)
 }
@@ -250,7 +250,7 @@ fn restore_removed_settings(v: &ClusterView<'_>, member: &Member<'_>, node: &Nod
     for (key, before) in
         member.pod.original_config.iter().filter(|(key, _)| !in_spec.contains_key(key.as_str()))
     {
-        if let Some(name) = main_name(key) {
+        if let Some(name) = canonical_name(key) {
             // An earlier release recorded the value under an alias.
             save_original(plan, member, name, Some(before), "it was saved under another name");
             save_original(plan, member, key, None, "it was saved under another name");

@@ -22,7 +22,7 @@ enum Decision {
     /// Disarm the fence, resetting it if it has tripped.
     Remove,
     /// Let the fence trip, or leave it tripped.
-    LetClose,
+    LetTrip,
 }
 
 pub(crate) fn order_fences(v: &ClusterView<'_>) -> Plan {
@@ -36,7 +36,7 @@ pub(crate) fn order_fences(v: &ClusterView<'_>) -> Plan {
     for member in v.all_members().filter(|member| recorded_fence(v.snapshot, member) == 0) {
         let Some((node, on)) = member.node().zip(member.target()) else {
             if !v.snapshot.desired.failover.is_unfenced {
-                plan.fences.insert(member.pod.uid.clone(), FenceOrder::LetClose);
+                plan.fences.insert(member.pod.uid.clone(), FenceOrder::LetTrip);
             }
             continue;
         };
@@ -45,13 +45,13 @@ pub(crate) fn order_fences(v: &ClusterView<'_>) -> Plan {
                 plan.fences.insert(on.uid.clone(), FenceOrder::Arm(fence));
             }
             Decision::Remove => {}
-            Decision::LetClose => {
-                plan.fences.insert(on.uid, FenceOrder::LetClose);
+            Decision::LetTrip => {
+                plan.fences.insert(on.uid, FenceOrder::LetTrip);
                 continue;
             }
         }
         if needs_spec_settings(v, node) {
-            let settings = WriteCondition::of_spec(&v.snapshot.desired).settings();
+            let settings = WriteCondition::from_spec(&v.snapshot.desired).settings();
             let (reason, why) = if is_closed(v, node) {
                 (Reason::Repair, "its fence has tripped")
             } else {
@@ -66,7 +66,7 @@ pub(crate) fn order_fences(v: &ClusterView<'_>) -> Plan {
 /// Whether the node's write settings must be reset to the spec. While reconciliation is paused, only a
 /// tripped fence is reset.
 fn needs_spec_settings(v: &ClusterView<'_>, node: &NodeReport) -> bool {
-    let open = WriteCondition::of_spec(&v.snapshot.desired);
+    let open = WriteCondition::from_spec(&v.snapshot.desired);
     match WriteCondition::in_settings(&node.config) {
         Some(_) if v.snapshot.desired.paused => is_closed(v, node),
         Some(shown) => shown != open,
@@ -88,16 +88,16 @@ fn decide<'a>(
     let Some((_, primary)) = v.primary(member.pod.shard) else {
         // A replica whose primary is missing may be elected, so its fence is decided after the
         // election.
-        return if member.link().is_some() { Decision::LetClose } else { Decision::Remove };
+        return if member.link().is_some() { Decision::LetTrip } else { Decision::Remove };
     };
     if unseen_successor(v, member.pod.shard).is_some() {
-        return Decision::LetClose;
+        return Decision::LetTrip;
     }
     let leads = primary.id == node.id;
     if !leads && !node.slots().is_empty() {
         // The node either does not know yet that it was replaced, or is a second owner with its own
         // slots.
-        return if has_disputed_slots(v, node) { Decision::LetClose } else { Decision::Remove };
+        return if has_disputed_slots(v, node) { Decision::LetTrip } else { Decision::Remove };
     }
     // If one domain hosts most primaries, they can still elect a replica after the operator has
     // replaced them.
@@ -115,7 +115,7 @@ fn decide<'a>(
             return Decision::Remove;
         }
         if copies.unresponsive > 0 || !is_followed(v, member.pod.shard) {
-            return Decision::LetClose;
+            return Decision::LetTrip;
         }
         // The standby leaves arming to the leader, which may still be running.
         if s.leadership == LeadershipState::Standby {
@@ -128,14 +128,14 @@ fn decide<'a>(
     if copies.unresponsive > 0 && domains.is_majority_missing() {
         // The missing majority will elect this node's replica, whose epoch wins unless that majority
         // is itself replaced.
-        return Decision::LetClose;
+        return Decision::LetTrip;
     }
     // There are no takeovers without a majority while reconciliation is paused, so a fence could only
     // do harm.
     if s.desired.paused || s.desired.deleting || !allows_fence(node) {
         return Decision::Remove;
     }
-    let open = WriteCondition::of_spec(&s.desired);
+    let open = WriteCondition::from_spec(&s.desired);
     // With a wide spread, a partitioned primary is in the minority and stops after the node timeout.
     let expires_after_ms = match spread {
         Spread::Wide => Some(u64::from(s.desired.node_timeout_ms())),
@@ -143,7 +143,7 @@ fn decide<'a>(
     };
     Decision::Hold(Fence {
         open,
-        closed: open.closed(needed + copies.joining),
+        tripped: open.tripped(needed + copies.joining),
         expires_after_ms,
         replicated_slot: if leads { None } else { primary.slots().iter().next() },
     })

@@ -409,7 +409,7 @@ fn decide_unproven(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> Dec
     }
     if primary
         .pod
-        .is_some_and(|m| v.snapshot.history.silent_for_ms(&m.pod.uid, v.snapshot.now) < REPORT_AFTER_MS)
+        .is_some_and(|m| v.snapshot.history.unreachable_for_ms(&m.pod.uid, v.snapshot.now) < REPORT_AFTER_MS)
     {
         return Decision::Wait("no response");
     }

@@ -141,7 +141,7 @@ fn stays_while_silent(
         return false;
     }
     primary.peers.get(id).is_some_and(Peer::is_reached)
-        || s.history.silent_for_ms(&member.pod.uid, s.now) < SILENT_MS
+        || s.history.unreachable_for_ms(&member.pod.uid, s.now) < SILENT_MS
 }
 
 /// Whether some node lists a newer owner of all of this primary's slots.

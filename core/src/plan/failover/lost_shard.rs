@@ -223,7 +223,7 @@ fn may_own_slots(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
 }
 
 fn unproven_owner_problem(v: &ClusterView<'_>, m: &Member<'_>, slots: &Slots) -> Option<Blocked> {
-    let silent_ms = v.snapshot.history.silent_for_ms(&m.pod.uid, v.snapshot.now);
+    let silent_ms = v.snapshot.history.unreachable_for_ms(&m.pod.uid, v.snapshot.now);
     if silent_ms <= formation::START_TIMEOUT_MS || v.is_alive(m) {
         return None;
     }

@@ -69,7 +69,7 @@ pub(crate) fn set_role_labels(v: &ClusterView<'_>) -> Plan {
 /// stale or started a full sync.
 fn is_deposed(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     match m.node() {
-        Some(node) => v.snapshot.history.copies.silent_owners.contains(&node.id),
+        Some(node) => v.snapshot.history.copies.unresponsive_owners.contains(&node.id),
         None => m.pod.role_label.is_some(),
     }
 }

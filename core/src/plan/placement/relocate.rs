@@ -29,7 +29,7 @@ pub(crate) fn misplaced_member(v: &ClusterView<'_>) -> Option<Misplaced> {
     // A planned failover would restart a restore or import.
     let is_loading = v.snapshot.recorded.restore.is_some();
     let may_begin =
-        || !is_loading && is_cluster_quiet(v) && !v.snapshot.history.rests_after_refusal(v.snapshot.now);
+        || !is_loading && is_cluster_quiet(v) && !v.snapshot.history.is_in_move_backoff(v.snapshot.now);
     relocation_in_progress(v).or_else(|| if may_begin() { best_relocation(v) } else { None })
 }
 

@@ -38,7 +38,7 @@ fn mark_stale_step(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> Op
     let (primary_id, _) = m.link()?;
     let primary = v.by_id(primary_id)?;
     let why = if forks::blocks_next_sync(m, primary.node()?, &v.snapshot.desired) {
-        if node.modules.allow_sync_beside_keys() {
+        if node.modules.support_async_load() {
             "it needs a full sync but has too little memory for one alongside its existing keys"
         } else {
             "it needs a full sync, which its modules do not allow while it holds keys"

@@ -61,9 +61,9 @@ fn settings_for(
 ) -> BTreeMap<String, String> {
     let mut settings = BTreeMap::new();
     if s.desired.failover.is_safe {
-        let open = WriteCondition::of_spec(&s.desired);
+        let open = WriteCondition::from_spec(&s.desired);
         let fence = sets.iter().map(|set| set.fence_of(&node.id)).max().unwrap_or(0);
-        settings = if fence > 0 { open.closed(fence.into()) } else { open }.settings();
+        settings = if fence > 0 { open.tripped(fence.into()) } else { open }.settings();
     }
     if s.desired.has_journal() && !sets.is_empty() {
         let others = sets.iter().flat_map(|set| &set.members).filter(|(id, _)| **id != node.id);

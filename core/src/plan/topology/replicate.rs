@@ -103,7 +103,8 @@ fn awaits_address(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> boo
 /// Hostnames take up to 1.6 s to propagate. After a timeout, the node replicates anyway, because
 /// redundancy matters more than the hostname.
 fn is_discoverable(v: &ClusterView<'_>, node: &NodeReport) -> bool {
-    node.uptime_ms > HOST_NAME_TIMEOUT_MS || (node.refers_to_names() && host_names::is_known_by_name(v, node))
+    node.uptime_ms > HOST_NAME_TIMEOUT_MS
+        || (node.redirects_by_hostname() && host_names::is_known_by_name(v, node))
 }
 
 /// The uptime after which a node may replicate without a hostname, in milliseconds.

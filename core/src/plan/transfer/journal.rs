@@ -66,7 +66,7 @@ fn why_obsolete(v: &ClusterView<'_>, pod: &TransferPod) -> Option<&'static str> 
         None if has_different_settings(pod, &journal_fingerprint(s, settings)) => {
             Some("its settings have changed")
         }
-        None if has_fallen_silent(v) => Some("it has stopped responding"),
+        None if has_stopped_responding(v) => Some("it has stopped responding"),
         None if cannot_find_primaries(v, pod) => Some("it cannot find all primaries"),
         None => None,
     }
@@ -74,9 +74,9 @@ fn why_obsolete(v: &ClusterView<'_>, pod: &TransferPod) -> Option<&'static str> 
 
 /// Whether the journal Pod has stopped responding. A Pod that has never responded does not count,
 /// because it may only be unreachable from the operator.
-fn has_fallen_silent(v: &ClusterView<'_>) -> bool {
+fn has_stopped_responding(v: &ClusterView<'_>) -> bool {
     let contact = v.snapshot.kubernetes.transfers.contact.as_ref();
-    contact.is_some_and(JournalContact::has_fallen_silent)
+    contact.is_some_and(JournalContact::has_stopped_responding)
 }
 
 fn cannot_find_primaries(v: &ClusterView<'_>, pod: &TransferPod) -> bool {

@@ -217,9 +217,9 @@ fn is_backing_off(v: &ClusterView<'_>, record: &RestoreRecord, layout: &ClosedLa
     let retry_at = if has_outdated_pods(v, layout) {
         // The new Pods may fix the failure, so the spec change does not reset the backoff until they
         // are in place.
-        run.repeated_at_the_latest()
+        run.retry_deadline()
     } else {
-        run.repeated_at(v.snapshot.desired.generation)
+        run.retry_at(v.snapshot.desired.generation)
     };
     retry_at.is_some_and(|at| v.snapshot.now < at)
 }

@@ -60,7 +60,7 @@ impl NodeMetrics {
     pub fn add_node(&mut self, member: Option<&NodeLabels>, info: &str, cluster: &str) {
         // Valkey 9.1 repeats CLUSTER INFO in INFO.
         let Ok(info) = Info::parse(&[info, "\n", cluster].concat()) else {
-            return self.add_silent(member);
+            return self.add_unresponsive(member);
         };
         let role = info.get("role").filter(|role| ["master", "slave"].contains(role)).unwrap_or_default();
         let own = member.map(|member| identity_labels(member, role)).unwrap_or_default();
@@ -74,7 +74,7 @@ impl NodeMetrics {
     }
 
     /// Adds an unresponsive node, whose role is unknown.
-    pub fn add_silent(&mut self, member: Option<&NodeLabels>) {
+    pub fn add_unresponsive(&mut self, member: Option<&NodeLabels>) {
         self.page.add(&UP, &member.map(|member| identity_labels(member, "")).unwrap_or_default(), 0.0);
     }
 

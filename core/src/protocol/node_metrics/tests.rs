@@ -159,7 +159,7 @@ fn basic_sections_cover_basic_metrics() {
 #[test]
 fn handles_unresponsive_and_unlabelled_nodes() {
     let mut page = NodeMetrics::new(Detail::Basic);
-    page.add_silent(Some(&member("a")));
+    page.add_unresponsive(Some(&member("a")));
     page.add_node(Some(&member("b")), "role:king\r\nused_memory:7\r\n", "");
     page.add_node(Some(&member("c")), &"\n".repeat(30_000), "");
     let text = page.text();

@@ -109,7 +109,7 @@ pub fn has_external_services(kubernetes: &KubernetesState) -> bool {
 /// peer.
 fn has_external_names(key: &ClusterKey, nodes: &[&NodeReport]) -> bool {
     let mut read_lists = BTreeSet::new();
-    nodes.iter().filter(|node| node.refers_to_names()).any(|node| {
+    nodes.iter().filter(|node| node.redirects_by_hostname()).any(|node| {
         let mut listed = node.peers.lines().values().filter_map(|peer| peer.endpoint.as_deref());
         node.endpoint().is_some_and(|own| is_external_name(key, &own.host))
             || (read_lists.insert(node.peers.list_identity())

@@ -8,7 +8,9 @@ use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde_json::{Value, json};
 
-use crate::model::addresses::external::{External, KnownAddress, PresentService, ServiceKind, ServiceTarget};
+use crate::model::addresses::external::{
+    ExistingService, External, KnownAddress, ServiceKind, ServiceTarget,
+};
 use crate::model::addresses::{Holder, Route};
 use crate::model::tls_mode::{CLIENT_PORT, SEPARATE_TLS_PORT};
 use crate::model::{Desired, KubernetesState, Metadata, NodeId, Phase, Shard, Snapshot};
@@ -82,7 +84,7 @@ pub fn publishes_unready(
     route: Option<&Route>,
 ) -> bool {
     if target == ServiceTarget::AnyMember {
-        return state.is_deserted();
+        return state.has_lost_all_ready_members();
     }
     let Some((shard, index)) = target.selected_place(route) else { return false };
     let Some(pod) = state.pods.get(&labels::pod_name(cluster, shard, index)) else { return true };
@@ -223,7 +225,7 @@ pub fn observed_service(
     target: ServiceTarget,
     live: &Service,
     state: &KubernetesState,
-) -> PresentService {
+) -> ExistingService {
     let kind = service_kind(live);
     let port = match kind {
         ServiceKind::ClusterIp => Some(CLIENT_PORT),
@@ -234,7 +236,7 @@ pub fn observed_service(
     let route = recorded_route(live);
     let publish_all = live.spec.as_ref().and_then(|spec| spec.publish_not_ready_addresses).unwrap_or(false);
     let wanted = build_node_service(desired, target, (kind, route.as_ref()), publish_all);
-    PresentService {
+    ExistingService {
         kind,
         port: port.filter(|_| !terminating),
         is_current: !has_drifted(&wanted, live),

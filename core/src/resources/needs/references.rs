@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::{Container, Pod, Volume};
 use crate::model::Desired;
 use crate::model::acl::Passwords;
 use crate::model::advice::Advice;
-use crate::model::transfer::{SecretNeed, SecretUse, Work};
+use crate::model::transfer::{RequiredSecret, SecretUse, Work};
 use crate::resources::labels;
 
 /// The required keys in the TLS Secret.
@@ -144,7 +144,7 @@ pub(super) fn with_transfer_keys(mut references: Vec<Reference>, work: &Work) ->
 }
 
 /// Returns what to tell users if a Secret that the storage requires does not exist.
-pub(crate) fn missing_storage_secret(need: &SecretNeed<'_>) -> Advice {
+pub(crate) fn missing_storage_secret(need: &RequiredSecret<'_>) -> Advice {
     let name = need.name;
     if need.purpose == SecretUse::Encryption {
         return Advice::new(

@@ -65,7 +65,7 @@ pub fn worker_from_node(n: &Node, template: &Template) -> Worker {
         ready_since: changed_at.filter(|_| ready),
         unreachable_since: lost.map(|_| changed_at.unwrap_or_default()),
         avoid: spec.taints.iter().flatten().any(|t| AVOIDED.contains(&t.key.as_str())) || has_soft_taint,
-        is_of_karpenter: labels.contains_key(NODE_POOL),
+        is_karpenter_managed: labels.contains_key(NODE_POOL),
         capacity: fit::member_capacity(n, &template.resources),
         out_of_service: spec.taints.iter().flatten().any(|t| t.key == OUT_OF_SERVICE),
         excluded_by,

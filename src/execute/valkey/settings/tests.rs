@@ -7,7 +7,7 @@ use testkit::valkey::real_programs;
 use crate::execute::valkey::tests::World;
 use crate::execute::valkey::{AppliedValues, ConnectOptions};
 use crate::model::valkey_config::{
-    CLUSTER_DATABASES, is_in_effect, is_live, is_live_on, is_read_once, stored_refusal,
+    CLUSTER_DATABASES, is_in_effect, is_live, is_live_on, is_reported_immutable, stored_refusal,
 };
 use crate::model::{Memory, NodeReport, NodeStep, Outcome, Slots, Version};
 use crate::observe::valkey::read_report;
@@ -114,7 +114,7 @@ async fn check_startup_only_settings(w: &World) {
         let is_known = key != CLUSTER_DATABASES || node.version >= Version::new(9, 0, 0);
         assert_eq!(node.config.contains_key(key), is_known, "{key}");
         let once = is_known && !is_live_on(key, node.version);
-        assert_eq!(is_read_once(&node, key, &applied), once, "{key}");
+        assert_eq!(is_reported_immutable(&node, key, &applied), once, "{key}");
         assert!(!is_live(key));
     }
 }

@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use valkey_cluster_operator::model::addresses::announcement::address_in;
 use valkey_cluster_operator::model::addresses::external::{
-    KnownAddress, PresentService, ServiceKind, ServiceState, ServiceTarget,
+    ExistingService, KnownAddress, ServiceKind, ServiceState, ServiceTarget,
 };
 use valkey_cluster_operator::model::addresses::{Addresses, Route};
 use valkey_cluster_operator::model::{Shard, Snapshot};
@@ -21,7 +21,7 @@ use crate::sim::world::World;
 impl World {
     /// Adds the Services to the snapshot.
     pub(crate) fn observe_services(&self, s: &mut Snapshot) {
-        let observed = |target, service: &Service| PresentService {
+        let observed = |target, service: &Service| ExistingService {
             kind: ServiceKind::ClusterIp,
             port: Some(6379),
             is_current: true,

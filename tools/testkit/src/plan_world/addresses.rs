@@ -3,7 +3,7 @@
 use valkey_cluster_core::model::addresses::activity::{Activity, ClientSample};
 use valkey_cluster_core::model::addresses::announcement::{HOST_NAME, address_settings};
 use valkey_cluster_core::model::addresses::external::{
-    PresentService, ServiceKind, ServiceState, ServiceTarget,
+    ExistingService, ServiceKind, ServiceState, ServiceTarget,
 };
 use valkey_cluster_core::model::addresses::history::{Announced, PrimaryRecord, Visit};
 use valkey_cluster_core::model::addresses::probes::Probe;
@@ -64,7 +64,7 @@ fn add_service(s: &mut Snapshot, target: ServiceTarget) {
     let present = s.kubernetes.services.get(&target).and_then(ServiceState::present).cloned();
     let service = present.unwrap_or_else(|| served(target, ServiceKind::ClusterIp));
     let route = service.route.clone().or(Some(Route { to, holder }));
-    s.kubernetes.services.insert(target, ServiceState::Present(PresentService { route, ..service }));
+    s.kubernetes.services.insert(target, ServiceState::Present(ExistingService { route, ..service }));
 }
 
 /// Applies one word of an `address` line.
@@ -183,7 +183,7 @@ fn route(s: &mut Snapshot, target: ServiceTarget) -> Result<&mut Route, String> 
     service(s, target)?.route.as_mut().ok_or_else(|| "it has no route".to_owned())
 }
 
-fn service(s: &mut Snapshot, target: ServiceTarget) -> Result<&mut PresentService, String> {
+fn service(s: &mut Snapshot, target: ServiceTarget) -> Result<&mut ExistingService, String> {
     match s.kubernetes.services.get_mut(&target) {
         Some(ServiceState::Present(service)) => Ok(service),
         _ => Err("no such Service".to_owned()),

@@ -189,7 +189,7 @@ fn machine(s: &mut Snapshot, name: &str, word: &str) -> Done {
         "back" => entry.ready_since = Some(Moment(NOW - parse::<i64>(value)?)),
         "lost" => entry.unreachable_since = Some(Moment(NOW - parse::<i64>(value)?)),
         "out-of-service" => entry.out_of_service = true,
-        "karpenter" => entry.is_of_karpenter = true,
+        "karpenter" => entry.is_karpenter_managed = true,
         "shunned" => entry.avoid = true,
         "room" => entry.capacity = Some(parse(value)?),
         // selector=<label>=<value>: the spec asks for this label, and the worker does not have it

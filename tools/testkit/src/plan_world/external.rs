@@ -3,7 +3,7 @@
 use valkey_cluster_core::model::acl::{Passwords, User, expected_line};
 use valkey_cluster_core::model::addresses::endpoint::Endpoint;
 use valkey_cluster_core::model::addresses::external::{
-    CLIENT_PORTS_SINCE, External, ExternalMode, PresentService, ServiceKind, ServiceState, ServiceTarget,
+    CLIENT_PORTS_SINCE, ExistingService, External, ExternalMode, ServiceKind, ServiceState, ServiceTarget,
 };
 use valkey_cluster_core::model::{EffectiveSpec, NodeReport, Observed, Snapshot};
 use valkey_cluster_core::plan::analysis::addresses::services::wanted_services;
@@ -91,13 +91,13 @@ fn close_default_user(s: &mut Snapshot) {
 }
 
 /// Returns a Service with an address. Its node port is 30000 + 10 × shard + index.
-pub(super) fn served(target: ServiceTarget, kind: ServiceKind) -> PresentService {
+pub(super) fn served(target: ServiceTarget, kind: ServiceKind) -> ExistingService {
     let port = match (kind, target) {
         (ServiceKind::NodePort, ServiceTarget::Member(shard, index)) => 30000 + 10 * shard.0 + index,
         (ServiceKind::NodePort, ServiceTarget::AnyMember) => 31000,
         _ => 6379,
     };
-    PresentService {
+    ExistingService {
         kind,
         port: Some(port),
         is_current: true,
@@ -151,11 +151,11 @@ pub(super) fn service(s: &mut Snapshot, at: &str, word: &str) -> Done {
         ("absent", "") => ServiceState::Absent,
         ("foreign", "") => ServiceState::Foreign(format!("Service {at} is managed by Helm")),
         ("served", "") => ServiceState::Present(usual),
-        ("pending", "") => ServiceState::Present(PresentService { port: None, ..usual }),
-        ("port", port) => ServiceState::Present(PresentService { port: Some(parse(port)?), ..usual }),
-        ("outdated", "") => ServiceState::Present(PresentService { is_current: false, ..usual }),
+        ("pending", "") => ServiceState::Present(ExistingService { port: None, ..usual }),
+        ("port", port) => ServiceState::Present(ExistingService { port: Some(parse(port)?), ..usual }),
+        ("outdated", "") => ServiceState::Present(ExistingService { is_current: false, ..usual }),
         ("terminating", "") => {
-            ServiceState::Present(PresentService { port: None, terminating: true, ..usual })
+            ServiceState::Present(ExistingService { port: None, terminating: true, ..usual })
         }
         _ => return Err(format!("unknown word {word:?}")),
     };

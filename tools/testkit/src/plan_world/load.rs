@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use valkey_cluster_core::model::balance::{
-    BalanceRecord, BalanceSettings, LOOKS, Layout, LayoutPurpose, Load, LoadObservation, Measure, PerSlot,
-    SizeObservation, covers_all_slots_once,
+    BalanceRecord, BalanceSettings, Layout, LayoutPurpose, Load, LoadObservation, Measure, PerSlot,
+    SAMPLES_PER_WINDOW, SizeObservation, covers_all_slots_once,
 };
 use valkey_cluster_core::model::valkey_config::SLOT_STATISTICS;
 use valkey_cluster_core::model::{Observed, SLOTS, Shard, Slots, Snapshot};
@@ -56,7 +56,7 @@ pub(super) fn load(s: &mut Snapshot, what: &str, words: &[&str]) -> Done {
     match (what, words) {
         ("weights", _) => {
             load.weights = changed(&load.weights, words)?;
-            load.looks = vec![load.weights.by_shard(&owners); LOOKS];
+            load.looks = vec![load.weights.by_shard(&owners); SAMPLES_PER_WINDOW];
             (load.by, load.owners) = (by, owners);
         }
         ("bytes", _) => load.bytes = changed(&load.bytes, words)?,

@@ -60,7 +60,7 @@ pub(super) fn past(s: &mut Snapshot, words: &[&str]) -> Done {
             s.history.copies.measured = Some(MeasuredSync { bytes: parse(bytes)?, ms: parse(ms)? });
         }
         ["stalled", source, target] => stall(s, place(source)?, place(target)?),
-        ["deposed", at] => drop(s.history.copies.silent_owners.insert(id_at(at)?)),
+        ["deposed", at] => drop(s.history.copies.unresponsive_owners.insert(id_at(at)?)),
         ["behind", at] => drop(s.history.copies.behind.insert(id_at(at)?)),
         ["failures", at, count, text] => {
             let attempts =

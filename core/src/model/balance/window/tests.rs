@@ -4,7 +4,7 @@ const SETTINGS: BalanceSettings =
     BalanceSettings { by: Measure::Traffic, is_automatic: true, tolerance_percent: 25, window_ms: 300_000 };
 
 /// Returns a sample of two idle shards with one 100-byte key per slot.
-fn idle(seconds: u64) -> Look {
+fn idle(seconds: u64) -> LoadSample {
     let reading = |shard: u16| Reading {
         node: NodeId::new(format!("n{shard}")),
         at_us: seconds * 1_000_000,
@@ -19,18 +19,18 @@ fn idle(seconds: u64) -> Look {
     (0..2).map(|shard| (Shard(shard), reading(shard))).collect()
 }
 
-fn reading(sample: &mut Look, shard: u16) -> &mut Reading {
+fn reading(sample: &mut LoadSample, shard: u16) -> &mut Reading {
     sample.get_mut(&Shard(shard)).unwrap()
 }
 
 /// Returns a sample in which slot 7's traffic counter is `bytes`.
-fn traffic(seconds: u64, bytes: u64) -> Look {
+fn traffic(seconds: u64, bytes: u64) -> LoadSample {
     let mut sample = idle(seconds);
     reading(&mut sample, 0).slots[7].network_bytes = Some(bytes);
     sample
 }
 
-fn after(by: Measure, looks: impl IntoIterator<Item = Look>) -> LoadWindow {
+fn after(by: Measure, looks: impl IntoIterator<Item = LoadSample>) -> LoadWindow {
     let mut window = LoadWindow::new(by);
     for sample in looks {
         window.record(Some(sample));
@@ -116,7 +116,7 @@ fn measures_only_memory_without_slot_stats() {
 
 #[test]
 fn incomparable_samples_restart_window() {
-    type Change = fn(&mut Look);
+    type Change = fn(&mut LoadSample);
     let changes: [(&str, Change); 6] = [
         ("a failover", |sample| reading(sample, 1).node = NodeId::new("other")),
         ("a reset", |sample| reading(sample, 0).slots[7].network_bytes = Some(1)),
@@ -156,7 +156,7 @@ fn maximum_counters_do_not_overflow() {
     reading(&mut sample, 0).slots[7].keys = u64::MAX;
     let load = after(Measure::Traffic, [idle(0), sample]).load().unwrap();
     assert_eq!((load.weights.of(7), load.bytes.of(7)), (u64::MAX, u64::MAX));
-    assert_eq!(load.looks_above(Shard(0), 25), 1);
+    assert_eq!(load.samples_above(Shard(0), 25), 1);
 }
 
 #[test]

@@ -64,7 +64,7 @@ impl Catalog {
 
     /// Returns a warning if the same cluster has newer backups than the backup named in the spec. The
     /// name may be left over from an earlier recovery.
-    pub fn passed_over(&self, chosen: &Backup) -> Option<String> {
+    pub fn newer_backups_warning(&self, chosen: &Backup) -> Option<String> {
         let mut later = self.newest_first().take_while(|backup| backup.name != chosen.name);
         let newest = &later.find(|backup| backup.has_name_of(&chosen.cluster))?.name;
         Some(format!(

@@ -349,7 +349,7 @@ impl Recorder {
     /// Whether all slots are being recorded and can be recovered by replaying from the newest snapshot.
     pub fn is_whole(&self) -> bool {
         self.followed_slots().is_all()
-            && self.flaw_of_base().is_none()
+            && self.base_problem().is_none()
             && self.stale_primaries().is_empty()
             && self.serving().all(|track| self.is_reached(&track.id))
     }
@@ -357,12 +357,12 @@ impl Recorder {
     /// Whether a new snapshot is needed to make some primary's writes restorable. A gap only counts
     /// once a closed segment records it.
     pub fn needs_snapshot(&self) -> bool {
-        self.flaw_of_base().is_some()
+        self.base_problem().is_some()
             || self.serving().any(|track| track.is_settled && !self.is_reached(&track.id))
     }
 
     /// Returns why a refill could not use the newest snapshot, regardless of its offsets.
-    pub fn flaw_of_base(&self) -> Option<&'static str> {
+    pub fn base_problem(&self) -> Option<&'static str> {
         let base = self.base.as_ref()?;
         if !self.can_decrypt(&base.start) {
             Some("a key that the newest backup needs is no longer in the encryption Secret")

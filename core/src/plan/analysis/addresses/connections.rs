@@ -4,7 +4,7 @@
 //! already connected to reuses that connection, and would be redirected forever.
 
 use crate::model::addresses::external::ServiceTarget;
-use crate::model::addresses::history::{PATIENCE_MS, Visit, WATCH_MS};
+use crate::model::addresses::history::{SERVICE_TIMEOUT_MS, Visit, WATCH_MS};
 use crate::model::{Moment, NodeId, NodeReport, Shard, Snapshot};
 use crate::plan::analysis::addresses;
 use crate::plan::analysis::members::is_retired;
@@ -47,7 +47,7 @@ pub(crate) fn visits<'a>(
 /// Returns when a new route should have propagated to all workers, given that it started working for
 /// the operator at `ended`.
 pub(crate) fn propagation_deadline(v: &ClusterView<'_>, ended: Moment) -> Moment {
-    ended.plus_ms(v.snapshot.desired.access.min_reachable_ms.min(PATIENCE_MS))
+    ended.plus_ms(v.snapshot.desired.access.min_reachable_ms.min(SERVICE_TIMEOUT_MS))
 }
 
 /// Returns the Services whose clients may be stuck on this member, each with the time its route
@@ -106,7 +106,7 @@ pub(crate) fn is_still_routed_to(v: &ClusterView<'_>, member: &Member<'_>, node:
     let is_in_use = |(_, visit)| match visit {
         Visit::Open(_) => true,
         Visit::Ended(at) => {
-            s.now < propagation_deadline(v, at) || (s.now.since(at) < PATIENCE_MS && may_have_clients)
+            s.now < propagation_deadline(v, at) || (s.now.since(at) < SERVICE_TIMEOUT_MS && may_have_clients)
         }
     };
     node.slots().is_empty() && has_other && visits(v, &node.id).any(is_in_use)

@@ -146,7 +146,7 @@ pub(crate) fn first_obstacle(v: &ClusterView<'_>, external: &External) -> Option
 fn can_begin(v: &ClusterView<'_>, external: &External) -> bool {
     let targets = v.responding().filter_map(|(m, _)| target_of(v, m));
     host_names::are_in_use(v)
-        && v.responding().all(|(m, node)| node.refers_to_names() || m.is_unused())
+        && v.responding().all(|(m, node)| node.redirects_by_hostname() || m.is_unused())
         && is_certified(v)
         && first_obstacle(v, external).is_none()
         && targets.chain([ServiceTarget::AnyMember]).all(|target| port_of(v, external, target).is_some())

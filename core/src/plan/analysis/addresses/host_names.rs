@@ -44,7 +44,7 @@ pub(crate) fn name_verdict(v: &ClusterView<'_>, target: ServiceTarget) -> Verdic
 
 /// Whether any node redirects clients to hostnames.
 pub(crate) fn are_in_use(v: &ClusterView<'_>) -> bool {
-    v.responding().any(|(_, n)| n.refers_to_names())
+    v.responding().any(|(_, n)| n.redirects_by_hostname())
 }
 
 /// Returns the domain of the internal hostnames that clients are currently redirected to.
@@ -53,7 +53,7 @@ pub(crate) fn domain_in_use<'a>(v: &ClusterView<'a>) -> Option<&'a str> {
         let name = n.config.get(HOST_NAME).filter(|name| !is_external_name(&v.snapshot.desired.key, name))?;
         Some(name.split_once('.')?.1)
     };
-    v.responding().filter(|(_, n)| n.refers_to_names()).find_map(domain)
+    v.responding().filter(|(_, n)| n.redirects_by_hostname()).find_map(domain)
 }
 
 /// Whether every node's certificate covers the hostnames in the spec.
@@ -71,7 +71,7 @@ pub(crate) fn are_certified(v: &ClusterView<'_>) -> bool {
 pub(crate) fn needs_switch(v: &ClusterView<'_>, by_name: bool, m: &Member<'_>, n: &NodeReport) -> bool {
     v.snapshot.recorded.formation_complete
         && n.config.contains_key(ENDPOINT_TYPE)
-        && n.refers_to_names() != by_name
+        && n.redirects_by_hostname() != by_name
         && !m.is_unused()
 }
 
@@ -95,7 +95,7 @@ pub(crate) fn has_all_names(v: &ClusterView<'_>, list: &PeerList<'_>) -> bool {
 pub(crate) fn is_known_by_name(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     let itself = |list: &PeerList<'_>| matches!(list.holders.as_slice(), [(_, only)] if only.id == node.id);
     let needs_name =
-        |list: &&PeerList<'_>| !itself(list) && list.holders.iter().any(|(_, n)| n.refers_to_names());
+        |list: &&PeerList<'_>| !itself(list) && list.holders.iter().any(|(_, n)| n.redirects_by_hostname());
     v.snapshot.desired.host_names.is_none()
         || v.peer_lists()
             .iter()

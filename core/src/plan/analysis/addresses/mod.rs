@@ -115,7 +115,7 @@ fn has_mismatched_index(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
 
 fn has_names(v: &ClusterView<'_>, shard: Shard) -> bool {
     v.snapshot.desired.host_names.is_some()
-        || v.members(shard).iter().filter_map(Member::node).any(NodeReport::refers_to_names)
+        || v.members(shard).iter().filter_map(Member::node).any(NodeReport::redirects_by_hostname)
 }
 
 /// Whether the only address that the member can keep permanently is the one named after its Pod, because DNS

@@ -2,7 +2,7 @@
 
 use super::external;
 use crate::model::NodeReport;
-use crate::model::addresses::history::PATIENCE_MS;
+use crate::model::addresses::history::SERVICE_TIMEOUT_MS;
 use crate::plan::analysis::addresses::{self, Address, Fit};
 use crate::plan::analysis::members::is_retired;
 use crate::view::{ClusterView, Member};
@@ -17,8 +17,8 @@ pub(crate) fn unsettled_ms(v: &ClusterView<'_>, node: &NodeReport) -> i64 {
 /// long as other nodes are still getting theirs.
 pub(crate) fn is_overdue(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     let progress_at = v.snapshot.history.clients.progress_at;
-    unsettled_ms(v, node) >= PATIENCE_MS
-        && progress_at.is_none_or(|at| v.snapshot.now.since(at) >= PATIENCE_MS)
+    unsettled_ms(v, node) >= SERVICE_TIMEOUT_MS
+        && progress_at.is_none_or(|at| v.snapshot.now.since(at) >= SERVICE_TIMEOUT_MS)
 }
 
 /// Returns how long the node has been announcing its current address and endpoint, in milliseconds.
@@ -35,7 +35,7 @@ fn announced_ms(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> 
 /// Whether the node's announced address has propagated to all its peers, or has had enough time to.
 pub(crate) fn is_address_known(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> bool {
     v.peer_lists().lines_about(&node.id).all(|line| line.handshake || line.announced == node.announced_ip())
-        || announced_ms(v, member, node) >= PATIENCE_MS
+        || announced_ms(v, member, node) >= SERVICE_TIMEOUT_MS
 }
 
 /// Whether clients that discover the member get a stable address for it, where one is required.
@@ -59,7 +59,7 @@ fn awaits_regular_address(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeR
     let mut regular = addresses::of_shard(v, member.pod.shard)
         .filter(|address| addresses::fit(v, member, address.index) == Fit::Permanent);
     addresses::is_at_spare(v, member)
-        && announced_ms(v, member, node) < PATIENCE_MS
+        && announced_ms(v, member, node) < SERVICE_TIMEOUT_MS
         && regular.any(is_becoming_free)
 }
 

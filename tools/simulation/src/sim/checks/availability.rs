@@ -57,7 +57,7 @@ impl World {
         if self.resource.desired.failover.is_safe || has_recorded_fences {
             return Vec::new();
         }
-        let configured = WriteCondition::of_spec(&self.resource.desired).replicas;
+        let configured = WriteCondition::from_spec(&self.resource.desired).replicas;
         let is_tripped = |node: &&Node| {
             WriteCondition::in_settings(&node.config).is_some_and(|current| current.replicas > configured)
         };

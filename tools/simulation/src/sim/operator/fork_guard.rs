@@ -176,7 +176,7 @@ impl World {
                 task.state.allows_sync = allows;
             }
             Action::Arm if self.mutant != Mutant::Protection(FAIL_SAFE) => {
-                task.switch_at = Some(now + Owner::Operator.fuse_s().cast_signed() * 1000);
+                task.switch_at = Some(now + Owner::Operator.switch_timeout_s().cast_signed() * 1000);
             }
             Action::Arm | Action::Disarm => task.switch_at = None,
             Action::EndCopy => self.valkey.end_copy(id, self.now),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use valkey_cluster_operator::model::balance::{
-    LoadObservation, LoadWindow, Look, PerSlot, Reading, SizeObservation, SizeSurvey,
+    LoadObservation, LoadSample, LoadWindow, PerSlot, Reading, SizeObservation, SizeSurvey,
 };
 use valkey_cluster_operator::model::{Observed, Pod, Snapshot};
 
@@ -76,7 +76,7 @@ impl World {
 
     /// Reads the counters of the primaries found by the last pass. Returns `None` unless all of them
     /// respond.
-    fn read_primaries(&self, watch: &LoadWatch) -> Option<Look> {
+    fn read_primaries(&self, watch: &LoadWatch) -> Option<LoadSample> {
         watch.primaries.iter().map(|(shard, ip)| Some((*shard, self.read_primary(*ip)?))).collect()
     }
 

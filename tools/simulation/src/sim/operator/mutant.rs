@@ -125,7 +125,7 @@ impl Mutant {
             }
             Mutant::Protection(DEPOSED) => {
                 let mut forgetful = s();
-                forgetful.history.copies.silent_owners.clear();
+                forgetful.history.copies.unresponsive_owners.clear();
                 as_if(forgetful)
             }
             Mutant::None | Mutant::Admission(_) | Mutant::Guard(_) | Mutant::Protection(_) => {

@@ -143,7 +143,7 @@ impl World {
                 });
                 let answers: BTreeMap<PodUid, ProbeResult> = answers.collect();
                 let shards = ShardMembership::new(pods.values(), self.resource.desired.copies());
-                let long = |uid: &PodUid| past.silent_for_ms(uid, self.moment()) >= UNREACHABLE_MS;
+                let long = |uid: &PodUid| past.unreachable_for_ms(uid, self.moment()) >= UNREACHABLE_MS;
                 let second = looks.second_round(&first, &answers, &shards, long);
                 let more =
                     second.whole.iter().map(|uid| (uid.clone(), self.answer(at[uid].0, located, false)));

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use valkey_cluster_operator::model::fence::{
-    CLOSES_AFTER_MS, FenceOrder, HOLD_MS, LAST_WAIT_MS, LastContact, RENEWAL_MS,
+    FenceOrder, HOLD_MS, LAST_WAIT_MS, LastContact, RENEWAL_MS, TRIPS_AFTER_MS,
 };
 use valkey_cluster_operator::model::{LeadershipState, NodeId, PodUid, WorkerName};
 
@@ -197,7 +197,7 @@ impl World {
         for (id, armed) in renewed {
             self.valkey.get_mut(&id).fence_renewed_at = Some(self.now);
             let old = self.processes[number].fences.insert(id.clone(), armed);
-            if old.is_some_and(|old| self.now - old.renewed_at >= ticks(CLOSES_AFTER_MS.cast_signed())) {
+            if old.is_some_and(|old| self.now - old.renewed_at >= ticks(TRIPS_AFTER_MS.cast_signed())) {
                 self.valkey.get_mut(&id).config.extend(armed.fence.open.settings());
             }
         }
@@ -207,13 +207,13 @@ impl World {
     fn run_fences(&mut self, number: usize) {
         for (id, armed) in &mut self.processes[number].fences {
             let Some(node) = self.valkey.nodes.get_mut(id) else { continue };
-            let trips_at = armed.renewed_at + ticks(CLOSES_AFTER_MS.cast_signed());
+            let trips_at = armed.renewed_at + ticks(TRIPS_AFTER_MS.cast_signed());
             if node.is_blocked() && self.now <= trips_at {
                 // A blocked node cannot start the fence's final wait, so the fence trips later.
                 armed.renewed_at =
-                    armed.renewed_at.max(self.now - ticks((CLOSES_AFTER_MS - LAST_WAIT_MS).cast_signed()));
+                    armed.renewed_at.max(self.now - ticks((TRIPS_AFTER_MS - LAST_WAIT_MS).cast_signed()));
             } else if self.now == trips_at {
-                node.config.extend(armed.fence.closed.settings());
+                node.config.extend(armed.fence.tripped.settings());
             } else if armed
                 .fence
                 .expires_after_ms
@@ -229,13 +229,13 @@ impl World {
             return;
         }
         let is_waiting =
-            |armed: &ArmedFence| self.now - armed.renewed_at < ticks(CLOSES_AFTER_MS.cast_signed());
+            |armed: &ArmedFence| self.now - armed.renewed_at < ticks(TRIPS_AFTER_MS.cast_signed());
         let reached = self.valkey.nodes.values().filter(|node| self.talks_to(&self.processes[number], node));
         let read = reached.map(|node| {
             let is_armed = self.processes.iter().any(|any| any.fences.get(&node.id).is_some_and(is_waiting));
             // A monitor cannot distinguish a client blocked in `BLPOP` from an armed fence.
             let is_renewed =
-                node.fence_renewed_at.is_some_and(|at| self.now - at < ticks(CLOSES_AFTER_MS.cast_signed()));
+                node.fence_renewed_at.is_some_and(|at| self.now - at < ticks(TRIPS_AFTER_MS.cast_signed()));
             let was_armed = is_armed || (is_renewed && self.valkey.has_blocked_clients);
             (node.uid.clone(), LastContact { was_armed, changes: node.write_history.changes })
         });

@@ -239,7 +239,7 @@ impl<'w> Canonicalizer<'w> {
             let failures = o.failures_until.map_or(0, |t| (t - now).max(0));
             let tried = if failures > 0 { format!("{:?}", o.history.failures) } else { String::new() };
             let next = o.next_pass - now;
-            let deposed: Vec<_> = p.copies.silent_owners.iter().map(|id| self.id(id)).collect();
+            let deposed: Vec<_> = p.copies.unresponsive_owners.iter().map(|id| self.id(id)).collect();
             let _ = write!(
                 self.out,
                 "op {next}{deposed:?}{changes:?}{synced:?}{silent:?}{missing:?}{applied:?}{failures}{tried}|"
