@@ -14,11 +14,11 @@ use crate::model::balance::{
 };
 use crate::model::event::EventNote;
 use crate::plan::algorithms::balance::{
-    BalanceRemedy, Imbalance, clear_remedy, imbalance, imbalance_lingers, round_layout,
+    BalanceRemedy, Imbalance, clear_remedy, imbalance, imbalance_persists, round_layout,
 };
 use crate::plan::algorithms::slot_moves::{SlotMove, moves_between};
 use crate::plan::analysis::shards::balance_record;
-use crate::plan::analysis::slot_ownership::has_even_numbers;
+use crate::plan::analysis::slot_ownership::has_even_slot_counts;
 use crate::plan::analysis::statistics::why_not_measurable;
 
 /// A shard stays in the condition message while it has at least this percentage of the busiest shard's
@@ -28,7 +28,8 @@ const SIMILAR_PERCENT: u64 = 80;
 /// Returns `status.balance` after this pass. If `spec.balance` is removed, the record is kept until
 /// slots are evenly spread again, so that a restarted operator knows why they need to move.
 pub(super) fn balance_status(health: &Health<'_, '_>) -> Option<BalanceStatus> {
-    let former = || health.view.snapshot.recorded.balance.as_ref().filter(|_| !has_even_numbers(health.view));
+    let former =
+        || health.view.snapshot.recorded.balance.as_ref().filter(|_| !has_even_slot_counts(health.view));
     let record = newest_record(health).or_else(former)?;
     Some(BalanceStatus {
         layout: record.layout.values().map(ToString::to_string).collect(),
@@ -88,7 +89,8 @@ pub(super) fn unbalanced(
     let reported = before.and(previous).map(|status| &status.reported);
     let (last_shard, last_slot) = reported.map_or((None, None), |last| (last.busiest_shard, last.hot_slot));
     let Some(Imbalance { shard, remedy }) = imbalance(facts) else {
-        let kept = before.filter(|c| c.reason != condition_reason::NO_STATISTICS && imbalance_lingers(facts));
+        let kept =
+            before.filter(|c| c.reason != condition_reason::NO_STATISTICS && imbalance_persists(facts));
         return kept.map(|c| Unbalanced {
             reason: c.reason.clone(),
             message: c.message.clone(),

@@ -4,7 +4,7 @@ use super::health::Health;
 use super::types::short_list;
 use crate::model::writes::{MIN_REPLICAS, WriteRefusal};
 use crate::model::{ApiStep, NodeReport, NodeStep, Outcome, Step};
-use crate::plan::analysis::fences::is_closed;
+use crate::plan::analysis::fences::is_tripped;
 use crate::plan::analysis::safe_fences::recorded_fence;
 use crate::view::Member;
 
@@ -31,7 +31,7 @@ pub(super) fn tripped_fences(health: &Health<'_, '_>) -> Option<String> {
 
 fn has_tripped(health: &Health<'_, '_>, member: &Member<'_>, node: &NodeReport) -> bool {
     let v = health.view;
-    if !is_closed(v, node) {
+    if !is_tripped(v, node) {
         return false;
     }
     // A recorded fence is always in force, and briefly rejects writes after a planned failover too. So

@@ -88,7 +88,7 @@ impl<'v, 'a> Health<'v, 'a> {
     pub(super) fn is_in_round(&self) -> bool {
         let mut records = self.plan.balance_record.iter().chain(shards::balance_record(self.view));
         records.any(BalanceRecord::is_running_round)
-            && layout_check::wanted_shards(self.view) == self.view.snapshot.desired.shards
+            && layout_check::target_shard_count(self.view) == self.view.snapshot.desired.shards
             && !awaits_layout(self.view)
     }
 

@@ -163,7 +163,7 @@ pub fn can_write_status(done: &[StepResult]) -> bool {
 /// replaced or a spec change is in progress.
 fn external_endpoints(view: &ClusterView<'_>, previous: Option<&ValkeyClusterStatus>) -> Vec<String> {
     let kept = previous.filter(|_| view.snapshot.desired.access.external.is_some());
-    match endpoints::first_contact(view) {
+    match endpoints::seed_endpoint(view) {
         Some(endpoint) => vec![endpoint.to_string()],
         None => kept.map(|status| status.endpoints.clone()).unwrap_or_default(),
     }

@@ -8,7 +8,7 @@ use super::types::api_time;
 use crate::api::{Operation, OperationBytes, OperationKind, ValkeyClusterStatus};
 use crate::model::transfer::TransferKind;
 use crate::model::{BlockReason, Reason, SLOTS, Stage};
-use crate::plan::analysis::addresses::endpoints::WantedEndpoints;
+use crate::plan::analysis::addresses::endpoints::DesiredEndpoints;
 use crate::plan::analysis::addresses::external;
 use crate::plan::analysis::addresses::host_names;
 use crate::plan::analysis::{purge, slot_ownership, tls};
@@ -241,7 +241,7 @@ fn stage_counts(health: &Health<'_, '_>, stage: Stage) -> (i64, i64, &'static st
             let unreached = v.responding().filter(|(_, n)| {
                 v.snapshot.desired.access.external.is_some() && external::external_endpoint(v, n).is_none()
             });
-            let in_transition = WantedEndpoints::new(v).count_members_on_the_way(v);
+            let in_transition = DesiredEndpoints::new(v).count_switching_members(v);
             let is_stable = v.snapshot.desired.access.has_stable_addresses();
             let with_old_address =
                 v.responding().filter(|(_, n)| n.announced_ip().is_some() != is_stable).count();

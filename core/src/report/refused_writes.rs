@@ -8,7 +8,7 @@ use crate::model::pacing::LONGEST_PAUSE_MS;
 use crate::model::valkey_config::{MAXMEMORY, is_marked_by_guard};
 use crate::model::writes::{MIN_REPLICAS, WriteRefusal};
 use crate::model::{NodeReport, Shard};
-use crate::plan::analysis::fences::is_closed;
+use crate::plan::analysis::fences::is_tripped;
 use crate::plan::analysis::forks;
 use crate::resources::quantity::format_bytes;
 use crate::resources::valkey_conf;
@@ -86,7 +86,7 @@ fn is_own_work(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport, refu
                 || forks::running_guard(v, member).is_some();
             ms <= if is_guarded { LONGEST_PAUSE_MS } else { HAND_OVER_PAUSE_MS }
         }
-        WriteRefusal::TooFewReplicas { .. } if is_closed(v, node) => true,
+        WriteRefusal::TooFewReplicas { .. } if is_tripped(v, node) => true,
         WriteRefusal::TooFewReplicas { wanted } => {
             let changes_roles = s.history.handing_over(s.now).any(|change| change.shard == member.pod.shard);
             wanted <= u64::from(s.desired.replicas) && (changes_roles || !s.recorded.formation_complete)

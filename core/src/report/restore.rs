@@ -17,7 +17,7 @@ use crate::model::transfer::{
 };
 use crate::model::{Moment, Shard, Slots, Snapshot};
 use crate::plan::analysis::closed_layout::ClosedLayout;
-use crate::plan::analysis::closed_shards::{closed_owners, closed_shards, has_lost_its_status, wanted_load};
+use crate::plan::analysis::closed_shards::{closed_owners, closed_shards, desired_load, has_lost_its_status};
 use crate::plan::analysis::rewind::is_detached_replica;
 use crate::view::ClusterView;
 
@@ -36,7 +36,7 @@ pub(super) fn restore_status(
         return (Some(status), last);
     }
     let closed = closed_shards(v);
-    if closed.is_empty() || (wanted_load(v).is_none() && !s.recorded.formation_started) {
+    if closed.is_empty() || (desired_load(v).is_none() && !s.recorded.formation_started) {
         return (None, last);
     }
     if let Some(loaded) =
@@ -50,7 +50,7 @@ pub(super) fn restore_status(
     let progress = progress.unwrap_or_default();
     status.lag_bytes =
         progress.lag_bytes.filter(|_| progress.phase == TransferPhase::Following).map(api_count);
-    let imports = wanted_load(v).is_some_and(|load| matches!(load.work, Work::Import(_)));
+    let imports = desired_load(v).is_some_and(|load| matches!(load.work, Work::Import(_)));
     status.import = import_status(progress.import, status.import.take()).filter(|_| imports);
     (Some(status), last)
 }
@@ -69,7 +69,7 @@ fn last_restore(v: &ClusterView<'_>, closed: RestoreStatus, mut loaded: Loaded) 
         excluded_keys: (loaded.excluded_keys > 0).then(|| api_count(loaded.excluded_keys)),
         complete: loaded.is_complete && loaded.warning.is_some(),
         warning: loaded.warning,
-        stopped: closed.reason == RestoreCause::Create && wanted_load(v).is_none(),
+        stopped: closed.reason == RestoreCause::Create && desired_load(v).is_none(),
         rewound: v.snapshot.is_loading_rewind(),
         cluster: loaded.cluster,
         comparison: loaded.comparison,
@@ -124,7 +124,7 @@ fn shard_indexes(shards: &BTreeSet<Shard>) -> Vec<i32> {
 /// the next attempt can start.
 fn record_end_of_run(health: &Health<'_, '_>, status: &mut RestoreStatus) -> Option<Loaded> {
     let (v, s) = (health.view, health.view.snapshot);
-    let Some(load) = wanted_load(v) else {
+    let Some(load) = desired_load(v) else {
         if s.is_loading_rewind() {
             return None;
         }

@@ -11,7 +11,7 @@ use crate::api::annotations::REWIND;
 use crate::api::rewind_status::{RewindState, RewindStatus};
 use crate::model::transfer::{RewindPhase, RewindRecord, RewindRequest, TransferResult, TransferState, Work};
 use crate::model::{Moment, Snapshot, StepKind};
-use crate::plan::analysis::rewind::{closed_offsets, new_request, obstacle, time_covering, wanted_check};
+use crate::plan::analysis::rewind::{closed_offsets, new_request, obstacle, required_check, time_covering};
 
 /// How long a blocked request waits before it is rejected, in milliseconds. A rewind must not take
 /// effect hours later.
@@ -128,7 +128,7 @@ fn after_checking(health: &Health<'_, '_>, record: &RewindRecord) -> RewindPhase
     }
     let mut delay = current_obstacle(health, record).map(str::to_owned);
     let is_overdue = s.now.since(record.since) > CHECK_TIMEOUT_MS;
-    let inputs = wanted_check(s).map(|(_, inputs)| inputs);
+    let inputs = required_check(s).map(|(_, inputs)| inputs);
     let ended = ended_run(s, health.done, |work| matches!(work, Work::CheckRewind { .. }), None);
     if let Some(ended) = ended.filter(|ended| Some(&ended.task.order.settings) == inputs.as_ref()) {
         match ended.result {

@@ -46,7 +46,7 @@ fn promoted(steps: &[Step]) -> Option<&str> {
 }
 
 #[test]
-fn no_spec_changes_the_outcome_of_a_crash() {
+fn crash_fails_over_with_any_spec() {
     let crd = serde_json::to_value(api::crd()).unwrap();
     let schema = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
     let (mut rng, mut invalid) = (StdRng::seed_from_u64(1), 0);
@@ -82,7 +82,7 @@ fn no_spec_changes_the_outcome_of_a_crash() {
 }
 
 #[test]
-fn an_invalid_spec_without_a_stored_one_fails_over_but_changes_no_pod() {
+fn invalid_spec_without_fallback_only_fails_over() {
     let sidecar = json!({"name": "agent", "image": "agent", "env": [{"name": "DEBUG", "value": true}]});
     let spec = json!({"shards": 1, "replicas": 1, "containers": [sidecar]});
     let steps = steps_with(crashed(1), working_spec::choose(&cluster(&spec), None, false).unwrap());
@@ -91,7 +91,7 @@ fn an_invalid_spec_without_a_stored_one_fails_over_but_changes_no_pod() {
 }
 
 #[test]
-fn a_pod_template_is_stored_only_once_it_has_worked() {
+fn stores_only_proven_pod_templates() {
     let stored = store(&json!({"shards": 1, "image": "old"}));
     let changed = cluster(&json!({"shards": 2, "image": "new"}));
     let source = working_spec::choose(&changed, stored.as_deref(), false).unwrap().source;

@@ -110,7 +110,7 @@ fn ranges(layout: &Layout) -> usize {
 }
 
 #[test]
-fn a_round_helps_within_the_limits_and_leaves_nothing_for_a_second_one() {
+fn round_converges_within_memory_limits() {
     let mut rounds = 0;
     for (name, facts) in generated(1) {
         let Some(layout) = round_layout(&facts) else { continue };
@@ -127,7 +127,7 @@ fn a_round_helps_within_the_limits_and_leaves_nothing_for_a_second_one() {
 }
 
 #[test]
-fn without_limits_the_busiest_shard_ends_near_the_mean_or_the_heaviest_slot() {
+fn unconstrained_round_is_near_optimal() {
     let mut rng = StdRng::seed_from_u64(2);
     for (shards, kind) in SHARDS.into_iter().flat_map(|shards| KINDS[..4].iter().map(move |k| (shards, *k))) {
         let facts = facts(even(shards), weights(kind, &mut rng));
@@ -139,7 +139,7 @@ fn without_limits_the_busiest_shard_ends_near_the_mean_or_the_heaviest_slot() {
 }
 
 #[test]
-fn a_few_hash_tags_with_half_of_the_load_move_alone() {
+fn moves_only_hot_hash_tags() {
     let tags = [685, 1200, 2300, 3100, 4000, 5000];
     let weight = |slot| (slot, if tags.contains(&slot) { 2_730_000 } else { 1000 });
     let facts = facts(even(3), (0..SLOTS).map(weight).collect());
@@ -150,7 +150,7 @@ fn a_few_hash_tags_with_half_of_the_load_move_alone() {
 }
 
 #[test]
-fn the_remedy_tells_missing_room_from_a_hot_slot() {
+fn distinguishes_no_room_from_hot_slot() {
     let mut seen = [0; 3];
     for (name, facts) in generated(3) {
         let Some(found) = imbalance(&facts) else { continue };
@@ -167,7 +167,7 @@ fn the_remedy_tells_missing_room_from_a_hot_slot() {
 }
 
 #[test]
-fn scaling_is_never_busier_than_even_numbers_and_fills_no_shard_beyond_its_room() {
+fn scaling_respects_load_and_memory() {
     let mut rng = StdRng::seed_from_u64(4);
     for (name, mut facts) in generated(4) {
         // Half of the clusters have had a round.
@@ -175,10 +175,10 @@ fn scaling_is_never_busier_than_even_numbers_and_fills_no_shard_beyond_its_room(
             facts.owners = layout;
         }
         let have = u16::try_from(facts.owners.len()).unwrap();
-        let wanted = [have + 1, have - 1, have * 2, have / 2][rng.random_range(0..4)].clamp(1, 1000);
-        let layout = scaled_layout(&facts, wanted);
-        let counted = layout_after(&facts.owners, &balancing_moves(&facts.owners, wanted));
-        assert!(covers_all_slots_once(&layout) && layout.keys().eq(even(wanted).keys()), "{name}");
+        let desired = [have + 1, have - 1, have * 2, have / 2][rng.random_range(0..4)].clamp(1, 1000);
+        let layout = scaled_layout(&facts, desired);
+        let counted = layout_after(&facts.owners, &balancing_moves(&facts.owners, desired));
+        assert!(covers_all_slots_once(&layout) && layout.keys().eq(even(desired).keys()), "{name}");
         assert!(busiest(&facts, &layout) <= busiest(&facts, &counted), "{name}");
         let forced = arriving(&facts, &counted);
         for (shard, bytes) in arriving(&facts, &layout) {

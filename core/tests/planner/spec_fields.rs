@@ -2,7 +2,7 @@
 //! without effect does not belong in the CRD.
 //!
 //! The test reads the schema, so it covers new fields automatically. Values are derived from the field
-//! types. [`SAMPLES`] provides values where the type is not specific enough, and [`BESIDE`] lists the
+//! types. [`SAMPLES`] provides values where the type is not specific enough, and [`PREREQUISITES`] lists the
 //! other fields that a field depends on.
 
 use std::fmt::Write as _;
@@ -79,7 +79,7 @@ const SAMPLES: &[(&str, &str, &str)] = &[
 const EGRESS_RULES: &str = r#"[{"to": [{"podSelector": {}}], "ports": [{"port": 443}]}]"#;
 
 /// Fields that do not affect this test's plans, and the tests that cover them instead.
-const ELSEWHERE: &[(&str, &str)] = &[
+const TESTED_ELSEWHERE: &[(&str, &str)] = &[
     ("scheduling.node.spread.primaries.mode", "the plan cases `spread_primaries` and `placement`"),
     ("scheduling.zone.spread.primaries.mode", "the plan cases `spread_primaries` and `placement`"),
     ("canaryShards", "the tests in `canary`"),
@@ -108,7 +108,7 @@ const ELSEWHERE: &[(&str, &str)] = &[
 ];
 
 /// Other fields that a field needs to have an effect. They are merged in this order.
-const BESIDE: &[(&str, &str)] = &[
+const PREREQUISITES: &[(&str, &str)] = &[
     ("exporter.", r#"{"exporter": {"enabled": true}}"#),
     ("networking.egress.", r#"{"networking": {"egress": {"enabled": true}}}"#),
     ("replicasPerShard", r#"{"replicas": 0}"#),
@@ -229,7 +229,7 @@ fn smallest(schema: &Value) -> Value {
 /// Returns a spec in which the field has this value and all parent fields exist.
 fn spec_with(field: &Field, value: Option<&Value>) -> Value {
     let mut spec = json!({"shards": 3, "replicas": 1});
-    for (_, beside) in BESIDE.iter().filter(|(prefix, _)| field.path.starts_with(prefix)) {
+    for (_, beside) in PREREQUISITES.iter().filter(|(prefix, _)| field.path.starts_with(prefix)) {
         json_patch::merge(&mut spec, &serde_json::from_str(beside).unwrap());
     }
     let (mut at, mut schema) = (&mut spec, spec_schema());
@@ -335,13 +335,17 @@ fn worlds(desired: &Desired) -> Vec<Snapshot> {
 }
 
 #[test]
-fn every_field_of_the_spec_does_something() {
+fn every_spec_field_has_effect() {
     let refused: Vec<String> =
         api::unsupported_fields::FIELDS.iter().map(api::unsupported_fields::Refused::path).collect();
     let mut fields = Vec::new();
     leaves(&spec_schema(), &[], false, &mut fields);
-    let elsewhere = |f: &Field| ELSEWHERE.iter().any(|(path, _)| *path == f.path);
-    assert_eq!(fields.iter().filter(|f| elsewhere(f)).count(), ELSEWHERE.len(), "the list names fields");
+    let elsewhere = |f: &Field| TESTED_ELSEWHERE.iter().any(|(path, _)| *path == f.path);
+    assert_eq!(
+        fields.iter().filter(|f| elsewhere(f)).count(),
+        TESTED_ELSEWHERE.len(),
+        "the list names fields"
+    );
     fields.retain(|f| !refused.contains(&format!("spec.{}", f.path)) && !elsewhere(f));
     assert!(fields.len() > 30, "the schema was walked: {} fields", fields.len());
     let mut idle = Vec::new();

@@ -10,7 +10,7 @@ use crate::model::addresses::Route;
 use crate::model::addresses::external::{KnownAddress, ServiceKind, ServiceTarget};
 use crate::model::{Outcome, PodName};
 use crate::observe::endpoint_slice_changes;
-use crate::plan::analysis::addresses::services::MOST_IN_A_PASS;
+use crate::plan::analysis::addresses::services::MAX_SERVICES_PER_PASS;
 use crate::resources::addresses::services;
 use crate::resources::labels;
 
@@ -96,10 +96,10 @@ impl Executor<'_> {
     /// Deletes surplus `EndpointSlices` and applies outdated ones. Stops at the first error.
     pub(super) async fn apply_endpoint_slices(&self) -> kube::Result<Outcome> {
         let (outdated, surplus) = endpoint_slice_changes(self.ctx, self.snapshot);
-        for name in surplus.iter().take(MOST_IN_A_PASS) {
+        for name in surplus.iter().take(MAX_SERVICES_PER_PASS) {
             self.delete::<EndpointSlice>(name).await?;
         }
-        for slice in outdated.iter().take(MOST_IN_A_PASS) {
+        for slice in outdated.iter().take(MAX_SERVICES_PER_PASS) {
             self.apply(slice, &[]).await?;
         }
         Ok(Outcome::Done)

@@ -10,7 +10,7 @@ use crate::model::addresses::PodAddresses;
 use crate::model::addresses::external::{ServiceState, ServiceTarget};
 use crate::model::{ClusterKey, Desired, KubernetesState, Snapshot};
 use crate::observe::failed_reads::failed_read;
-use crate::plan::analysis::addresses::services::{MOST_IN_A_PASS, wanted_targets};
+use crate::plan::analysis::addresses::services::{MAX_SERVICES_PER_PASS, desired_targets};
 use crate::resources::addresses::services::{
     observed_service, recorded_route, service_name, target_of_service,
 };
@@ -42,9 +42,11 @@ pub(crate) fn observe_services(
 /// Records in the snapshot whether the names for the next batch of missing Services are available. This
 /// queries the API server, because the cache only holds objects with the operator's label.
 pub(crate) async fn add_missing_services(ctx: &Ctx, s: &mut Snapshot) {
-    let targets = wanted_targets(&ClusterView::new(s)).into_iter();
-    let missing: Vec<ServiceTarget> =
-        targets.filter(|target| !s.kubernetes.services.contains_key(target)).take(MOST_IN_A_PASS).collect();
+    let targets = desired_targets(&ClusterView::new(s)).into_iter();
+    let missing: Vec<ServiceTarget> = targets
+        .filter(|target| !s.kubernetes.services.contains_key(target))
+        .take(MAX_SERVICES_PER_PASS)
+        .collect();
     let key = &s.desired.key;
     let api: Api<Service> = Api::namespaced(ctx.clients.api.clone(), &key.namespace);
     for target in missing {

@@ -14,7 +14,7 @@ use crate::model::addresses::endpoint::Endpoint;
 use crate::model::addresses::probes::Verdict;
 use crate::model::{NodeReport, NodeStep, Plan, Proposal, Reason, Stage};
 use crate::plan::analysis::addresses;
-use crate::plan::analysis::addresses::endpoints::WantedEndpoints;
+use crate::plan::analysis::addresses::endpoints::DesiredEndpoints;
 use crate::plan::analysis::addresses::host_names;
 use crate::plan::analysis::addresses::{external, reach};
 use crate::view::{ClusterView, Member};
@@ -25,7 +25,7 @@ const ORPHANED_MS: i64 = 3_000;
 
 pub(crate) fn update_announcements(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
-    let names = WantedEndpoints::new(v);
+    let names = DesiredEndpoints::new(v);
     for (member, node) in v.responding() {
         let endpoint = names.of(v, member, node).filter(|_| !is_orphaned(v, member, node));
         let endpoint = endpoint.into_iter().flat_map(Endpoint::settings);
@@ -35,7 +35,7 @@ pub(crate) fn update_announcements(v: &ClusterView<'_>) -> Plan {
         plan.steps.extend(address_step(v, &names, member, node));
     }
     switch_endpoint_type(v, &names, &mut plan);
-    let left = names.count_members_on_the_way(v);
+    let left = names.count_switching_members(v);
     if left > 0 {
         let side = if v.snapshot.desired.access.external.is_some() { "external" } else { "internal" };
         plan.wait(
@@ -56,7 +56,7 @@ fn is_orphaned(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> b
 /// port.
 fn address_step(
     v: &ClusterView<'_>,
-    names: &WantedEndpoints<'_>,
+    names: &DesiredEndpoints<'_>,
     member: &Member<'_>,
     node: &NodeReport,
 ) -> Option<Proposal> {
@@ -86,7 +86,7 @@ fn address_step(
 
 /// Switches redirects between hostnames and IP addresses, and reports how many nodes have yet to
 /// switch.
-fn switch_endpoint_type(v: &ClusterView<'_>, names: &WantedEndpoints<'_>, plan: &mut Plan) {
+fn switch_endpoint_type(v: &ClusterView<'_>, names: &DesiredEndpoints<'_>, plan: &mut Plan) {
     let by_name = names.uses_host_names();
     let (to, noun) = if by_name { (BY_NAME, "hostnames") } else { (BY_ADDRESS, "addresses") };
     let left = host_names::count_members_to_switch(v);

@@ -8,7 +8,7 @@ use crate::model::addresses::external::ServiceTarget;
 use crate::model::addresses::{Holder, Route};
 use crate::model::{ApiStep, NodeReport, Observed, Phase, Plan, ProbeFailure, Proposal, Reason, Shard, Step};
 use crate::plan::analysis::addresses::connections::{is_being_demoted, is_departing};
-use crate::plan::analysis::addresses::services::MOST_IN_A_PASS;
+use crate::plan::analysis::addresses::services::MAX_SERVICES_PER_PASS;
 use crate::plan::analysis::addresses::{self, Address, Fit};
 use crate::plan::analysis::members::is_retired;
 use crate::plan::analysis::shards::has_slots;
@@ -39,7 +39,7 @@ pub(crate) fn route_services(v: &ClusterView<'_>) -> Plan {
         }));
     }
     follow_readiness(v, &mut plan);
-    plan.steps.truncate(2 * MOST_IN_A_PASS);
+    plan.steps.truncate(2 * MAX_SERVICES_PER_PASS);
     plan
 }
 

@@ -8,9 +8,9 @@ use crate::model::addresses::external::{
 use crate::model::tls_mode::CLIENT_PORT;
 use crate::model::{ApiStep, BlockReason, Plan, Proposal, Reason, Shard, Stage};
 use crate::plan::analysis::addresses;
-use crate::plan::analysis::addresses::endpoints::WantedEndpoints;
+use crate::plan::analysis::addresses::endpoints::DesiredEndpoints;
 use crate::plan::analysis::addresses::external::{self, Obstacle};
-use crate::plan::analysis::addresses::services::{self, DesiredServices, MOST_IN_A_PASS};
+use crate::plan::analysis::addresses::services::{self, DesiredServices, MAX_SERVICES_PER_PASS};
 use crate::resources::addresses::external::has_external_services;
 use crate::resources::addresses::services::service_name;
 use crate::view::ClusterView;
@@ -26,13 +26,13 @@ pub(crate) fn apply_node_services(v: &ClusterView<'_>) -> Plan {
     if v.snapshot.desired.access.has_primary_service {
         write_service(v, ServiceTarget::Primary, ServiceKind::ClusterIp, true, &mut plan);
     }
-    let desired = services::wanted_services(v);
+    let desired = services::desired_services(v);
     let is_withdrawn = has_external_services(&v.snapshot.kubernetes)
         && desired.as_ref().is_none_or(|desired| !desired.kind.is_external());
     if is_withdrawn {
         let message = "Removing the external Services once no node redirects clients to them";
         plan.wait(None, Stage::SwitchingEndpoints, message.to_owned());
-        if !WantedEndpoints::new(v).are_settled(v) {
+        if !DesiredEndpoints::new(v).are_settled(v) {
             return plan;
         }
     }
@@ -44,7 +44,7 @@ pub(crate) fn apply_node_services(v: &ClusterView<'_>) -> Plan {
         }
     }
     remove_unneeded_services(v, &mut plan);
-    plan.steps.truncate(MOST_IN_A_PASS);
+    plan.steps.truncate(MAX_SERVICES_PER_PASS);
     plan
 }
 
@@ -160,7 +160,7 @@ fn wait_for_addresses(v: &ClusterView<'_>, desired: &DesiredServices, plan: &mut
 /// Deletes Services that are no longer needed. A stable address is kept, since it may be the only
 /// address that a client knows, but loses its node port and load balancer.
 fn remove_unneeded_services(v: &ClusterView<'_>, plan: &mut Plan) {
-    let (desired, are_routed) = (services::wanted_targets(v), addresses::are_routed(v));
+    let (desired, are_routed) = (services::desired_targets(v), addresses::are_routed(v));
     for (target, state) in
         v.snapshot.kubernetes.services.iter().filter(|(target, _)| !desired.contains(target))
     {

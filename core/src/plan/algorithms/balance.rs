@@ -53,19 +53,19 @@ pub fn clear_remedy(facts: &LoadFacts) -> BalanceRemedy {
     remedy(facts, CLEARLY_WORTHWHILE_PERCENT)
 }
 
-fn remedy(facts: &LoadFacts, most_percent: u64) -> BalanceRemedy {
-    let with = |room| improved(facts, &Draft { layout: facts.owners.clone(), room }, most_percent);
-    let any_room: BTreeMap<Shard, u64> = facts.owners.keys().map(|shard| (*shard, u64::MAX)).collect();
+fn remedy(facts: &LoadFacts, max_percent: u64) -> BalanceRemedy {
+    let with = |room| improved(facts, &Draft { layout: facts.owners.clone(), room }, max_percent);
+    let unlimited_room: BTreeMap<Shard, u64> = facts.owners.keys().map(|shard| (*shard, u64::MAX)).collect();
     match with(facts.room.clone()) {
         Some(layout) => BalanceRemedy::Round(layout),
-        None if any_room != facts.room && with(any_room).is_some() => BalanceRemedy::NoRoom,
+        None if unlimited_room != facts.room && with(unlimited_room).is_some() => BalanceRemedy::NoRoom,
         None => BalanceRemedy::HotSlot,
     }
 }
 
 /// Whether a reported imbalance still applies. It clears only when the load is clearly even or low, so
 /// neither a borderline load nor a failed sample causes status writes.
-pub fn imbalance_lingers(facts: &LoadFacts) -> bool {
+pub fn imbalance_persists(facts: &LoadFacts) -> bool {
     let is_above = |shard| {
         facts.load.looks.is_empty() || facts.load.samples_above(shard, facts.settings.tolerance_percent) > 0
     };
@@ -95,11 +95,11 @@ pub fn scaled_layout(facts: &LoadFacts, shards: u16) -> Layout {
     moves.sort_by_key(is_optional);
     moves.retain(|m| {
         let (bytes, left) = (facts.load.bytes.sum(&m.slots), room.entry(m.to).or_default());
-        let is_made = bytes <= *left || !is_optional(m);
-        if is_made {
+        let is_kept = bytes <= *left || !is_optional(m);
+        if is_kept {
             *left = left.saturating_sub(bytes);
         }
-        is_made
+        is_kept
     });
     let layout = layout_after(&facts.owners, &moves);
     if busiest_load(facts, &layout) < facts.floor {
@@ -114,11 +114,11 @@ pub fn scaled_layout(facts: &LoadFacts, shards: u16) -> Layout {
 
 /// Evens out the load repeatedly, as long as each attempt reduces the busiest shard's load to the given
 /// percentage. Returns `None` if no attempt does.
-fn improved(facts: &LoadFacts, start: &Draft, most_percent: u64) -> Option<Layout> {
+fn improved(facts: &LoadFacts, start: &Draft, max_percent: u64) -> Option<Layout> {
     let next = |draft: &Draft| {
         let (before, next) = (busiest_load(facts, &draft.layout), even_out_load(facts, draft));
         let after = busiest_load(facts, &next.layout);
-        (after < before && after <= percent_of(before, most_percent)).then_some(next)
+        (after < before && after <= percent_of(before, max_percent)).then_some(next)
     };
     std::iter::successors(next(start), next).last().map(|draft| draft.layout)
 }

@@ -23,7 +23,7 @@ const AS_GOOD_PERCENT: u64 = 105;
 const HEAVY_SLOTS: [usize; 3] = [256, 64, 0];
 
 /// The maximum value of `spec.shards`.
-const MOST_SHARDS: usize = 1000;
+const MAX_SHARDS: usize = 1000;
 
 const MIB: u64 = 1 << 20;
 
@@ -66,18 +66,18 @@ pub struct TooLarge {
     pub more_shards: Option<usize>,
 }
 
-/// Chooses the layout for the task's slots. `present` lists those slots by owning primary. `maxmemory`
+/// Chooses the layout for the task's slots. `current` lists those slots by owning primary. `maxmemory`
 /// is the lowest setting among these primaries, or 0 if none has a limit.
 ///
 /// The new layout does not depend on the current layout, so the next Pod keeps it.
-pub fn choose_layout(task: &Task, present: &[Slots], maxmemory: u64, data: &SourceData) -> LayoutChoice {
+pub fn choose_layout(task: &Task, current: &[Slots], maxmemory: u64, data: &SourceData) -> LayoutChoice {
     let fit = Fit { slots: &task.slots, memory: task.memory, maxmemory, data };
-    let may_stay = task.reshard_to.is_none() && fit.holds(present, 100);
-    if may_stay && fit.holds(present, COMFORTABLE_PERCENT) {
+    let may_stay = task.reshard_to.is_none() && fit.holds(current, 100);
+    if may_stay && fit.holds(current, COMFORTABLE_PERCENT) {
         return LayoutChoice::Keep;
     }
-    let best = fit.best_layout(task.reshard_to.map_or(present.len(), usize::from));
-    if may_stay && fit.is_as_good(present, &best) {
+    let best = fit.best_layout(task.reshard_to.map_or(current.len(), usize::from));
+    if may_stay && fit.is_as_good(current, &best) {
         return LayoutChoice::Keep;
     }
     let division = Division::of(&best).filter(|_| fit.holds(&best, 100));
@@ -139,16 +139,16 @@ impl Fit<'_> {
         let spreads =
             HEAVY_SLOTS.map(|heavy| move || spread_by_size(&self.data.bytes, self.slots, count, heavy));
         let spread = spreads.into_iter().map(|spread| spread()).find(can_report).unwrap_or_default();
-        let of_source = self.data.shards.iter().map(|slots| slots.and(self.slots));
-        let of_source: Vec<Slots> = of_source.filter(|slots| !slots.is_empty()).collect();
-        let will_do = |parts: &Vec<Slots>| self.holds(parts, 100) && self.is_as_good(parts, &spread);
-        [even, of_source].into_iter().filter(can_report).find(will_do).unwrap_or(spread)
+        let source_layout = self.data.shards.iter().map(|slots| slots.and(self.slots));
+        let source_layout: Vec<Slots> = source_layout.filter(|slots| !slots.is_empty()).collect();
+        let is_acceptable = |parts: &Vec<Slots>| self.holds(parts, 100) && self.is_as_good(parts, &spread);
+        [even, source_layout].into_iter().filter(can_report).find(is_acceptable).unwrap_or(spread)
     }
 
     fn remedies(&self, best: &[Slots]) -> TooLarge {
         let (needed, room) = (self.largest_part(best), self.room().unwrap_or(0));
-        let wanted = needed.saturating_mul(100) / COMFORTABLE_PERCENT;
-        let limit = MemoryBudget::limit_for(wanted).max(wanted.saturating_add(self.loading_bytes()));
+        let target = needed.saturating_mul(100) / COMFORTABLE_PERCENT;
+        let limit = MemoryBudget::limit_for(target).max(target.saturating_add(self.loading_bytes()));
         // The operator raises a closed member's `maxmemory` above the default, unless the spec sets it.
         let is_from_spec =
             self.maxmemory > 0 && self.memory.is_none_or(|memory| self.maxmemory <= memory.data);
@@ -157,20 +157,20 @@ impl Fit<'_> {
             room,
             large_value: (needed <= room).then_some(self.data.largest_value),
             limit: self.memory.filter(|memory| memory.limit < limit).map(|_| limit.next_multiple_of(MIB)),
-            maxmemory: (is_from_spec && room < wanted).then(|| wanted.next_multiple_of(MIB)),
+            maxmemory: (is_from_spec && room < target).then(|| target.next_multiple_of(MIB)),
             more_shards: self.enough_shards(best.len()).map(|enough| enough - best.len()),
         }
     }
 
     /// Returns a higher shard count that would fit the data, if there is one.
-    fn enough_shards(&self, present: usize) -> Option<usize> {
+    fn enough_shards(&self, current: usize) -> Option<usize> {
         let (capacity, bytes) = (self.capacity()?, &self.data.bytes);
         let largest_slot =
             self.slots.iter().map(|slot| bytes.of(slot)).max().filter(|size| *size <= capacity)?;
         let level = percent_of(capacity, COMFORTABLE_PERCENT).max(largest_slot).max(1);
-        let least = usize::try_from(bytes.sum(self.slots).div_ceil(level)).ok()?.max(present + 1);
+        let least = usize::try_from(bytes.sum(self.slots).div_ceil(level)).ok()?.max(current + 1);
         let counts = std::iter::successors(Some(least), |count| Some(count + count.div_ceil(8)));
-        let most = MOST_SHARDS.min(self.slots.len().into());
+        let most = MAX_SHARDS.min(self.slots.len().into());
         counts.take_while(|count| *count <= most).find(|count| self.holds(&self.best_layout(*count), 100))
     }
 }

@@ -116,7 +116,7 @@ pub struct DesiredLoad<'a> {
 
 /// Returns the data to load into the closed shards, or `None` if no shard is closed or the spec no
 /// longer requests a load.
-pub fn wanted_load<'a>(v: &ClusterView<'a>) -> Option<DesiredLoad<'a>> {
+pub fn desired_load<'a>(v: &ClusterView<'a>) -> Option<DesiredLoad<'a>> {
     let (desired, record) = (&v.snapshot.desired, v.snapshot.recorded.restore.as_ref()?);
     let (work, pod, target) = match record.reason {
         RestoreReason::Create => {

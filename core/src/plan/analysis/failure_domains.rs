@@ -117,7 +117,7 @@ impl<'v, 'a> FailureDomains<'v, 'a> {
 
     /// Whether the missing primaries can elect replicas on their side. With fewer than three primaries, a
     /// missing majority includes all of them.
-    pub(crate) fn can_elect_behind_cut(&self) -> bool {
+    pub(crate) fn can_elect_across_partition(&self) -> bool {
         self.is_majority_missing() && self.view.peer_lists().voters() >= 3
     }
 
@@ -150,7 +150,7 @@ impl<'v, 'a> FailureDomains<'v, 'a> {
             }
         }
         // If they elected a replica in another domain, their majority would span two domains.
-        if self.can_elect_behind_cut()
+        if self.can_elect_across_partition()
             && self.view.all_members().any(|m| may_hold_copy(self.view, m) && self.of(m) != Some(domain))
         {
             return None;

@@ -12,20 +12,20 @@ pub(crate) fn running_faults(v: &ClusterView<'_>) -> Vec<Warning> {
     let versions: BTreeSet<Version> = v.responding().map(|(_, node)| node.version).collect();
     let setting =
         |key: &str| v.responding().filter_map(|(_, node)| node.config.get(key)).max().map(String::as_str);
-    let of_valkey =
+    let valkey_faults =
         versions.into_iter().filter_map(|version| known_faults::running_version_warning(version, setting));
-    let of_search =
+    let search_fault =
         v.responding().find_map(|(_, node)| known_faults::search_warning(node.modules.search_version));
-    of_valkey.chain(of_search).collect()
+    valkey_faults.chain(search_fault).collect()
 }
 
 /// Returns the known bugs in upgrading from the versions that hold data to the desired version.
 pub(crate) fn upgrade_faults(v: &ClusterView<'_>) -> Option<Warning> {
     let now: BTreeSet<Version> = v.responding().filter(|(_, n)| n.keys > 0).map(|(_, n)| n.version).collect();
     // If the image tag has no version, use the version reported by the first Pod of this revision.
-    let made = |(m, _): &(&Member<'_>, _)| m.pod.revision == v.snapshot.revision;
+    let is_current = |(m, _): &(&Member<'_>, _)| m.pod.revision == v.snapshot.revision;
     let next = known_faults::version_of_image(&v.snapshot.desired.template.image)
-        .or_else(|| Some(v.responding().find(made)?.1.version))?;
+        .or_else(|| Some(v.responding().find(is_current)?.1.version))?;
     let faults: BTreeMap<&str, &str> = now
         .into_iter()
         .flat_map(|from| known_faults::upgrade_faults_between(from, next))

@@ -101,7 +101,7 @@ pub fn may_hold_fences(s: &Snapshot) -> bool {
 }
 
 /// Whether the node has a tripped fence's settings instead of the spec's.
-pub(crate) fn is_closed(v: &ClusterView<'_>, node: &NodeReport) -> bool {
+pub(crate) fn is_tripped(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     shows_tripped_fence(v.snapshot, node)
 }
 
@@ -175,7 +175,7 @@ pub(crate) fn is_lost_majority_fenced<'a>(v: &ClusterView<'a>, domains: &Failure
             return false;
         }
     }
-    if !domains.can_elect_behind_cut() {
+    if !domains.can_elect_across_partition() {
         return true;
     }
     let mut partitioned_copies =

@@ -10,7 +10,7 @@ use crate::plan::analysis::shards::{
     awaits_layout_for, balance_record, count_shards_with_slots, has_slots, moves_for_shards,
     primary_or_designated,
 };
-use crate::plan::analysis::slot_sizes::{bytes_of_slots, most_bytes_in};
+use crate::plan::analysis::slot_sizes::{bytes_of_slots, max_bytes_in};
 use crate::view::ClusterView;
 
 /// Returns the memory available for a layout with the given shard count.
@@ -34,7 +34,7 @@ pub(crate) fn room_for(v: &ClusterView<'_>, shards: u16) -> Room {
 
 /// Returns the first shard that cannot hold its incoming slots.
 pub(crate) fn shortage(v: &ClusterView<'_>, room: &Room, moves: &[SlotMove]) -> Option<Shortage> {
-    room.shortage(moves, |m| v.primary(m.from).map_or(0, |(_, node)| most_bytes_in(v, node, &m.slots)))
+    room.shortage(moves, |m| v.primary(m.from).map_or(0, |(_, node)| max_bytes_in(v, node, &m.slots)))
 }
 
 /// Returns a layout for the shards of `room` that ignores load: equal slot counts if they fit, and otherwise
@@ -50,7 +50,7 @@ pub(crate) fn layout_by_sizes(v: &ClusterView<'_>, room: &Room, owners: &Layout)
 
 /// Returns the target shard count: `spec.shards`, or the current count while the data would not fit in
 /// fewer shards.
-pub(crate) fn wanted_shards(v: &ClusterView<'_>) -> u16 {
+pub(crate) fn target_shard_count(v: &ClusterView<'_>) -> u16 {
     match scale_in_shortage(v) {
         Some(_) => count_shards_with_slots(v).max(v.snapshot.desired.shards),
         None => v.snapshot.desired.shards,
@@ -60,21 +60,21 @@ pub(crate) fn wanted_shards(v: &ClusterView<'_>) -> u16 {
 /// Returns the shortage that blocks a scale-in: a remaining shard has no room for its share of the
 /// data.
 pub(crate) fn scale_in_shortage(v: &ClusterView<'_>) -> Option<Shortage> {
-    let wanted = v.snapshot.desired.shards;
-    if v.snapshot.desired.purge || count_shards_with_slots(v) <= wanted {
+    let desired = v.snapshot.desired.shards;
+    if v.snapshot.desired.purge || count_shards_with_slots(v) <= desired {
         return None;
     }
-    let (room, owners) = (room_for(v, wanted), present_owners(v));
-    let moves = if awaits_layout_for(v, wanted) {
+    let (room, owners) = (room_for(v, desired), current_owners(v));
+    let moves = if awaits_layout_for(v, desired) {
         moves_between(&owners, &layout_by_sizes(v, &room, &owners))
     } else {
-        moves_for_shards(v, &owners, wanted)
+        moves_for_shards(v, &owners, desired)
     };
     shortage(v, &room, &moves)
 }
 
 /// Returns the slots of each responsive primary.
-fn present_owners(v: &ClusterView<'_>) -> Layout {
+fn current_owners(v: &ClusterView<'_>) -> Layout {
     let (mut owners, mut taken) = (Layout::new(), Slots::none());
     for (shard, (_, node)) in v.shards().filter_map(|(shard, _)| Some((shard, v.primary(shard)?))) {
         // Right after a migration, both source and target may report its slots.
@@ -86,16 +86,16 @@ fn present_owners(v: &ClusterView<'_>) -> Layout {
 
 /// Returns the problem to report when a scale-in does not fit in memory.
 pub(crate) fn scale_in_refusal(v: &ClusterView<'_>, shortage: Shortage) -> Blocked {
-    let (wanted, served) = (v.snapshot.desired.shards, count_shards_with_slots(v));
+    let (desired, served) = (v.snapshot.desired.shards, count_shards_with_slots(v));
     if primary_or_designated(v, shortage.shard).is_none() {
         let message = format!(
-            "spec.shards {wanted}: the free memory of shard {} is unknown until it has a primary again",
+            "spec.shards {desired}: the free memory of shard {} is unknown until it has a primary again",
             shortage.shard
         );
         return Blocked::new(BlockReason::WouldNotFit, None, message);
     }
     let remedy = format!("raise the memory limits, delete keys, or set spec.shards back to {served}");
-    refusal(v, &format!("spec.shards {wanted}"), shortage, &remedy)
+    refusal(v, &format!("spec.shards {desired}"), shortage, &remedy)
         .with_remedies([Remedy::RevertShardsTo(served)])
 }
 

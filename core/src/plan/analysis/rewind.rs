@@ -70,7 +70,7 @@ pub(crate) fn obstacle(v: &ClusterView<'_>, to: Moment) -> Option<&'static str> 
 }
 
 /// Returns the check that the rewind needs, and a fingerprint of everything that its result depends on.
-pub(crate) fn wanted_check(s: &Snapshot) -> Option<(Work, Fingerprint)> {
+pub(crate) fn required_check(s: &Snapshot) -> Option<(Work, Fingerprint)> {
     let request = &s.rewind().filter(|record| record.phase == RewindPhase::Checking)?.request;
     let work = Work::CheckRewind { storage: journal_settings(s)?.storage.clone(), to: request.to };
     let layout: Vec<_> = s.recorded.slots.values().collect();
@@ -84,13 +84,13 @@ pub(crate) fn wanted_check(s: &Snapshot) -> Option<(Work, Fingerprint)> {
 pub(crate) fn holds_backups(s: &Snapshot) -> bool {
     let has_gap = journal_report(s).is_some_and(|report| !report.is_whole && report.wants_backup.is_some());
     let needs_backup = has_gap || s.rewind_without_backup().is_some() || is_changing_storage(s);
-    s.is_closed_for_rewind() || (wanted_check(s).is_some() && !needs_backup)
+    s.is_closed_for_rewind() || (required_check(s).is_some() && !needs_backup)
 }
 
 /// Returns the offset of each primary's replication stream, once no client can write on any node.
 pub(crate) fn closed_offsets(v: &ClusterView<'_>) -> Option<BTreeMap<String, u64>> {
     let users = UserRules::new(v);
-    if !v.responding().all(|(_, node)| users.has_only_wanted_users(node)) {
+    if !v.responding().all(|(_, node)| users.has_only_desired_users(node)) {
         return None;
     }
     let ends = v.responding_owners().map(|node| &node.write_history.end);

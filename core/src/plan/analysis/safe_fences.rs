@@ -19,7 +19,7 @@ use crate::view::{ClusterView, Member};
 
 /// Returns how many replicas an in-sync member should require to accept writes. `others` are the other
 /// members of its in-sync set.
-pub(crate) fn wanted_fence<'a>(
+pub(crate) fn desired_fence<'a>(
     v: &ClusterView<'a>,
     domains: &FailureDomains<'_, 'a>,
     member: &Member<'a>,
@@ -133,7 +133,7 @@ fn may_follow_unseen(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
 /// create a second majority on the operator's side.
 pub(crate) fn may_have_rival_majority<'a>(v: &ClusterView<'a>, domains: &FailureDomains<'_, 'a>) -> bool {
     v.snapshot.desired.failover.is_safe
-        && domains.can_elect_behind_cut()
+        && domains.can_elect_across_partition()
         && !is_lost_majority_fenced(v, domains)
 }
 
@@ -144,7 +144,7 @@ fn is_lost_majority_fenced<'a>(v: &ClusterView<'a>, domains: &FailureDomains<'_,
     if domains.missing().iter().any(|primary| !primary.replicas.is_empty() && !lacks_replicas(v, primary)) {
         return false;
     }
-    if !domains.can_elect_behind_cut() {
+    if !domains.can_elect_across_partition() {
         return true;
     }
     for (shard, members) in

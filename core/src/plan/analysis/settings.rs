@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::closed_shards::{admits_restore, closed_shards, wanted_load};
+use super::closed_shards::{admits_restore, closed_shards, desired_load};
 use super::forks;
 use super::journal::journal_settings;
 use super::shard_memory::{backlog_would_evict, default_maxmemory, largest_backlog, smallest_limit};
@@ -204,7 +204,7 @@ pub(crate) fn restore_settings(
 fn maxmemory_for_replay(v: &ClusterView<'_>, member: &Member<'_>) -> Option<u64> {
     let s = v.snapshot;
     let own = setting_values::parse_bytes(setting_values::without_quotes(s.desired.config.get(MAXMEMORY)?))?;
-    let restores_time = matches!(wanted_load(v)?.work, Work::Restore { choice: BackupChoice::At(..), .. });
+    let restores_time = matches!(desired_load(v)?.work, Work::Restore { choice: BackupChoice::At(..), .. });
     let may_replay = restores_time || journal_settings(s).is_some();
     if own == 0 || !may_replay || !closed_shards(v).contains(&member.pod.shard) {
         return None;

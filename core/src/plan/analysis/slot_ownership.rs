@@ -7,7 +7,7 @@ use crate::model::valkey_config::SLOT_MIGRATION_SINCE;
 use crate::model::{MigrationState, NodeReport, Shard, SlotRange, Slots};
 use crate::plan::algorithms::room::Shortage;
 use crate::plan::algorithms::slot_moves::{SlotMove, balancing_moves};
-use crate::plan::analysis::layout_check::{room_for, shortage, wanted_shards};
+use crate::plan::analysis::layout_check::{room_for, shortage, target_shard_count};
 use crate::plan::analysis::purge::is_purge_pending;
 use crate::plan::analysis::shards::{self, count_shards_with_slots, has_slots};
 use crate::plan::analysis::slot_sizes::{awaits_sizes, bytes_in};
@@ -159,7 +159,7 @@ pub(crate) fn checked_moves(v: &ClusterView<'_>) -> Result<Vec<SlotMove>, Shorta
     }
     let Some(owners) = owners_after_migration(v) else { return Ok(Vec::new()) };
     let split = |shard| shards::duplicate_owners(v, shard).next().is_some();
-    let desired = wanted_shards(v);
+    let desired = target_shard_count(v);
     let mut moves = shards::moves_for_shards(v, &owners, desired);
     moves.retain(|m| !split(m.from) && !split(m.to));
     if !moves.is_empty() && !awaits_sizes(v) && !shards::awaits_layout_for(v, desired) {
@@ -175,7 +175,7 @@ pub(crate) fn checked_moves(v: &ClusterView<'_>) -> Result<Vec<SlotMove>, Shorta
 }
 
 /// Whether the slots are spread evenly across exactly the desired shards.
-pub(crate) fn has_even_numbers(v: &ClusterView<'_>) -> bool {
+pub(crate) fn has_even_slot_counts(v: &ClusterView<'_>) -> bool {
     let is_even = |owners: Layout| balancing_moves(&owners, v.snapshot.desired.shards).is_empty();
     v.owned_slots().is_all()
         && running_migrations(v).is_empty()
@@ -197,7 +197,7 @@ fn keep_last_slot(moves: &mut Vec<SlotMove>, owners: &Layout, desired: u16) {
 /// Whether slot migration must wait until the status has a layout for the desired shard count.
 pub(crate) fn awaits_layout(v: &ClusterView<'_>) -> bool {
     v.snapshot.desired.balance.is_some()
-        && shards::awaits_layout_for(v, wanted_shards(v))
+        && shards::awaits_layout_for(v, target_shard_count(v))
         && (shards::balance_record(v).is_some() || !desired_moves(v).is_empty())
 }
 

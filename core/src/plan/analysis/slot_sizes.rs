@@ -52,10 +52,14 @@ pub(crate) fn migration_bytes<'m, 'a: 'm>(
 
 /// Like [`migration_bytes`], for the target's only source. It may use the target's entire replica
 /// buffer, unless the longer fork would delay the source's writers.
-pub(crate) fn only_migration_bytes<'a>(v: &ClusterView<'_>, source: &Member<'a>, target: &Member<'a>) -> u64 {
+pub(crate) fn sole_source_migration_bytes<'a>(
+    v: &ClusterView<'_>,
+    source: &Member<'a>,
+    target: &Member<'a>,
+) -> u64 {
     let Some((node, target_node)) = source.node().zip(target.node()) else { return 0 };
-    let usual = migration_bytes(v, [source, target], data_of(node));
-    let larger = usual.saturating_mul(MIGRATIONS_IN_BUFFER).min(bytes_worth_a_fork(data_of(node)));
+    let usual = migration_bytes(v, [source, target], data_size(node));
+    let larger = usual.saturating_mul(MIGRATIONS_IN_BUFFER).min(bytes_worth_a_fork(data_size(node)));
     let is_unthrottled = member_budget(source, &v.snapshot.desired)
         .is_none_or(|budget| node.memory.is_some_and(|memory| budget.fits_twice(memory.used)));
     if is_unthrottled && has_room(target_node, node, larger) { larger } else { usual }
@@ -66,15 +70,15 @@ pub(crate) fn only_migration_bytes<'a>(v: &ClusterView<'_>, source: &Member<'a>,
 pub(crate) fn bytes_in(v: &ClusterView<'_>, node: &NodeReport, slots: &Slots) -> u64 {
     let measured = &v.snapshot.valkey.sizes.latest.bytes;
     match measured.sum(node.slots()) {
-        0 => bytes_in_slots(data_of(node), slots, node.slots()),
-        all => part_of(data_of(node), measured.sum(slots), all),
+        0 => bytes_in_slots(data_size(node), slots, node.slots()),
+        all => part_of(data_size(node), measured.sum(slots), all),
     }
 }
 
 /// Like [`bytes_in`], but assumes the worst case for unmeasured slots: they hold all of the node's
 /// data.
-pub(crate) fn most_bytes_in(v: &ClusterView<'_>, node: &NodeReport, slots: &Slots) -> u64 {
-    if v.snapshot.valkey.sizes.latest.covers(node) { bytes_in(v, node, slots) } else { data_of(node) }
+pub(crate) fn max_bytes_in(v: &ClusterView<'_>, node: &NodeReport, slots: &Slots) -> u64 {
+    if v.snapshot.valkey.sizes.latest.covers(node) { bytes_in(v, node, slots) } else { data_size(node) }
 }
 
 /// Estimates the size of each slot that has a responsive owner, in bytes.
@@ -82,7 +86,7 @@ pub(crate) fn bytes_of_slots(v: &ClusterView<'_>) -> PerSlot {
     let (measured, mut bytes) = (&v.snapshot.valkey.sizes.latest.bytes, PerSlot::default());
     for (_, node) in v.shards().filter_map(|(shard, _)| v.primary(shard)) {
         let (share, all) = shares_of(measured, node);
-        bytes.extend(node.slots().iter().map(|slot| (slot, part_of(data_of(node), share(slot), all))));
+        bytes.extend(node.slots().iter().map(|slot| (slot, part_of(data_size(node), share(slot), all))));
     }
     bytes
 }
@@ -104,7 +108,7 @@ pub(crate) fn first_slots_within(v: &ClusterView<'_>, node: &NodeReport, slots: 
         slots.iter().scan(allowed, take).count()
     };
     let keys = JOB_KEYS * (bytes / KEYS_BYTES).max(1);
-    let count = within(bytes, data_of(node), &sizes.bytes).min(within(keys, node.keys, &sizes.keys));
+    let count = within(bytes, data_size(node), &sizes.bytes).min(within(keys, node.keys, &sizes.keys));
     slots.iter().take(count.max(1)).collect()
 }
 
@@ -115,6 +119,6 @@ pub(crate) fn has_room(target: &NodeReport, source: &NodeReport, bytes: u64) -> 
 }
 
 /// Returns the size of a node's keys and values in bytes, or 0 if it is not reported.
-pub(crate) fn data_of(node: &NodeReport) -> u64 {
+pub(crate) fn data_size(node: &NodeReport) -> u64 {
     node.memory.map_or(0, |memory| memory.data)
 }

@@ -54,7 +54,7 @@ pub(crate) fn why_not_measurable(v: &ClusterView<'_>) -> Option<String> {
 }
 
 /// Whether to keep waiting for the first slot load measurements.
-pub(crate) fn awaits_first_figures(v: &ClusterView<'_>) -> bool {
+pub(crate) fn awaits_first_measurements(v: &ClusterView<'_>) -> bool {
     let load = &v.snapshot.valkey.load;
     load.latest.is_none()
         && v.snapshot.now.since(load.since) < MEASURING_MS

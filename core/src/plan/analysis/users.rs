@@ -53,7 +53,7 @@ impl<'v, 'a> UserRules<'v, 'a> {
         let users =
             v.snapshot.desired.users.keys().map(String::as_str).chain([DEFAULT_USER]).chain(kept_users(v));
         let rules: BTreeMap<_, _> =
-            users.map(|user| (user, wanted_rules(v, user).map(AclRules::new))).collect();
+            users.map(|user| (user, desired_rules(v, user).map(AclRules::new))).collect();
         let denied = |rules: &AclRules| with_more_rules(rules, &FILE_COMMANDS);
         let without_files = rules.iter().map(|(user, rules)| (*user, rules.as_ref().map(denied))).collect();
         Self { v, rules, without_files, closed: closed_shards(v) }
@@ -87,7 +87,7 @@ impl<'v, 'a> UserRules<'v, 'a> {
 
     /// Whether each client user on the node has the rules from the spec. A user that was added manually, or that is
     /// left unchanged, may still have access to keys.
-    pub(crate) fn has_only_wanted_users(&self, node: &NodeReport) -> bool {
+    pub(crate) fn has_only_desired_users(&self, node: &NodeReport) -> bool {
         let Some(shown) = &node.users else { return false };
         shown.keys().filter(|user| !user.starts_with('_')).all(|user| {
             self.rules.get(user.as_str()).is_some_and(Option::is_some)
@@ -171,7 +171,7 @@ pub(crate) fn admits_clients(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
 
 /// Returns the ACL rules for a user in the spec, or `None` while its passwords are missing or it would allow
 /// unauthenticated access to an exposed cluster.
-pub(crate) fn wanted_rules(v: &ClusterView<'_>, user: &str) -> Option<Vec<String>> {
+pub(crate) fn desired_rules(v: &ClusterView<'_>, user: &str) -> Option<Vec<String>> {
     if v.snapshot.desired.hold.is_some() && v.snapshot.desired.users.get(user).is_none_or(User::is_open) {
         return None;
     }

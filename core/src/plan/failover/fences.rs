@@ -8,7 +8,7 @@
 use crate::model::fence::{Fence, FenceOrder, WriteCondition};
 use crate::model::{LeadershipState, NodeReport, NodeStep, Plan, Proposal, Reason};
 use crate::plan::analysis::failure_domains::{FailureDomains, Spread};
-use crate::plan::analysis::fences::{OtherCopies, is_closed, is_followed, is_linked, may_hold_fences};
+use crate::plan::analysis::fences::{OtherCopies, is_followed, is_linked, is_tripped, may_hold_fences};
 use crate::plan::analysis::in_sync::unseen_successor;
 use crate::plan::analysis::safe_fences::recorded_fence;
 use crate::plan::analysis::shards::has_disputed_slots;
@@ -52,7 +52,7 @@ pub(crate) fn order_fences(v: &ClusterView<'_>) -> Plan {
         }
         if needs_spec_settings(v, node) {
             let settings = WriteCondition::from_spec(&v.snapshot.desired).settings();
-            let (reason, why) = if is_closed(v, node) {
+            let (reason, why) = if is_tripped(v, node) {
                 (Reason::Repair, "its fence has tripped")
             } else {
                 (Reason::Settings, "its settings differ from the spec")
@@ -68,7 +68,7 @@ pub(crate) fn order_fences(v: &ClusterView<'_>) -> Plan {
 fn needs_spec_settings(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     let open = WriteCondition::from_spec(&v.snapshot.desired);
     match WriteCondition::in_settings(&node.config) {
-        Some(_) if v.snapshot.desired.paused => is_closed(v, node),
+        Some(_) if v.snapshot.desired.paused => is_tripped(v, node),
         Some(shown) => shown != open,
         None => false,
     }
@@ -110,7 +110,7 @@ fn decide<'a>(
     let Some(needed) = copies.needed_replicas() else { return Decision::Remove };
     let lacks_replicas = copies.linked < needed;
     if !may_hold_fences(s) {
-        let would_block_writes = lacks_replicas || is_closed(v, node);
+        let would_block_writes = lacks_replicas || is_tripped(v, node);
         if would_block_writes && domains.is_with_wide_majority(node) {
             return Decision::Remove;
         }

@@ -18,7 +18,7 @@ use crate::plan::analysis::missing_primaries::{may_hold_copy, missing_primaries}
 use crate::plan::analysis::missing_writes::{
     judge_last_replica, judge_primary, stale_copy_problem, whole_seconds,
 };
-use crate::plan::analysis::safe_fences::wanted_fence;
+use crate::plan::analysis::safe_fences::desired_fence;
 use crate::plan::analysis::shards::has_slots;
 use crate::plan::steps::in_sync::change_to;
 use crate::view::{ClusterView, Member};
@@ -28,29 +28,30 @@ use crate::view::{ClusterView, Member};
 const RECONNECT_MS: i64 = 3_000;
 
 /// How long a replica stays in the set after it has stopped responding, in milliseconds.
-const SILENT_MS: i64 = 1_000;
+const UNRESPONSIVE_MS: i64 = 1_000;
 
 pub(crate) fn record_in_sync_sets(v: &ClusterView<'_>) -> Plan {
     let (s, mut plan) = (v.snapshot, Plan::default());
-    let is_wanted = s.desired.records_in_sync_sets();
-    if !s.recorded.formation_complete || s.desired.deleting || (!is_wanted && s.recorded.in_sync.is_empty()) {
+    let is_enabled = s.desired.records_in_sync_sets();
+    if !s.recorded.formation_complete || s.desired.deleting || (!is_enabled && s.recorded.in_sync.is_empty())
+    {
         return plan;
     }
-    let mut wanted: BTreeMap<Shard, Option<InSyncSet>> = BTreeMap::new();
-    let obsolete = s.recorded.in_sync.keys().filter(|shard| !is_wanted || !has_slots(v, **shard));
-    wanted.extend(obsolete.map(|shard| (*shard, None)));
-    if is_wanted {
+    let mut desired: BTreeMap<Shard, Option<InSyncSet>> = BTreeMap::new();
+    let obsolete = s.recorded.in_sync.keys().filter(|shard| !is_enabled || !has_slots(v, **shard));
+    desired.extend(obsolete.map(|shard| (*shard, None)));
+    if is_enabled {
         let domains = FailureDomains::new(v);
         for (shard, _) in v.shards() {
             let set = match v.primary(shard) {
                 Some((_, primary)) => set_with_primary(v, &domains, shard, primary, &mut plan),
                 None => set_with_last_replica(v, shard, &mut plan),
             };
-            wanted.extend(set.map(|set| (shard, Some(set))));
+            desired.extend(set.map(|set| (shard, Some(set))));
         }
     }
     let storage = confirming_storage(s);
-    let changes: SetChanges = wanted
+    let changes: SetChanges = desired
         .into_iter()
         .filter_map(|(shard, set)| Some((shard, change_to(v, shard, set, &storage)?)))
         .collect();
@@ -96,7 +97,7 @@ fn set_with_primary<'a>(
             Some(node) if member.is_stale() || node.is_released(&member.pod.uid) => None,
             Some(node) if is_linked(member, primary) && !has_stalled_link(member) => Some(&node.id),
             Some(node) => recorded_id.filter(|id| **id == node.id && is_new_primary),
-            None => recorded_id.filter(|id| stays_while_silent(v, domains, primary, id, member)),
+            None => recorded_id.filter(|id| stays_while_unresponsive(v, domains, primary, id, member)),
         };
         members.extend(id.map(|id| (id, member)));
     }
@@ -108,7 +109,7 @@ fn set_with_primary<'a>(
         let others: Vec<&Member<'a>> = members.iter().map(|(_, other)| *other).filter(is_other).collect();
         let fence = match member.node() {
             Some(node) if node.id == primary.id || node.slots().is_empty() => {
-                wanted_fence(v, domains, member, &others)
+                desired_fence(v, domains, member, &others)
             }
             Some(_) | None => recorded.map_or(0, |set| set.fence_of(id)),
         };
@@ -124,7 +125,7 @@ fn set_with_primary<'a>(
 }
 
 /// Whether a recorded member that does not respond to the operator stays in the set.
-fn stays_while_silent(
+fn stays_while_unresponsive(
     v: &ClusterView<'_>,
     domains: &FailureDomains<'_, '_>,
     primary: &NodeReport,
@@ -132,7 +133,7 @@ fn stays_while_silent(
     member: &Member<'_>,
 ) -> bool {
     let s = v.snapshot;
-    if domains.can_elect_behind_cut() && may_hold_copy(v, member) {
+    if domains.can_elect_across_partition() && may_hold_copy(v, member) {
         // The unreachable majority may elect this member, so the primary must not accept writes without
         // it.
         return true;
@@ -141,7 +142,7 @@ fn stays_while_silent(
         return false;
     }
     primary.peers.get(id).is_some_and(Peer::is_reached)
-        || s.history.unreachable_for_ms(&member.pod.uid, s.now) < SILENT_MS
+        || s.history.unreachable_for_ms(&member.pod.uid, s.now) < UNRESPONSIVE_MS
 }
 
 /// Whether some node lists a newer owner of all of this primary's slots.

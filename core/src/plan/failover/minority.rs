@@ -10,7 +10,7 @@ use crate::model::pod::RoleLabel;
 use crate::model::valkey_config::NODE_TIMEOUT;
 use crate::model::{NodeReport, NodeStep, Peer, Plan, Proposal, Reason};
 use crate::plan::analysis::failure_domains::FailureDomains;
-use crate::plan::analysis::fences::{OtherCopies, has_suspended_timeout, is_closed, may_hold_fences};
+use crate::plan::analysis::fences::{OtherCopies, has_suspended_timeout, is_tripped, may_hold_fences};
 use crate::plan::analysis::missing_primaries::election_quorum;
 use crate::plan::analysis::safe_fences::is_safe_without_timeout;
 use crate::view::{ClusterView, Member};
@@ -65,7 +65,7 @@ fn may_keep_serving<'a>(
         return false;
     }
     let is_held = may_hold_fences(s) && !domains.is_majority_missing();
-    node.slots().is_empty() || is_held || is_closed(v, node)
+    node.slots().is_empty() || is_held || is_tripped(v, node)
 }
 
 /// Whether the node would see a majority with the normal timeout. Its own links recover slowly after

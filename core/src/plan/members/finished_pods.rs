@@ -19,8 +19,8 @@ pub(crate) fn delete_finished_pods(v: &ClusterView<'_>) -> Plan {
             // A Pod that proves a node's death is kept until that evidence has been used.
             Phase::Finished { .. } if proofs.contains(&m.pod.uid) => {}
             Phase::Finished { .. } => {
-                let words = problem_suffix(m);
-                let note = format!("its container has exited{words}");
+                let suffix = problem_suffix(m);
+                let note = format!("its container has exited{suffix}");
                 plan.steps.push(delete_step(m, DeletionPrecondition::NotRunning, &note));
             }
             Phase::Pending if v.snapshot.is_outdated(m.pod) => {
@@ -60,7 +60,7 @@ fn unusable_replica(v: &ClusterView<'_>, shard: Shard) -> Option<Proposal> {
     let members: Vec<_> = v.staying(shard).collect();
     let mut orphans: Vec<_> = members.iter().filter(|m| follows_dead_primary(v, m)).collect();
     if let Some((_, owner)) = v.primary(shard) {
-        orphans.retain(|m| is_cut_off_from(v, m, &owner.id));
+        orphans.retain(|m| is_isolated_from(v, m, &owner.id));
     } else if members.len() < v.snapshot.desired.copies() || orphans.len() < members.len() {
         return None;
     }
@@ -81,7 +81,7 @@ fn follows_dead_primary(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
 
 /// Whether the member does not know its shard's slot owner, and its dead primary is listed only by that
 /// primary's replicas.
-fn is_cut_off_from(v: &ClusterView<'_>, m: &Member<'_>, owner: &NodeId) -> bool {
+fn is_isolated_from(v: &ClusterView<'_>, m: &Member<'_>, owner: &NodeId) -> bool {
     let (Some(node), Some((dead, _))) = (m.node(), m.link()) else { return false };
     if node.peers.contains_key(owner) {
         return false;
@@ -109,8 +109,8 @@ fn report_failure(v: &ClusterView<'_>, m: &Member<'_>, plan: &mut Plan) {
             plan.blocked.push(problem);
         } else if failures > 1 {
             let description = replacement_backoff::failure_description(m);
-            let words = problem_suffix(m);
-            let message = format!("{} {}, {failures} times in a row{words}", m.pod.name, description);
+            let suffix = problem_suffix(m);
+            let message = format!("{} {}, {failures} times in a row{suffix}", m.pod.name, description);
             plan.block(BlockReason::CrashLoop, Some(shard), message);
         }
     }

@@ -3,7 +3,7 @@
 //! Pod names are deterministic, so creating a member twice yields one Pod. Names still in use are skipped.
 
 use crate::model::{Phase, Plan, Reason, Shard, SpecSource, Stage, Waiting};
-use crate::plan::analysis::layout_check::wanted_shards;
+use crate::plan::analysis::layout_check::target_shard_count;
 use crate::plan::analysis::members;
 use crate::plan::analysis::replacement_backoff;
 use crate::plan::analysis::shards::{count_shards_with_slots, has_slots};
@@ -15,7 +15,7 @@ pub(crate) fn create_missing_members(v: &ClusterView<'_>) -> Plan {
     if v.snapshot.desired.deleting {
         return plan;
     }
-    let target_shards = wanted_shards(v);
+    let target_shards = target_shard_count(v);
     // Create every shard's first member, then every shard's second member, and so on, so that each
     // round is spread evenly across the workers.
     for round in 0..v.snapshot.desired.copies() {

@@ -15,7 +15,7 @@ use crate::view::{ClusterView, Member};
 
 /// How many extra Pods a rolling update may have, beyond one per shard allowed by `spec.maxDisruptedShards`.
 /// An empty node joins in about a third of the time it takes to start a Pod.
-pub const MOST_AHEAD: usize = 3;
+pub const MAX_PRESTARTED: usize = 3;
 
 /// The largest shard, in bytes, for which Pods are prestarted. Above this size, Pod startup is a small part
 /// of a replacement and does not justify the reserved resources.
@@ -84,7 +84,7 @@ fn remaining_prestarts(v: &ClusterView<'_>) -> usize {
     let mut replacing = disrupted_shards(v);
     replacing.extend(desired.shards().filter(|shard| v.staying(*shard).count() > desired.copies()));
     let taken = replacing.len() + v.all_members().filter(|m| m.is_prestarted()).count();
-    (usize::from(desired.max_disrupted_shards) + MOST_AHEAD).saturating_sub(taken)
+    (usize::from(desired.max_disrupted_shards) + MAX_PRESTARTED).saturating_sub(taken)
 }
 
 /// Returns a step to create each of the shard's replacements that has no Pod yet.

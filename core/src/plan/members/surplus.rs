@@ -17,7 +17,7 @@ pub(crate) fn remove_surplus_members(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
     for (shard, _) in v.shards() {
         if !has_slots(v, shard) && !v.snapshot.desired.wants(shard) {
-            remove_unwanted_shard(v, shard, &mut plan);
+            remove_empty_shard(v, shard, &mut plan);
             continue;
         }
         remove_stray_replicas(v, shard, &mut plan);
@@ -33,7 +33,7 @@ pub(crate) fn remove_surplus_members(v: &ClusterView<'_>) -> Plan {
 
 /// Deletes the empty members of a removed shard that has no slots left. Only the slot owners' reports
 /// can prove that other shards own all slots; a missing reply is not proof.
-fn remove_unwanted_shard(v: &ClusterView<'_>, shard: Shard, plan: &mut Plan) {
+fn remove_empty_shard(v: &ClusterView<'_>, shard: Shard, plan: &mut Plan) {
     let left = v.staying(shard).count();
     if left > 0 {
         let message = format!("Removing {left} Pods from empty shard {shard}");

@@ -169,10 +169,10 @@ fn report_progress(v: &ClusterView<'_>, shard: Shard, why: Reason, plan: &mut Pl
 /// Whether the next replacement may start: the shard has exactly its usual number of members, they
 /// are in sync, and no backoff is running after a failed replacement.
 fn is_ready_for_replacement(v: &ClusterView<'_>, shard: Shard) -> bool {
-    let wanted = copies_without_replacement(v, shard);
+    let desired = copies_without_replacement(v, shard);
     let synced_copies = v.synced_replicas(shard).len() + 1;
-    remaining_members(v, shard).count() == wanted
-        && synced_copies >= wanted
+    remaining_members(v, shard).count() == desired
+        && synced_copies >= desired
         && !v.members(shard).iter().any(|m| replacement_backoff::delays_next_pod(v, m))
 }
 

@@ -125,7 +125,7 @@ pub(crate) fn violated_constraints(v: &ClusterView<'_>) -> Vec<Blocked> {
     for m in whole.flat_map(|(_, members)| members) {
         let Some(here) = m.pod.worker.as_ref() else { continue };
         occupancy.remove(m.pod.shard, here);
-        if let Some(rule) = incurable_violation(v, &occupancy, m, here) {
+        if let Some(rule) = unsatisfiable_violation(v, &occupancy, m, here) {
             broken.entry(rule).or_default().insert(m.pod.shard);
         }
         occupancy.add(m.pod.shard, Some(here), None);
@@ -135,7 +135,7 @@ pub(crate) fn violated_constraints(v: &ClusterView<'_>) -> Vec<Blocked> {
 
 /// Returns the constraint that this member violates, if no worker can take the member and satisfy
 /// it.
-fn incurable_violation(
+fn unsatisfiable_violation(
     v: &ClusterView<'_>,
     occupancy: &Occupancy<'_>,
     m: &Member<'_>,

@@ -11,7 +11,7 @@
 use crate::model::step::DeletionPrecondition;
 use crate::model::{ApiStep, NodeReport, NodeStep, Plan, Proposal, Reason, Stage};
 use crate::plan::analysis::forks;
-use crate::plan::analysis::layout_check::wanted_shards;
+use crate::plan::analysis::layout_check::target_shard_count;
 use crate::view::member::may_skip_writes;
 use crate::view::{ClusterView, Member};
 
@@ -68,7 +68,7 @@ fn accept_stale_step(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> 
 /// the capacity.
 fn remove_stale_member(v: &ClusterView<'_>, m: &Member<'_>, plan: &mut Plan) {
     let shard = m.pod.shard;
-    let desired = if shard.0 < wanted_shards(v) { v.snapshot.desired.replicas } else { 0 };
+    let desired = if shard.0 < target_shard_count(v) { v.snapshot.desired.replicas } else { 0 };
     let source = m.link().and_then(|(of, _)| v.by_id(of)?.node());
     let (only_if, note) = match source {
         Some(source) if source.slots().is_empty() && v.owned_slots().is_all() => {

@@ -5,11 +5,11 @@ use crate::model::balance::{BalanceRecord, Layout, LayoutPurpose, covers_all_slo
 use crate::model::{Plan, Shard, Stage};
 use crate::plan::algorithms::balance::{BalanceRemedy, imbalance, scaled_layout};
 use crate::plan::algorithms::slot_moves::moves_between;
-use crate::plan::analysis::layout_check::{layout_by_sizes, room_for, shortage, wanted_shards};
+use crate::plan::analysis::layout_check::{layout_by_sizes, room_for, shortage, target_shard_count};
 use crate::plan::analysis::load::load_facts;
 use crate::plan::analysis::slot_ownership::{awaits_layout, checked_moves, owners_after_migration};
 use crate::plan::analysis::slot_sizes::awaits_sizes;
-use crate::plan::analysis::statistics::awaits_first_figures;
+use crate::plan::analysis::statistics::awaits_first_measurements;
 use crate::plan::analysis::{formation, purge, shards};
 use crate::view::ClusterView;
 
@@ -48,10 +48,10 @@ fn are_owners_guessed(v: &ClusterView<'_>) -> bool {
 /// fits, and otherwise on data size alone.
 fn layout_for_scaling(v: &ClusterView<'_>) -> Option<Layout> {
     let facts = load_facts(v);
-    if awaits_sizes(v) || (facts.is_none() && awaits_first_figures(v)) {
+    if awaits_sizes(v) || (facts.is_none() && awaits_first_measurements(v)) {
         return None;
     }
-    let (owners, room) = (owners_after_migration(v)?, room_for(v, wanted_shards(v)));
+    let (owners, room) = (owners_after_migration(v)?, room_for(v, target_shard_count(v)));
     let fits = |layout: &Layout| shortage(v, &room, &moves_between(&owners, layout)).is_none();
     let weighted = facts.map(|facts| scaled_layout(&facts, room.shards)).filter(fits);
     Some(weighted.unwrap_or_else(|| layout_by_sizes(v, &room, &owners))).filter(covers_all_slots_once)

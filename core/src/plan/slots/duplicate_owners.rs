@@ -40,7 +40,7 @@ pub(crate) fn merge_duplicate_owners(v: &ClusterView<'_>) -> Plan {
                     source: member,
                     target: leader,
                     slots: node.slots(),
-                    is_only_one: false,
+                    is_only_source: false,
                     why: Reason::Repair,
                     note,
                 };

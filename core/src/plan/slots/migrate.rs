@@ -51,9 +51,9 @@ pub(crate) fn propose_moves(v: &ClusterView<'_>, desired_moves: &[SlotMove], not
             if capacity == 0 {
                 break;
             }
-            let is_only_one = !desired_moves.iter().any(|other| other.to == m.to && other.from != from);
+            let is_only_source = !desired_moves.iter().any(|other| other.to == m.to && other.from != from);
             let Some(target) = ready_target(v, m.to, plan) else { continue };
-            let m = Move { source, target, slots: &m.slots, is_only_one, why: Reason::Scale, note };
+            let m = Move { source, target, slots: &m.slots, is_only_source, why: Reason::Scale, note };
             capacity -= next_migration::propose_migrations(v, &m, capacity, plan);
         }
     }

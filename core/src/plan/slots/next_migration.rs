@@ -12,17 +12,18 @@ use crate::model::{
 use crate::plan::algorithms::room::may_evict_for;
 use crate::plan::analysis::slot_ownership::{can_import_from, running_migrations};
 use crate::plan::analysis::slot_sizes::{
-    bytes_in, data_of, first_slots_within, has_room, migration_bytes, most_bytes_in, only_migration_bytes,
+    bytes_in, data_size, first_slots_within, has_room, max_bytes_in, migration_bytes,
+    sole_source_migration_bytes,
 };
 use crate::plan::steps::fork_guard::{self, GuardPurpose};
 use crate::view::{ClusterView, Member};
 
 /// The delay after a failed migration, in milliseconds. It doubles with each further failure in a
 /// row.
-const PAUSE_MS: i64 = 500;
+const INITIAL_BACKOFF_MS: i64 = 500;
 
 /// The maximum backoff, in milliseconds.
-const LONGEST_PAUSE_MS: i64 = 30_000;
+const MAX_BACKOFF_MS: i64 = 30_000;
 
 /// How long a failure is reported, in milliseconds.
 const REPORTED_MS: i64 = 120_000;
@@ -36,22 +37,22 @@ pub(crate) struct Move<'m, 'a> {
     pub target: &'m Member<'a>,
     pub slots: &'m Slots,
     /// Whether this is the target's only source.
-    pub is_only_one: bool,
+    pub is_only_source: bool,
     pub why: Reason,
     pub note: &'m str,
 }
 
-/// Proposes up to `most` atomic migrations, or one key-by-key migration, and returns how much of that
+/// Proposes up to `budget` atomic migrations, or one key-by-key migration, and returns how much of that
 /// budget is used. After a failure, migrations run one at a time, and each failure halves their size.
 pub(crate) fn propose_migrations(
     v: &ClusterView<'_>,
     m: &Move<'_, '_>,
-    most: usize,
+    budget: usize,
     plan: &mut Plan,
 ) -> usize {
     let ends = m.source.node().zip(m.source.target()).zip(m.target.node().zip(m.target.target()));
-    let Some(((node, on), (there, to))) = ends else { return 0 };
-    if !can_import_from(there, node) {
+    let Some(((node, on), (receiver, to))) = ends else { return 0 };
+    if !can_import_from(receiver, node) {
         plan.waiting.push(waiting_for_newer_target(v, &on, &to));
         return 0;
     }
@@ -60,21 +61,25 @@ pub(crate) fn propose_migrations(
     }
     let is_backing_up = v.snapshot.kubernetes.transfers.is_backing_up();
     let failures = failures_in_a_row(node, &to, is_backing_up);
-    let usual = migration_bytes(v, [m.source, m.target], data_of(node));
+    let usual = migration_bytes(v, [m.source, m.target], data_size(node));
     // Under a memory limit, sources take turns with large migrations: each one costs a fork.
     let takes_turns = m.target.pod.memory_limit.is_some();
-    let is_alone = failures.is_empty() && (takes_turns || (m.is_only_one && !there.runs_slot_migration()));
-    let bytes =
-        if is_alone { only_migration_bytes(v, m.source, m.target) } else { usual >> failures.len().min(8) };
+    let is_alone =
+        failures.is_empty() && (takes_turns || (m.is_only_source && !receiver.runs_slot_migration()));
+    let bytes = if is_alone {
+        sole_source_migration_bytes(v, m.source, m.target)
+    } else {
+        usual >> failures.len().min(8)
+    };
     let next = first_slots_within(v, node, m.slots, bytes);
     let size = bytes_in(v, node, &next);
-    if !has_room(there, node, size) {
+    if !has_room(receiver, node, size) {
         plan.blocked.push(no_room_problem(&to));
         return 0;
     }
-    if is_by_key(node, there, most_bytes_in(v, node, m.slots)) {
+    if is_by_key(node, receiver, max_bytes_in(v, node, m.slots)) {
         // Valkey rejects a key-by-key migration while an atomic migration is running.
-        if node.runs_slot_migration() || there.runs_slot_migration() {
+        if node.runs_slot_migration() || receiver.runs_slot_migration() {
             return 0;
         }
         // Another attempt would stop the backup.
@@ -82,42 +87,43 @@ pub(crate) fn propose_migrations(
             plan.block(BlockReason::SlotsStuck, Some(on.shard), failure.to_string());
             return 0;
         }
-        let slots = if there.memory.is_some_and(|memory| memory.limit > 0) { next } else { m.slots.clone() };
+        let slots =
+            if receiver.memory.is_some_and(|memory| memory.limit > 0) { next } else { m.slots.clone() };
         plan.steps.push(Proposal::new(NodeStep::MigrateSlotsByKey { on, to, slots }, m.why, m.note));
-        return most;
+        return budget;
     }
     // Valkey rejects an atomic migration while either node has partly migrated slots, so those are
     // finished first.
-    if !there.open_slots.is_empty() {
+    if !receiver.open_slots.is_empty() {
         return 0;
     }
     let arriving = if takes_turns { bytes_from_others(v, plan, &on, &to) } else { 0 };
     if arriving > 0 && arriving.saturating_add(size) > usual.saturating_mul(MIGRATIONS_IN_BUFFER) {
         return 0;
     }
-    let most = match failures.first() {
-        None => most,
+    let budget = match failures.first() {
+        None => budget,
         // A retry is already in progress.
         Some(_) if is_exporting_to(node, &to) && failures.len() < REPEATED => 0,
         Some(last) => {
             plan.blocked.push(failed_migration_problem(
                 last,
                 failures.len(),
-                &there.slot_migrations,
+                &receiver.slot_migrations,
                 &on,
                 &to,
             ));
             let doublings = u32::try_from(failures.len() - 1).unwrap_or(u32::MAX);
-            let pause_ms = doubled_delay(PAUSE_MS, doublings, LONGEST_PAUSE_MS);
+            let pause_ms = doubled_delay(INITIAL_BACKOFF_MS, doublings, MAX_BACKOFF_MS);
             let leaves_backup_alone = is_backing_up && failures.len() >= REPEATED;
             usize::from(last.age_ms >= pause_ms && !is_exporting_to(node, &to) && !leaves_backup_alone)
         }
     };
     // A single slot can exceed the target migration size.
     let purpose = GuardPurpose::Migration(bytes.max(size));
-    plan.steps.extend(fork_guard::guard_step(v, m.source, purpose, Reason::Scale).filter(|_| most > 0));
+    plan.steps.extend(fork_guard::guard_step(v, m.source, purpose, Reason::Scale).filter(|_| budget > 0));
     let (mut begun, mut left) = (0, m.slots.clone());
-    while begun < most && !left.is_empty() {
+    while begun < budget && !left.is_empty() {
         let slots = first_slots_within(v, node, &left, bytes);
         left = left.minus(&slots);
         plan.steps.push(Proposal::new(
@@ -149,7 +155,8 @@ fn bytes_from_others(v: &ClusterView<'_>, plan: &Plan, source: &Target, target: 
 /// Slots also move key by key when modules are loaded. Valkey rejects an atomic migration unless every module
 /// declares support, and even then it fails if a module command is outside `@write`.
 fn is_by_key(source: &NodeReport, target: &NodeReport, bytes: u64) -> bool {
-    let evicts = source.memory.is_some() && target.memory.is_some_and(|there| may_evict_for(&there, bytes));
+    let evicts =
+        source.memory.is_some() && target.memory.is_some_and(|receiver| may_evict_for(&receiver, bytes));
     evicts || [source, target].iter().any(|end| end.version < SLOT_MIGRATION_SINCE || !end.modules.is_empty())
 }
 
@@ -201,13 +208,15 @@ fn failed_migration_problem(
     on: &Target,
     to: &Target,
 ) -> Blocked {
-    let words = if last.message.is_empty() { "it was cancelled" } else { last.message.trim() };
+    let source_error = if last.message.is_empty() { "it was cancelled" } else { last.message.trim() };
     let is_same =
         |j: &&SlotMigration| j.incoming && j.state == MigrationState::Failed && j.slots == last.slots;
-    let theirs = on_target.iter().find(is_same).map(|j| j.message.trim());
-    let theirs = theirs.filter(|theirs| !theirs.is_empty() && *theirs != words);
-    let theirs = theirs.map(|theirs| format!(" (the target reports: {theirs})")).unwrap_or_default();
-    let errors = format!("{words}{theirs}");
+    let target_error = on_target.iter().find(is_same).map(|j| j.message.trim());
+    let target_error =
+        target_error.filter(|target_error| !target_error.is_empty() && *target_error != source_error);
+    let target_error =
+        target_error.map(|target_error| format!(" (the target reports: {target_error})")).unwrap_or_default();
+    let errors = format!("{source_error}{target_error}");
     let message = format!("Slot migration from {} to {} failed: {errors}", on.pod, to.pod);
     if times < REPEATED {
         return Blocked::new(BlockReason::MigrationFailed, Some(on.shard), message);
@@ -231,7 +240,7 @@ mod tests {
     use crate::model::{NodeId, PodName, PodUid, Shard, Slots};
 
     #[test]
-    fn the_advice_depends_on_the_error_and_not_on_the_cluster_name() {
+    fn advice_ignores_cluster_name() {
         let node = Target {
             pod: PodName::new("valkey-memory-cache-0-0"),
             uid: PodUid::new("uid"),

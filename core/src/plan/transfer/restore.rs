@@ -15,7 +15,7 @@ use crate::model::{ApiStep, BlockReason, NodeReport, Plan, Proposal, Reason, Sha
 use crate::plan::algorithms::slot_moves::moves_between;
 use crate::plan::analysis::closed_layout::{ClosedLayout, all_slots, shards_joining_refill};
 use crate::plan::analysis::closed_shards::{
-    DesiredLoad, admits_restore, closed_owners, closed_shards, is_closing, wanted_load,
+    DesiredLoad, admits_restore, closed_owners, closed_shards, desired_load, is_closing,
 };
 use crate::plan::analysis::transfers::has_different_settings;
 use crate::plan::analysis::users::UserRules;
@@ -26,7 +26,7 @@ use crate::view::{ClusterView, Member};
 
 pub(crate) fn load_closed_shards(v: &ClusterView<'_>) -> Plan {
     let Some(record) = &v.snapshot.recorded.restore else { return stop_loading(v) };
-    let Some(load) = wanted_load(v) else { return stop_loading(v) };
+    let Some(load) = desired_load(v) else { return stop_loading(v) };
     if closed_shards(v).is_empty() {
         return stop_loading(v);
     }

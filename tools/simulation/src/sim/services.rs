@@ -9,7 +9,7 @@ use valkey_cluster_operator::model::addresses::external::{
 };
 use valkey_cluster_operator::model::addresses::{Addresses, Route};
 use valkey_cluster_operator::model::{Shard, Snapshot};
-use valkey_cluster_operator::plan::analysis::addresses::services::wanted_targets;
+use valkey_cluster_operator::plan::analysis::addresses::services::desired_targets;
 use valkey_cluster_operator::resources::addresses::services::publishes_unready;
 use valkey_cluster_operator::view::ClusterView;
 
@@ -35,7 +35,7 @@ impl World {
         let all = self.services.all.iter();
         s.kubernetes.services =
             all.map(|(target, own)| (*target, ServiceState::Present(observed(*target, own)))).collect();
-        for target in wanted_targets(&ClusterView::new(s)) {
+        for target in desired_targets(&ClusterView::new(s)) {
             s.kubernetes.services.entry(target).or_insert(ServiceState::Absent);
         }
     }

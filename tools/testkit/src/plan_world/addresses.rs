@@ -10,7 +10,7 @@ use valkey_cluster_core::model::addresses::probes::Probe;
 use valkey_cluster_core::model::addresses::refusal::marker_of;
 use valkey_cluster_core::model::addresses::{Addresses, Holder, Route};
 use valkey_cluster_core::model::{Moment, NodeReport, Observed, Pod, PodUid, Shard, Snapshot};
-use valkey_cluster_core::plan::analysis::addresses::services::wanted_targets;
+use valkey_cluster_core::plan::analysis::addresses::services::desired_targets;
 use valkey_cluster_core::view::ClusterView;
 
 use super::base::{NOW, acquaint, ip, node_id, pod_name, service_ip};
@@ -32,12 +32,12 @@ pub(super) fn addresses(s: &mut Snapshot, word: &str) -> Done {
         ("primary", "") => s.desired.access.has_primary_service = true,
         ("reachable", ms) => s.desired.access.min_reachable_ms = parse(ms)?,
         ("absent", "") => {
-            let targets = wanted_targets(&ClusterView::new(s));
+            let targets = desired_targets(&ClusterView::new(s));
             s.kubernetes.services =
                 targets.into_iter().map(|target| (target, ServiceState::Absent)).collect();
         }
         ("served", "") => {
-            for target in wanted_targets(&ClusterView::new(s)) {
+            for target in desired_targets(&ClusterView::new(s)) {
                 add_service(s, target);
             }
         }

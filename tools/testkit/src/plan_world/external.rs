@@ -6,7 +6,7 @@ use valkey_cluster_core::model::addresses::external::{
     CLIENT_PORTS_SINCE, ExistingService, External, ExternalMode, ServiceKind, ServiceState, ServiceTarget,
 };
 use valkey_cluster_core::model::{EffectiveSpec, NodeReport, Observed, Snapshot};
-use valkey_cluster_core::plan::analysis::addresses::services::wanted_services;
+use valkey_cluster_core::plan::analysis::addresses::services::desired_services;
 use valkey_cluster_core::plan::analysis::users::rules_of_user;
 use valkey_cluster_core::resources::addresses::external;
 use valkey_cluster_core::resources::start_settings::Running;
@@ -111,7 +111,7 @@ pub(super) fn served(target: ServiceTarget, kind: ServiceKind) -> ExistingServic
 }
 
 fn add_services(s: &mut Snapshot, state: impl Fn(ServiceTarget, ServiceKind) -> ServiceState) -> Done {
-    let wanted = wanted_services(&ClusterView::new(s)).ok_or("no Services are wanted")?;
+    let wanted = desired_services(&ClusterView::new(s)).ok_or("no Services are wanted")?;
     s.kubernetes.services =
         wanted.targets.iter().map(|target| (*target, state(*target, wanted.kind))).collect();
     Ok(())

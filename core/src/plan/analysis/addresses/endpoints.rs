@@ -14,7 +14,7 @@ use crate::resources::labels;
 use crate::view::{ClusterView, Member};
 
 /// The hostnames and ports that nodes should announce.
-pub(crate) struct WantedEndpoints<'a> {
+pub(crate) struct DesiredEndpoints<'a> {
     internal: InternalNames,
     external: Option<ExternalNames<'a>>,
 }
@@ -32,7 +32,7 @@ enum InternalNames {
     Unchanged,
 }
 
-impl<'a> WantedEndpoints<'a> {
+impl<'a> DesiredEndpoints<'a> {
     pub(crate) fn new(v: &ClusterView<'a>) -> Self {
         let internal = match labels::host_domain(&v.snapshot.desired) {
             Some(domain) if host_names::are_enabled(v) => {
@@ -46,7 +46,7 @@ impl<'a> WantedEndpoints<'a> {
         if !desired.uses_host_names() {
             return desired;
         }
-        Self { external: ExternalNames::wanted(v), ..desired }
+        Self { external: ExternalNames::desired(v), ..desired }
     }
 
     /// Whether clients should be redirected to hostnames.
@@ -90,7 +90,7 @@ impl<'a> WantedEndpoints<'a> {
 
     /// Counts the members that are switching to or from an external name or port: they still announce a
     /// different endpoint, or another node still lists one.
-    pub(crate) fn count_members_on_the_way(&self, v: &ClusterView<'_>) -> usize {
+    pub(crate) fn count_switching_members(&self, v: &ClusterView<'_>) -> usize {
         if !self.uses_host_names() {
             return 0;
         }
@@ -108,7 +108,7 @@ impl<'a> WantedEndpoints<'a> {
 
     /// Whether no node, even an unresponsive one, can redirect clients to a previous external endpoint.
     pub(crate) fn are_settled(&self, v: &ClusterView<'_>) -> bool {
-        !has_unresponsive_member(v) && self.count_members_on_the_way(v) == 0
+        !has_unresponsive_member(v) && self.count_switching_members(v) == 0
     }
 }
 
@@ -135,11 +135,11 @@ fn has_unresponsive_member(v: &ClusterView<'_>) -> bool {
 }
 
 /// Returns the initial endpoint for external clients, once every member in service is reachable as specified.
-pub(crate) fn first_contact(v: &ClusterView<'_>) -> Option<Endpoint> {
-    let desired = external::is_in_use(v).then(|| WantedEndpoints::new(v))?;
+pub(crate) fn seed_endpoint(v: &ClusterView<'_>) -> Option<Endpoint> {
+    let desired = external::is_in_use(v).then(|| DesiredEndpoints::new(v))?;
     let names = desired.external.as_ref().filter(|names| !names.is_frozen)?;
     let mut in_service = v.responding().filter(|(m, _)| m.is_in_service());
-    let is_complete = desired.count_members_on_the_way(v) == 0 && in_service.all(|(m, _)| names.reach(v, m));
+    let is_complete = desired.count_switching_members(v) == 0 && in_service.all(|(m, _)| names.reach(v, m));
     let port = external::port_of(v, names.external, ServiceTarget::AnyMember).filter(|_| is_complete)?;
     let cluster = &v.snapshot.desired.key.name;
     Some(Endpoint {

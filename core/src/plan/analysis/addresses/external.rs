@@ -41,7 +41,7 @@ pub(crate) fn is_reached(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     if !is_in_use(v) {
         return true;
     }
-    match ExternalNames::wanted(v) {
+    match ExternalNames::desired(v) {
         Some(names) => names.reach(v, member),
         None => true,
     }
@@ -94,8 +94,8 @@ pub(crate) fn refusal(v: &ClusterView<'_>, external: &External) -> Option<Obstac
 
 /// Whether a node or the image is too old to announce the ports that this mode needs.
 fn is_too_old(v: &ClusterView<'_>, external: &External) -> bool {
-    let of_image = known_faults::version_of_image(&v.snapshot.desired.template.image);
-    let mut versions = v.responding().map(|(_, node)| node.version).chain(of_image);
+    let image_version = known_faults::version_of_image(&v.snapshot.desired.template.image);
+    let mut versions = v.responding().map(|(_, node)| node.version).chain(image_version);
     external.mode.has_own_ports() && versions.any(|version| version < CLIENT_PORTS_SINCE)
 }
 
@@ -125,13 +125,13 @@ pub(crate) fn first_obstacle(v: &ClusterView<'_>, external: &External) -> Option
     let s = v.snapshot;
     let has_current_files = s.secrets.system_users.as_ref().is_some_and(|u| u.renew.is_none() && !u.former)
         && !s.kubernetes.outdated_objects.contains(&Object::ConfigMap);
-    let has_wanted_mode = |node: &NodeReport| match s.desired.template.tls {
+    let has_desired_mode = |node: &NodeReport| match s.desired.template.tls {
         Some(_) => TlsMode::of(node) == Some(TlsMode::Tls),
         None => s.secrets.certificates.is_none(),
     };
     let what = if let Some(m) = v.all_members().find(|m| may_run(m.pod) && m.node().is_none()) {
         format!("{} responds", m.pod.name)
-    } else if !v.responding().all(|(_, node)| has_wanted_mode(node)) {
+    } else if !v.responding().all(|(_, node)| has_desired_mode(node)) {
         "the TLS change is complete".to_owned()
     } else if !has_current_files {
         "new Pods would start with the users and settings in the spec".to_owned()
@@ -166,18 +166,18 @@ pub(crate) struct ExternalNames<'a> {
     /// Whether a spec change cannot be applied yet, so the nodes keep their current endpoints.
     pub(crate) is_frozen: bool,
     /// Whether the nodes keep the default port because some are too old to announce another.
-    keeps_usual_port: bool,
+    keeps_default_port: bool,
 }
 
 impl<'a> ExternalNames<'a> {
     /// Returns `None` if the nodes should announce their internal names.
-    pub(crate) fn wanted(v: &ClusterView<'a>) -> Option<Self> {
+    pub(crate) fn desired(v: &ClusterView<'a>) -> Option<Self> {
         let external = v.snapshot.desired.access.external.as_ref()?;
         let domain_of = |node| Some(external_endpoint(v, node)?.host.split_once('.')?.1.to_owned());
         let mut used = v.responding().filter_map(|(_, node)| domain_of(node)).peekable();
         let Some(first) = used.peek().cloned() else {
             let domain = external.domain.clone();
-            let names = Self { external, domain, is_frozen: false, keeps_usual_port: false };
+            let names = Self { external, domain, is_frozen: false, keeps_default_port: false };
             return can_begin(v, external).then_some(names);
         };
         let keeps_domain = !used.any(|domain| domain == external.domain) && !is_certified(v);
@@ -186,7 +186,7 @@ impl<'a> ExternalNames<'a> {
             external,
             domain: if keeps_domain { first } else { external.domain.clone() },
             is_frozen: keeps_domain || is_too_old,
-            keeps_usual_port: is_too_old && !are_ports_in_use(v),
+            keeps_default_port: is_too_old && !are_ports_in_use(v),
         })
     }
 
@@ -209,13 +209,14 @@ impl<'a> ExternalNames<'a> {
         node: &NodeReport,
     ) -> Option<Endpoint> {
         let cluster = &v.snapshot.desired.key.name;
-        let is_of_target = |own: &Endpoint| own.host.starts_with(&external_name(cluster, target, ""));
-        let present = external_endpoint(v, node).filter(is_of_target);
-        if self.is_frozen && present.is_some() {
-            return present;
+        let matches_target = |own: &Endpoint| own.host.starts_with(&external_name(cluster, target, ""));
+        let current = external_endpoint(v, node).filter(matches_target);
+        if self.is_frozen && current.is_some() {
+            return current;
         }
-        let port = if self.keeps_usual_port { Some(CLIENT_PORT) } else { port_of(v, self.external, target) };
+        let port =
+            if self.keeps_default_port { Some(CLIENT_PORT) } else { port_of(v, self.external, target) };
         let port = port.filter(|port| *port == CLIENT_PORT || node.version >= CLIENT_PORTS_SINCE);
-        port.map(|port| Endpoint { host: external_name(cluster, target, &self.domain), port }).or(present)
+        port.map(|port| Endpoint { host: external_name(cluster, target, &self.domain), port }).or(current)
     }
 }

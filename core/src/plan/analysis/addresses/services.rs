@@ -12,7 +12,7 @@ use crate::view::ClusterView;
 
 /// The maximum number of Services to look up, write or delete per reconciliation, so that a failover
 /// never waits behind thousands of requests.
-pub const MOST_IN_A_PASS: usize = 16;
+pub const MAX_SERVICES_PER_PASS: usize = 16;
 
 /// The Services that should currently exist.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -31,9 +31,9 @@ pub struct DesiredServices {
 /// Services for replacement Pod names are created in advance, so a rolling update never waits for a load
 /// balancer. A Pod with any other name has a Service while it exists, unless a stable address can route to
 /// it.
-pub fn wanted_services(v: &ClusterView<'_>) -> Option<DesiredServices> {
+pub fn desired_services(v: &ClusterView<'_>) -> Option<DesiredServices> {
     let desired = &v.snapshot.desired;
-    let is_frozen = external::is_in_use(v) && ExternalNames::wanted(v).is_some_and(|names| names.is_frozen);
+    let is_frozen = external::is_in_use(v) && ExternalNames::desired(v).is_some_and(|names| names.is_frozen);
     let is_stable = addresses::are_enabled(v);
     let internal = (is_stable || desired.access.has_node_services).then_some(ServiceKind::ClusterIp);
     let kind = external_kind(v, is_frozen).or(internal)?;
@@ -47,9 +47,9 @@ pub fn wanted_services(v: &ClusterView<'_>) -> Option<DesiredServices> {
 }
 
 /// Returns the targets of all desired Services, including the primary Service.
-pub fn wanted_targets(v: &ClusterView<'_>) -> BTreeSet<ServiceTarget> {
+pub fn desired_targets(v: &ClusterView<'_>) -> BTreeSet<ServiceTarget> {
     let primary = v.snapshot.desired.access.has_primary_service.then_some(ServiceTarget::Primary);
-    wanted_services(v).into_iter().flat_map(|services| services.targets).chain(primary).collect()
+    desired_services(v).into_iter().flat_map(|services| services.targets).chain(primary).collect()
 }
 
 /// Returns the Service type that should currently expose the cluster.

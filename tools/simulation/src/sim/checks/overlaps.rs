@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use valkey_cluster_operator::model::valkey_config::MANUAL_FAILOVER_TIMEOUT_MS;
 use valkey_cluster_operator::model::{DataLayout, NodeId, Phase, PodName, PodUid, Reason, Shard};
-use valkey_cluster_operator::plan::members::prestart::MOST_AHEAD;
+use valkey_cluster_operator::plan::members::prestart::MAX_PRESTARTED;
 
 use crate::sim::kubernetes::PodObject;
 use crate::sim::state::checks::{Acting, Flight};
@@ -56,7 +56,7 @@ impl World {
         let replacing = desired.shards().filter(|s| self.remaining(*s) > desired.copies()).count();
         let why = if let Some(shard) = desired.shards().find(|s| self.staying(*s).len() < desired.copies()) {
             format!("{name} is prestarted while shard {shard} lacks a member")
-        } else if waiting + replacing >= usize::from(desired.max_disrupted_shards) + MOST_AHEAD {
+        } else if waiting + replacing >= usize::from(desired.max_disrupted_shards) + MAX_PRESTARTED {
             format!("{name} is prestarted beside {waiting} others and {replacing} replacements")
         } else {
             return;
