@@ -194,7 +194,7 @@ async fn try_read_source(
     let names =
         host_domain.as_deref().filter(|domain| memory.credentials.certificates.requires_names(domain));
     let mut contents = match live {
-        Some(secret) => certificates::read_wanted_certificates(&secret, names, now),
+        Some(secret) => certificates::read_desired_certificates(&secret, names, now),
         None => Err(format!(
             "there is no Secret {name} in this namespace: create it with ca.crt, tls.crt and tls.key, or \
              fix spec.networking.tls"

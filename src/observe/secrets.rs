@@ -126,7 +126,7 @@ fn system_user_hashes(desired: &EffectiveSpec, memory: &ClusterMemory) -> Option
         None
     } else if asked {
         Some(format!("the annotation {} requests new passwords", annotations::ROTATE))
-    } else if labels::looks_like_part_of_an_application(&secret.metadata) {
+    } else if labels::has_legacy_instance_label(&secret.metadata) {
         Some("a label from an earlier release could cause Argo CD to delete it".to_owned())
     } else {
         differs.then(|| "the server files differ from the spec".to_owned())

@@ -124,7 +124,7 @@ impl CertificateState {
     pub fn store_node_secret(&mut self, secret: &Secret, key: &ClusterKey) {
         let ours = secret.annotations().get(labels::CLUSTER_UID) == Some(&key.uid);
         let version = secret.resource_version();
-        let outdated = labels::looks_like_part_of_an_application(&secret.metadata);
+        let outdated = labels::has_legacy_instance_label(&secret.metadata);
         self.node_secret = Some(match secret::read_published(secret) {
             Ok((cert_store, published_certs)) => NodeSecret {
                 version,

@@ -23,7 +23,7 @@ async fn crash_and_recover(world: &mut World) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn repairs_use_last_working_spec_after_restart() {
-    let _alone = crate::ALONE.lock().await;
+    let _serial = crate::SERIAL.lock().await;
     let mut world = World::one_shard(None, json!({})).await;
     world.restart_operator();
     world.until_reason("ClusterHealthy").await;
@@ -44,7 +44,7 @@ async fn repairs_use_last_working_spec_after_restart() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn unreadable_objects_block_only_themselves() {
-    let _alone = crate::ALONE.lock().await;
+    let _serial = crate::SERIAL.lock().await;
     let mut world = World::one_shard(None, json!({})).await;
     world.user.set_certificate("l", &["a".to_owned()]).await;
     world.restart_operator();

@@ -115,7 +115,7 @@ async fn apply_and_check(world: &mut World, config: &Settings) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn every_setting_settles_or_is_reported() {
-    let _alone = crate::ALONE.lock().await;
+    let _serial = crate::SERIAL.lock().await;
     let versions = if is_full_suite() { usize::MAX } else { 1 };
     for version in programs_by_version().into_keys().rev().take(versions) {
         let mut world =

@@ -27,7 +27,7 @@ const EPOCH: usize = 6;
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn promotes_replica_immediately_after_crash() {
-    let _alone = crate::ALONE.lock().await;
+    let _serial = crate::SERIAL.lock().await;
     for version in programs_by_version().into_keys() {
         let mut world = World::three_shards(version);
         let [first, second, third] = shards_with_keys(&mut world).await;
@@ -62,7 +62,7 @@ async fn promotes_replica_immediately_after_crash() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn promotes_replica_without_votes() {
-    let _alone = crate::ALONE.lock().await;
+    let _serial = crate::SERIAL.lock().await;
     for version in programs_by_version().into_keys() {
         let mut world = World::three_shards(version);
         // Raise the timeout so that the replica is not marked as failing while it is suspended.

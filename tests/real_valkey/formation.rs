@@ -20,10 +20,10 @@ use valkey_cluster_operator::model::node_timeout::NODE_TIMEOUT_MS;
 use crate::world::World;
 
 /// Maximum time from operator startup to a formed cluster, excluding Valkey's own startup delay.
-const FORMED: Duration = Duration::from_secs(1);
+const MAX_FORMATION_TIME: Duration = Duration::from_secs(1);
 /// How long the servers run before formation. Valkey waits 2 s after startup before serving as a
 /// primary.
-const AGE: Duration = Duration::from_secs(3);
+const WARM_UP: Duration = Duration::from_secs(3);
 /// Timeout for each wait, generous enough for a busy machine.
 const LIMIT: Duration = Duration::from_mins(1);
 /// Three shards with one replica each.
@@ -31,23 +31,23 @@ const MEMBERS: usize = 6;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
-async fn every_version_forms_at_once_and_gets_a_lost_replica_back() {
-    let _alone = crate::ALONE.lock().await;
+async fn forms_quickly_and_replaces_lost_replica() {
+    let _serial = crate::SERIAL.lock().await;
     for version in programs_by_version().into_keys() {
         let mut times = Vec::new();
         for _ in 0..if is_full_suite() { 20 } else { 1 } {
             let mut world = unformed_cluster(version).await;
             let began = Instant::now();
             world.set_operators(1);
-            wait_until_whole(&mut world).await;
+            wait_until_formed(&mut world).await;
             times.push(began.elapsed());
             wait_until_settled(&mut world, began).await;
-            replaces_a_lost_replica(&mut world).await;
+            kill_and_replace_replica(&mut world).await;
         }
         times.sort();
         let median = times[times.len() / 2];
         println!("Valkey {version}: formed after {:.2} s", median.as_secs_f64());
-        assert!(median <= FORMED * time_slack(), "Valkey {version}: formed after {median:?}");
+        assert!(median <= MAX_FORMATION_TIME * time_slack(), "Valkey {version}: formed after {median:?}");
     }
 }
 
@@ -65,22 +65,22 @@ async fn unformed_cluster(version: Version) -> World {
         assert!(began.elapsed() < LIMIT, "the servers have not started:\n{}", world.plan_log());
         world.tick().await;
     }
-    tokio::time::sleep(AGE).await;
+    tokio::time::sleep(WARM_UP).await;
     world
 }
 
 /// Kills a replica, force-deletes its Pod and waits for the replacement.
-async fn replaces_a_lost_replica(world: &mut World) {
+async fn kill_and_replace_replica(world: &mut World) {
     let replica = world.find(&Who::Replica(0)).await.unwrap();
     let lost = Instant::now();
     world.machines.kill(&BTreeSet::from([replica.uid().unwrap()]));
     world.user.delete(&replica, true).await;
-    wait_until_whole(world).await;
+    wait_until_formed(world).await;
     wait_until_settled(world, lost).await;
 }
 
 /// Waits until the nodes themselves report a complete cluster with the expected node timeout.
-async fn wait_until_whole(world: &mut World) {
+async fn wait_until_formed(world: &mut World) {
     let expected =
         Expected { shards: Some(3), replicas: Some(1), node_timeout_ms: Some(NODE_TIMEOUT_MS.into()) };
     let began = Instant::now();

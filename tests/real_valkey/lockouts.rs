@@ -39,7 +39,7 @@ async fn expire_and_renew(world: &mut World, round: &str, from: &str, to: &str) 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn recovers_from_expired_certificate() {
-    let _alone = crate::ALONE.lock().await;
+    let _serial = crate::SERIAL.lock().await;
     let mut world = World::one_shard(None, json!({})).await;
     world.user.set_certificate("0", &["a".to_owned()]).await;
     world.restart_operator();
@@ -66,7 +66,7 @@ async fn recovers_from_expired_certificate() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn replaced_and_lost_passwords_are_recovered() {
-    let _alone = crate::ALONE.lock().await;
+    let _serial = crate::SERIAL.lock().await;
     let mut world = World::one_shard(None, json!({})).await;
     world.restart_operator();
     world.until_reason("ClusterHealthy").await;
@@ -107,7 +107,7 @@ async fn replaced_and_lost_passwords_are_recovered() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn manages_node_at_maxclients() {
-    let _alone = crate::ALONE.lock().await;
+    let _serial = crate::SERIAL.lock().await;
     let mut world = World::one_shard(None, json!({})).await;
     world.restart_operator();
     world.settle(Instant::now()).await;

@@ -29,4 +29,4 @@ mod world;
 use tokio::sync::Mutex;
 
 /// Serializes the tests, because their clusters and measurements need the whole machine.
-static ALONE: Mutex<()> = Mutex::const_new(());
+static SERIAL: Mutex<()> = Mutex::const_new(());

@@ -32,7 +32,7 @@ async fn links_of_two_hundred_clusters() {
         Ok(_) => return measure().await,
         Err(_) => {}
     }
-    let _alone = crate::ALONE.lock().await;
+    let _serial = crate::SERIAL.lock().await;
     let output = process("connections").output().await.unwrap();
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{text}\n{}", String::from_utf8_lossy(&output.stderr));

@@ -281,7 +281,7 @@ async fn measured(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn observation_reads_under_five_megabytes() {
-    let _alone = crate::ALONE.lock().await;
+    let _serial = crate::SERIAL.lock().await;
     let nodes: u16 = std::env::var("NODES").map_or(300, |n| n.parse().unwrap());
     let cluster = Arc::new(Cluster::new(nodes / COPIES));
     let listener = TcpListener::bind("0.0.0.0:0").await.unwrap();

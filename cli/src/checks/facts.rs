@@ -299,10 +299,10 @@ async fn read_certificate(cache: &NamespaceCache, name: &str) -> Result<Certific
 
 fn parse_certificate(secret: &Secret) -> Result<Certificate, String> {
     let now = Moment(Timestamp::now().as_millisecond());
-    let (store, trust) = certificates::read_wanted_certificates(secret, None, now)?;
+    let (store, trust) = certificates::read_desired_certificates(secret, None, now)?;
     let end = store.earliest_expiry(&trust).ok_or("the certificate has no expiry date")?;
     let expires = Timestamp::from_millisecond(end.0).map_err(|error| error.to_string())?;
-    Ok(Certificate { expires, names: certificates::names_of_leaf(&store, &trust.leaf).to_vec() })
+    Ok(Certificate { expires, names: certificates::leaf_dns_names(&store, &trust.leaf).to_vec() })
 }
 
 /// Returns the name of the cluster's TLS Secret, if TLS is enabled.

@@ -11,7 +11,7 @@ use valkey_cluster_core::model::{
     Desired, Moment, SpreadMode, Version, Worker, harmful_settings, known_faults, setting_values,
 };
 use valkey_cluster_core::plan::algorithms::setting_spelling::corrected_spelling;
-use valkey_cluster_core::resources::tls::certificates::{check_external_names, read_wanted_certificates};
+use valkey_cluster_core::resources::tls::certificates::{check_external_names, read_desired_certificates};
 use valkey_cluster_core::resources::{labels, quantity, valkey_conf, worker};
 
 use super::journal;
@@ -64,7 +64,7 @@ fn maxmemory_obstacle(desired: &Desired) -> Option<String> {
 /// Returns why the operator would reject the certificate in this Secret.
 pub fn certificate_obstacle(desired: &Desired, secret: &Secret, now: Timestamp) -> Option<String> {
     let (host_domain, now) = (labels::host_domain(desired), Moment(now.as_millisecond()));
-    let (store, trust) = match read_wanted_certificates(secret, host_domain.as_deref(), now) {
+    let (store, trust) = match read_desired_certificates(secret, host_domain.as_deref(), now) {
         Ok(read) => read,
         Err(why) => return Some(why),
     };

@@ -20,7 +20,7 @@ impl Footprint {
         for needed in needs.pods.iter().filter(|needed| needed.purpose == Purpose::Member) {
             member.add_pods(&needed.pod, 1);
         }
-        Self { at_rest: needs.usage_at_rest(desired), member }
+        Self { at_rest: needs.steady_state_usage(desired), member }
     }
 }
 

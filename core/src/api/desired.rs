@@ -9,7 +9,7 @@ use super::config_keys::{self, Owner};
 use super::external::desired_external;
 use super::modules::desired_modules;
 use super::networking::{
-    AddressesSpec, ClientModeSpec, EndpointTypeSpec, LONGEST_REACHABLE_SECONDS, NetworkingSpec,
+    AddressesSpec, ClientModeSpec, EndpointTypeSpec, MIN_REACHABLE_SECONDS_LIMIT, NetworkingSpec,
     STANDALONE_CLIENTS, TlsSpec, desired_egress,
 };
 use super::spec::{DisruptionBudgetMode, ValkeyCluster, ValkeyClusterSpec};
@@ -128,7 +128,7 @@ fn cluster_domain(given: &NetworkingSpec) -> String {
 fn desired_access(given: &NetworkingSpec, shards: i32) -> Result<Access, String> {
     let convert = |external| desired_external(external, given.tls.is_some(), host_names(given).is_some());
     let seconds = given.min_reachable_seconds.unwrap_or(1);
-    let seconds = in_range("networking.minReachableSeconds", seconds, 0, LONGEST_REACHABLE_SECONDS)?;
+    let seconds = in_range("networking.minReachableSeconds", seconds, 0, MIN_REACHABLE_SECONDS_LIMIT)?;
     let has_primary_service = shards == 1 && given.addresses != Some(AddressesSpec::Pod);
     let has_standalone_clients = given.client_mode == Some(ClientModeSpec::Standalone);
     if has_standalone_clients && !has_primary_service {
@@ -145,11 +145,11 @@ fn desired_access(given: &NetworkingSpec, shards: i32) -> Result<Access, String>
     })
 }
 
-fn in_range(field: &str, value: i32, least: u16, most: u16) -> Result<u16, String> {
+fn in_range(field: &str, value: i32, min: u16, most: u16) -> Result<u16, String> {
     u16::try_from(value)
         .ok()
-        .filter(|v| (least..=most).contains(v))
-        .ok_or_else(|| format!("spec.{field} is {value}: set it to a number from {least} to {most}"))
+        .filter(|v| (min..=most).contains(v))
+        .ok_or_else(|| format!("spec.{field} is {value}: set it to a number from {min} to {most}"))
 }
 
 fn canary_shards(spec: &ValkeyClusterSpec) -> Result<Option<u16>, String> {
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn the_spec_becomes_what_is_wanted() {
+    fn converts_spec_to_desired_state() {
         let d = desired(&stored(ValkeyClusterSpec { shards: 3, replicas: 1, ..Default::default() })).unwrap();
         assert_eq!((d.shards, d.replicas, d.generation, d.members()), (3, 1, 3, 6));
         assert_eq!(d.template.image, crate::api::DEFAULT_IMAGE);
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_share_of_the_shards_is_rounded_down_to_at_least_one() {
+    fn percentage_rounds_down_with_minimum_one() {
         let share =
             |text: &str, shards| max_disrupted(&IntOrString::String(text.to_owned()), shards).unwrap();
         assert_eq!((share("25%", 6), share("50%", 6), share("100%", 6), share("1%", 6)), (1, 3, 6, 1));
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn an_object_stored_before_a_rule_existed_is_refused_with_a_sentence() {
+    fn rejects_invalid_stored_specs() {
         let with = |key: &str, value: &str| ValkeyClusterSpec {
             config: [(key.to_owned(), value.to_owned())].into(),
             ..Default::default()

@@ -45,7 +45,7 @@ pub struct NetworkingSpec {
     /// and departing Pods wait for it, but crash failover does not. Defaults to 1; raise it for a slow
     /// kube-proxy or load balancer health checks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(range(min = 0, max = LONGEST_REACHABLE_SECONDS))]
+    #[schemars(range(min = 0, max = MIN_REACHABLE_SECONDS_LIMIT))]
     pub min_reachable_seconds: Option<i32>,
 
     /// How clients find the nodes.
@@ -91,7 +91,7 @@ pub(super) const STANDALONE_CLIENTS: (&str, &str) = (
 );
 
 /// Maximum value of `minReachableSeconds`.
-pub(super) const LONGEST_REACHABLE_SECONDS: u16 = 120;
+pub(super) const MIN_REACHABLE_SECONDS_LIMIT: u16 = 120;
 
 /// Addresses announced to clients. `Service` IPs survive Pod replacement, but each shard needs two
 /// more Services than it has replicas. Use `Pod` if a quota prevents that or clients can only reach

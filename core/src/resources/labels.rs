@@ -175,7 +175,7 @@ pub fn pod_name(cluster: &str, shard: Shard, index: u16) -> PodName {
 }
 
 /// Returns the hostname that a Pod uses when its Pod name resolves to a stable address instead.
-pub fn other_host_name(shard: Shard, index: u16) -> String {
+pub fn alternate_host_name(shard: Shard, index: u16) -> String {
     format!("pod-{shard}-{index}")
 }
 
@@ -260,7 +260,7 @@ pub fn metadata_without_owner(desired: &Desired, name: String) -> ObjectMeta {
 }
 
 /// Whether an unowned object still has the non-empty instance label that earlier releases set.
-pub fn looks_like_part_of_an_application(meta: &ObjectMeta) -> bool {
+pub fn has_legacy_instance_label(meta: &ObjectMeta) -> bool {
     meta.labels.as_ref().and_then(|l| l.get(INSTANCE)).is_some_and(|instance| !instance.is_empty())
 }
 

@@ -62,7 +62,7 @@ pub fn with_start_settings(mut desired: Desired, file: Option<&str>, running: Ru
 }
 
 /// Returns the number of databases that the spec requests.
-pub fn wanted_databases(desired: &Desired) -> u32 {
+pub fn desired_databases(desired: &Desired) -> u32 {
     desired.config.get(CLUSTER_DATABASES).and_then(|n| n.parse().ok()).unwrap_or(1)
 }
 
@@ -114,7 +114,7 @@ impl<'a> Running<'a> {
         let nodes = || self.pods().filter_map(|p| self.node(p));
         let in_use = nodes().filter_map(|n| Some(n.memory?.databases)).max()?;
         let now = nodes().filter_map(|n| n.config.get(CLUSTER_DATABASES)?.parse::<u32>().ok()).max()?;
-        let target = wanted_databases(desired);
+        let target = desired_databases(desired);
         (in_use > target && now > target).then(|| now.to_string())
     }
 }

@@ -156,13 +156,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_stays_one_argument() {
+    fn quotes_and_escapes_values() {
         assert_eq!(quote_value("a b"), r#""a b""#);
         assert_eq!(quote_value(r#"a"b\c"#), r#""a\"b\\c""#);
     }
 
     #[test]
-    fn what_the_spec_has_given_is_read_back() {
+    fn spec_settings_round_trip() {
         let config =
             [("bio-cpulist", r#"a "b\" c"#), ("databases", "4"), ("hash-seed", ""), ("maxmemory", "1gb")];
         let config: BTreeMap<String, String> = config.map(|(k, v)| (k.to_owned(), v.to_owned())).into();

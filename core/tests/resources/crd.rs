@@ -22,7 +22,7 @@ fn schema() -> Value {
 }
 
 /// Returns the schema, rewritten for the test CEL interpreter, which does not support `type()`.
-fn judged() -> Value {
+fn cel_test_schema() -> Value {
     let mut text = schema().to_string();
     while let Some((_, rest)) = text.split_once("type(") {
         let (value, _) = rest.split_once(')').unwrap();
@@ -39,12 +39,12 @@ fn documents(path: &Path) -> (String, Vec<Value>) {
     (text, documents)
 }
 
-pub(crate) fn refusals(object: &Value) -> Vec<String> {
-    refusals_of_change(None, object)
+pub(crate) fn admission_errors(object: &Value) -> Vec<String> {
+    update_errors(None, object)
 }
 
-fn refusals_of_change(stored: Option<&Value>, object: &Value) -> Vec<String> {
-    let mut schema = judged();
+fn update_errors(stored: Option<&Value>, object: &Value) -> Vec<String> {
+    let mut schema = cel_test_schema();
     if stored.is_none() {
         // The API server drops the status of a new object before it checks the rules.
         schema["properties"]["status"].as_object_mut().unwrap().remove("default");
@@ -56,7 +56,7 @@ fn refusals_of_change(stored: Option<&Value>, object: &Value) -> Vec<String> {
 }
 
 #[test]
-fn the_printed_definition_is_current() {
+fn generated_crd_is_current() {
     golden::check("crds/valkeyclusters.valkey.io.yaml", &serde_saphyr::to_string(&api::crd()).unwrap());
 }
 
@@ -71,7 +71,7 @@ fn crd_fits_client_side_apply() {
 }
 
 #[test]
-fn every_rule_has_an_accepted_and_a_refused_example() {
+fn rules_have_valid_and_invalid_examples() {
     let dir = root().join("core/tests/golden/admission");
     let mut rules: BTreeSet<String> = api::validation::all().into_iter().map(|r| r.id).collect();
     for field in api::unsupported_fields::FIELDS {
@@ -84,34 +84,34 @@ fn every_rule_has_an_accepted_and_a_refused_example() {
         let (text, documents) = documents(&path);
         let sentence = text.lines().next().unwrap().strip_prefix("# refused with: ").unwrap();
         let [accepted, refused] = documents.as_slice() else { panic!("{id}: two documents") };
-        assert_eq!(refusals(accepted), Vec::<String>::new(), "{id}");
+        assert_eq!(admission_errors(accepted), Vec::<String>::new(), "{id}");
         // Validate the second document as an update of the first, so that transition rules apply too.
-        let said = refusals_of_change(Some(accepted), refused);
-        assert_eq!(said.len(), 1, "{id}: one refusal, not {said:?}");
-        assert!(said[0].contains(sentence), "{id}: {said:?} does not say {sentence:?}");
+        let messages = update_errors(Some(accepted), refused);
+        assert_eq!(messages.len(), 1, "{id}: one refusal, not {messages:?}");
+        assert!(messages[0].contains(sentence), "{id}: {messages:?} does not say {sentence:?}");
     }
     assert!(rules.is_empty(), "rules without examples: {rules:?}");
 }
 
 #[test]
-fn a_stricter_rule_refuses_new_values_and_spares_a_stored_one() {
+fn stricter_rules_exempt_stored_values() {
     for id in api::validation::STRICTER_THAN_RELEASED {
         let (_, examples) = documents(&root().join(format!("core/tests/golden/admission/{id}.yaml")));
         let wrong = &examples[1];
-        assert_eq!(refusals(wrong).len(), 1, "{id} in a new cluster");
+        assert_eq!(admission_errors(wrong).len(), 1, "{id} in a new cluster");
 
         let mut plain = wrong.clone();
         plain["spec"] = json!({ "shards": 1 });
-        assert_eq!(refusals_of_change(Some(&plain), wrong).len(), 1, "{id} in an added field");
+        assert_eq!(update_errors(Some(&plain), wrong).len(), 1, "{id} in an added field");
 
         let mut scaled = wrong.clone();
         scaled["spec"]["shards"] = json!(9);
-        assert_eq!(refusals_of_change(Some(wrong), &scaled), Vec::<String>::new(), "{id} in a stored field");
+        assert_eq!(update_errors(Some(wrong), &scaled), Vec::<String>::new(), "{id} in a stored field");
     }
 }
 
 #[test]
-fn fields_of_other_operators_are_refused_with_what_to_write_instead() {
+fn rejects_unsupported_fields_with_advice() {
     for field in api::unsupported_fields::FIELDS {
         let value = match field.kind {
             Kind::Object => json!({"users": [{"name": "default", "password": {"type": "Secret"}}]}),
@@ -129,16 +129,16 @@ fn fields_of_other_operators_are_refused_with_what_to_write_instead() {
         if field.within.ends_with(&["tls"]) {
             holder["certificates"] = json!({"server": {"secretName": "a"}});
         }
-        assert_eq!(refusals(&object), Vec::<String>::new(), "{}: without it", field.path());
+        assert_eq!(admission_errors(&object), Vec::<String>::new(), "{}: without it", field.path());
         field.within.iter().fold(&mut object, |at, name| &mut at[name])[field.field] = value;
-        assert_eq!(refusals(&object), [field.sentence], "{}", field.path());
+        assert_eq!(admission_errors(&object), [field.sentence], "{}", field.path());
     }
 }
 
 /// `kubectl apply` and `GitOps` tools compare lists as a whole, so a defaulted field in a list item
 /// would cause a permanent diff.
 #[test]
-fn items_of_lists_have_no_defaults() {
+fn list_items_have_no_defaults() {
     fn items<'a>(node: &'a Value, found: &mut Vec<&'a Value>) {
         found.extend(node.get("items"));
         node.as_object().into_iter().flatten().for_each(|(_, part)| items(part, found));
@@ -154,7 +154,7 @@ fn items_of_lists_have_no_defaults() {
 /// The API server does not prune string-or-object fields. `maxProperties` rejects unknown properties
 /// instead, which only works if every known property has a default.
 #[test]
-fn an_object_that_may_be_a_word_has_no_room_for_unknown_fields() {
+fn untyped_fields_reject_unknown_properties() {
     let spec = &schema()["properties"]["spec"]["properties"];
     let auth = &spec["networking"]["properties"]["tls"]["properties"]["clientAuth"];
     for field in [&spec["podDisruptionBudget"], auth] {
@@ -166,7 +166,7 @@ fn an_object_that_may_be_a_word_has_no_room_for_unknown_fields() {
 
 /// Checks the schema against the types: an object that the schema accepts can be parsed.
 #[test]
-fn what_the_schema_lets_through_is_read() {
+fn schema_valid_objects_deserialize() {
     let (schema, mut rng, mut wild) = (schema(), StdRng::seed_from_u64(1), 0);
     for _ in 0..10_000 {
         let made = objects::generate_object(&schema, &mut |n| rng.random_range(0..n));
@@ -177,7 +177,7 @@ fn what_the_schema_lets_through_is_read() {
 }
 
 #[test]
-fn values_that_yaml_has_read_as_numbers_and_nulls_mean_what_was_written() {
+fn coerces_yaml_numbers_and_nulls() {
     let spec = |spec: Value| serde_json::from_value::<api::ValkeyClusterSpec>(spec).unwrap();
     let given = spec(json!({
         "shards": 3, "image": null, "maxDisruptedShards": null, "users": null, "config": {"io-threads": 2, "activedefrag": true},
@@ -196,13 +196,13 @@ fn values_that_yaml_has_read_as_numbers_and_nulls_mean_what_was_written() {
 }
 
 #[test]
-fn the_samples_are_accepted_and_can_be_built() {
+fn samples_are_valid() {
     let mut names = BTreeSet::new();
     for entry in fs::read_dir(root().join("manifests/samples")).unwrap() {
         let path = entry.unwrap().path();
         // A sample may include supporting objects, such as cert-manager certificates.
         for document in documents(&path).1.into_iter().filter(|d| d["kind"] == "ValkeyCluster") {
-            assert_eq!(refusals(&document), Vec::<String>::new(), "{}", path.display());
+            assert_eq!(admission_errors(&document), Vec::<String>::new(), "{}", path.display());
             let mut cr: api::ValkeyCluster = serde_json::from_value(document).unwrap();
             names.insert(cr.metadata.name.clone().unwrap());
             cr.metadata.namespace = Some("default".into());
@@ -225,7 +225,7 @@ fn numbers_have_bounds() {
 }
 
 #[test]
-fn defaults_are_visible_to_everybody() {
+fn schema_declares_defaults() {
     let spec = &schema()["properties"]["spec"]["properties"];
     for (field, value) in [
         ("replicas", serde_json::json!(0)),
@@ -240,7 +240,7 @@ fn defaults_are_visible_to_everybody() {
 }
 
 #[test]
-fn columns_are_those_of_the_design() {
+fn has_expected_printer_columns() {
     let columns = crd()["spec"]["versions"][0]["additionalPrinterColumns"].clone();
     let named = |priority: i64| -> Vec<String> {
         let columns = columns.as_array().unwrap().iter();
@@ -254,7 +254,7 @@ fn columns_are_those_of_the_design() {
 /// Checks the Kubernetes API conventions: every field is described, no floats, no unsigned numbers,
 /// camelCase names, lists that can be merged.
 #[test]
-fn the_schema_keeps_the_conventions() {
+fn schema_follows_api_conventions() {
     let mut faults = Vec::new();
     walk("", &schema(), &mut faults);
     assert!(faults.is_empty(), "{faults:#?}");

@@ -4,11 +4,11 @@ use serde_json::{Value, json};
 use valkey_cluster_core::model::Moment;
 use valkey_cluster_core::model::transfer::next_scheduled;
 
-use super::crd::refusals;
+use super::crd::admission_errors;
 
 fn is_admitted(spec: &Value) -> bool {
     let object = json!({ "apiVersion": "valkey.io/v1alpha1", "kind": "ValkeyCluster", "metadata": { "name": "c" }, "spec": spec });
-    refusals(&object).is_empty()
+    admission_errors(&object).is_empty()
 }
 
 fn assert_admission(spec: impl Fn(&str) -> Value, working: &[&str], impossible: &[&str]) {

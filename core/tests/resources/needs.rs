@@ -8,7 +8,7 @@ use testkit::every_field::{fields_without_example, leaves, open_network_specs, p
 use valkey_cluster_core::resources::PodIds;
 use valkey_cluster_core::resources::needs::Needs;
 
-use super::crd::refusals;
+use super::crd::admission_errors;
 use super::security::desired;
 
 /// Fields that admission always rejects, or that no valid Pod can use.
@@ -41,7 +41,7 @@ fn every_field_has_a_valid_example() {
     for spec in permitted_specs().into_iter().chain(open_network_specs()) {
         let object = json!({ "apiVersion": "valkey.io/v1alpha1", "kind": "ValkeyCluster",
             "metadata": { "name": "c" }, "spec": spec });
-        assert_eq!(refusals(&object), Vec::<String>::new(), "{spec}");
+        assert_eq!(admission_errors(&object), Vec::<String>::new(), "{spec}");
     }
 }
 
@@ -64,7 +64,7 @@ fn computes_quota_usage() {
     let spec = json!({ "shards": 3, "replicas": 1,
         "resources": { "limits": { "memory": "1Gi", "cpu": 1 }, "requests": { "cpu": "100m" } },
         "networking": { "discovery": { "preferredEndpointType": "Hostname" }, "external": external } });
-    let usage = needs(&spec).usage_at_rest(&desired(&spec));
+    let usage = needs(&spec).steady_state_usage(&desired(&spec));
     for (resource, thousandths) in [
         ("pods", 6000),
         ("count/services", 12_000),

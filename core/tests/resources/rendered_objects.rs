@@ -168,7 +168,7 @@ fn secret() {
 }
 
 #[test]
-fn a_damaged_secret_gets_a_sentence() {
+fn reports_damaged_secret() {
     let mut secret = resources::build_password_secret(&EffectiveSpec::unadjusted(minimal()), &credentials());
     let data = secret.data.as_mut().unwrap();
     data.get_mut("_operator").unwrap().0 = b"two\nlines".to_vec();
@@ -222,7 +222,7 @@ fn revisions_are_pinned() {
 type Change = (&'static str, &'static dyn Fn(&mut Desired));
 
 #[test]
-fn the_revision_changes_with_what_a_pod_cannot_change_and_with_nothing_else() {
+fn revision_tracks_only_immutable_fields() {
     let base = resources::pod_revision(&full());
     let with = |change: &dyn Fn(&mut Desired)| {
         let mut desired = full();
@@ -266,7 +266,7 @@ fn the_revision_changes_with_what_a_pod_cannot_change_and_with_nothing_else() {
 }
 
 #[test]
-fn certificates_and_what_is_asked_of_clients_change_live() {
+fn tls_settings_do_not_affect_revision() {
     let (base, mut other) = (encrypted(), encrypted());
     other.template.tls = Some(TlsSettings { secret: None, client_auth: ClientAuth::Disabled });
     assert_eq!(resources::pod_revision(&base), resources::pod_revision(&other));
@@ -279,7 +279,7 @@ fn certificates_and_what_is_asked_of_clients_change_live() {
 }
 
 #[test]
-fn every_object_carries_the_recommended_labels() {
+fn objects_have_recommended_labels() {
     let d = full();
     let own = [
         serde_json::to_value(resources::build_client_service(&d)).unwrap(),
@@ -320,7 +320,7 @@ fn is_label_value(value: &str) -> bool {
 }
 
 #[test]
-fn what_a_server_reads_holds_no_password_in_clear_but_its_own() {
+fn mounted_files_omit_operator_password() {
     let secret = resources::build_password_secret(&EffectiveSpec::unadjusted(minimal()), &credentials());
     let pod = resources::build_pod(&minimal(), &resources::pod_revision(&minimal()), &plan());
     let volumes = pod.spec.unwrap().volumes.unwrap();
@@ -332,7 +332,7 @@ fn what_a_server_reads_holds_no_password_in_clear_but_its_own() {
 }
 
 #[test]
-fn an_object_read_back_has_not_drifted() {
+fn server_defaults_are_not_drift() {
     let wanted = resources::build_client_service(&minimal());
     let mut live = serde_json::to_value(&wanted).unwrap();
     live["metadata"]["resourceVersion"] = Value::from("7");
@@ -345,7 +345,7 @@ fn an_object_read_back_has_not_drifted() {
 }
 
 #[test]
-fn what_the_spec_asks_of_the_scheduler_is_handed_on_beside_our_own_wishes() {
+fn merges_user_and_operator_scheduling() {
     let mut desired = minimal();
     let before = resources::pod_revision(&desired);
     desired.template.scheduling = Scheduling {
@@ -381,7 +381,7 @@ fn what_the_spec_asks_of_the_scheduler_is_handed_on_beside_our_own_wishes() {
 }
 
 #[test]
-fn what_must_be_apart_is_the_schedulers_own_term() {
+fn required_spread_uses_hard_constraints() {
     let mut desired = minimal();
     let before = resources::pod_revision(&desired);
     let required = SpreadMode::Required;
@@ -417,7 +417,7 @@ fn what_must_be_apart_is_the_schedulers_own_term() {
 }
 
 #[test]
-fn a_pinned_pod_selects_its_zone() {
+fn pinned_pod_selects_zone() {
     let desired = minimal();
     let constraints = PlacementConstraints { zone: Some("b".into()), ..PlacementConstraints::default() };
     let pod = resources::build_pod(
@@ -429,7 +429,7 @@ fn a_pinned_pod_selects_its_zone() {
 }
 
 #[test]
-fn the_ids_of_the_namespace_apply_where_the_spec_sets_none() {
+fn defaults_to_namespace_ids() {
     let ids = PodIds { user: 5000, group: None, fs_group: 7000 };
     let of = |desired: &Desired| {
         let pod =
@@ -442,7 +442,7 @@ fn the_ids_of_the_namespace_apply_where_the_spec_sets_none() {
 }
 
 #[test]
-fn what_comes_beside_the_server_and_what_is_changed_of_it() {
+fn applies_sidecars_and_overrides() {
     let mut desired = minimal();
     desired.template.exporter = Some(Exporter {
         image: "docker.io/oliver006/redis_exporter:v1.80.0".into(),

@@ -52,7 +52,7 @@ fn specs() -> [(&'static str, Desired); 3] {
 }
 
 #[test]
-fn the_pods_are_as_in_the_files() {
+fn transfer_pods_match_golden_files() {
     for (name, desired) in specs() {
         let text = serde_saphyr::to_string(&serde_json::to_value(first_pod(&desired).0).unwrap()).unwrap();
         golden::check(&format!("core/tests/golden/pod-{name}.yaml"), &text);
@@ -60,7 +60,7 @@ fn the_pods_are_as_in_the_files() {
 }
 
 #[test]
-fn secrets_arrive_only_as_files_and_the_password_of_the_operator_not_at_all() {
+fn mounts_secrets_without_operator_password() {
     for (name, desired) in specs() {
         let (pod, task) = first_pod(&desired);
         let told: Task = serde_json::from_str(&pod.metadata.annotations.unwrap()[labels::TASK]).unwrap();
@@ -78,7 +78,7 @@ fn secrets_arrive_only_as_files_and_the_password_of_the_operator_not_at_all() {
 }
 
 #[test]
-fn a_pod_is_no_member_and_may_reach_the_members() {
+fn transfer_pods_are_clients_not_members() {
     let admits = |desired: &Desired| {
         serde_json::to_string(&resources::build_network_policy(desired))
             .unwrap()
@@ -96,14 +96,14 @@ fn a_pod_is_no_member_and_may_reach_the_members() {
 }
 
 #[test]
-fn the_fields_do_not_replace_members() {
+fn transfer_settings_do_not_affect_revision() {
     for (name, with) in specs() {
         assert_eq!(resources::pod_revision(&with), resources::pod_revision(&desired(json!({}))), "{name}");
     }
 }
 
 #[test]
-fn only_the_workload_identity_of_azure_gets_its_label() {
+fn azure_label_requires_workload_identity() {
     let has_label = |container: Value| {
         let spec = json!({"backup": {"storage": {"azure": container}, "serviceAccountName": "backup"}});
         first_pod(&desired(spec)).0.metadata.labels.unwrap().contains_key("azure.workload.identity/use")
@@ -113,7 +113,7 @@ fn only_the_workload_identity_of_azure_gets_its_label() {
 }
 
 #[test]
-fn latest_may_be_of_another_cluster_only_in_a_folder_that_is_named_to_be_read() {
+fn latest_accepts_foreign_backup_only_with_explicit_path() {
     let storage =
         |path: Option<&str>| json!({"persistentVolumeClaim": {"claimName": "backups"}, "path": path});
     for (own, read, expected) in [
@@ -132,7 +132,7 @@ fn latest_may_be_of_another_cluster_only_in_a_folder_that_is_named_to_be_read() 
 /// This JSON is hashed. If it changed, every cluster would treat its storage as new after an operator
 /// upgrade.
 #[test]
-fn the_storage_has_the_json_that_earlier_releases_have_hashed() {
+fn storage_json_is_stable() {
     let [(_, desired), ..] = specs();
     let bucket =
         r#"{"name":"b","region":null,"endpoint":"https://s3.example","secret":"s3","caSecret":"ca"}"#;
@@ -141,7 +141,7 @@ fn the_storage_has_the_json_that_earlier_releases_have_hashed() {
 }
 
 #[test]
-fn a_task_has_the_limits_of_modules_and_no_other_setting() {
+fn task_includes_only_module_limits() {
     let config = json!({"json.max-path-limit": "200", "ldap.password": "secret", "maxclients": "100"});
     let storage = json!({"persistentVolumeClaim": {"claimName": "backups"}});
     let (_, task) = first_pod(&desired(json!({"config": config, "backup": {"storage": storage}})));

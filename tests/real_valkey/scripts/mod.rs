@@ -70,7 +70,7 @@ fn run_one(run: &Run, scripts: &BTreeMap<String, Script>) -> Result<(), String> 
 #[test]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 fn real_servers_match_simulation() {
-    let _alone = crate::ALONE.blocking_lock();
+    let _serial = crate::SERIAL.blocking_lock();
     let scripts = scripts();
     let runs = Mutex::new(VecDeque::from(chosen(&scripts)));
     let next = || runs.lock().unwrap().pop_front();

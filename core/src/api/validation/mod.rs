@@ -334,15 +334,15 @@ fn safe_node_timeout() -> Placed {
 }
 
 fn node_timeout() -> Placed {
-    let (least, most) = (NODE_TIMEOUT_MS.start(), NODE_TIMEOUT_MS.end());
+    let (min, most) = (NODE_TIMEOUT_MS.start(), NODE_TIMEOUT_MS.end());
     rule_at(
         "node-timeout",
         CONFIG,
         &format!(
-            "!('cluster-node-timeout' in self) || (string(self['cluster-node-timeout']).matches('^[0-9]{{1,6}}$') && int(self['cluster-node-timeout']) >= {least} && int(self['cluster-node-timeout']) <= {most})"
+            "!('cluster-node-timeout' in self) || (string(self['cluster-node-timeout']).matches('^[0-9]{{1,6}}$') && int(self['cluster-node-timeout']) >= {min} && int(self['cluster-node-timeout']) <= {most})"
         ),
         &format!(
-            "config: cluster-node-timeout must be in milliseconds, from {least} to {most}, digits only; omit \
+            "config: cluster-node-timeout must be in milliseconds, from {min} to {most}, digits only; omit \
              it for a default suited to the cluster"
         ),
     )

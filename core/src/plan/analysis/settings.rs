@@ -261,7 +261,7 @@ fn waits_for_smaller_member(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
 
 /// Returns why the cluster keeps more databases than the spec asks for.
 pub(crate) fn databases_in_use(v: &ClusterView<'_>) -> Option<String> {
-    let desired_count = start_settings::wanted_databases(&v.snapshot.desired);
+    let desired_count = start_settings::desired_databases(&v.snapshot.desired);
     let kept = v.snapshot.desired.template.at_start.as_ref()?.get(CLUSTER_DATABASES)?;
     let in_use = || v.responding().filter_map(|(m, n)| Some((n.memory?.databases, m.pod.shard)));
     let (databases, shard) =

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::model::valkey_config::CLUSTER_DATABASES;
 use crate::model::{BlockReason, Blocked, Desired, NodeReport, Version};
-use crate::resources::start_settings::wanted_databases;
+use crate::resources::start_settings::desired_databases;
 use crate::view::ClusterView;
 
 /// First version whose clusters can have more than one database.
@@ -38,7 +38,7 @@ fn can_enforce(desired: &Desired, node: &NodeReport, allowed: &BTreeSet<u32>) ->
     let databases = if node.version < MULTIPLE_DATABASES_SINCE {
         1
     } else {
-        shown.unwrap_or_else(|| wanted_databases(desired))
+        shown.unwrap_or_else(|| desired_databases(desired))
     };
     node.version >= DATABASE_ACLS_SINCE || (0..databases).all(|id| allowed.contains(&id))
 }

@@ -6,7 +6,7 @@ use crate::plan::analysis::addresses;
 use crate::plan::analysis::addresses::{external, services};
 use crate::plan::analysis::replacement_backoff;
 use crate::resources::addresses::external::has_external_services;
-use crate::resources::addresses::services::usual_indexes;
+use crate::resources::addresses::services::baseline_indexes;
 use crate::resources::labels::pod_name;
 use crate::view::ClusterView;
 
@@ -71,7 +71,7 @@ impl Indexes<'_, '_> {
     /// replacement waits for an index whose Service has an address, but a missing copy never waits.
     fn nth_behind_service(&self, nth: usize, why: Reason) -> Option<u16> {
         let v = self.view;
-        let range = usual_indexes(&v.snapshot.desired);
+        let range = baseline_indexes(&v.snapshot.desired);
         let mut usual: Vec<u16> = range.clone().filter(|&index| self.is_free(index)).collect();
         usual.sort_by_key(|&index| IndexRank {
             has_no_service_address: !self.has_service_address(index),

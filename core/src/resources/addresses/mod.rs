@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_new_cluster_gets_stable_addresses_without_asking() {
+    fn only_new_clusters_default_to_stable_addresses() {
         let (service, pod) = (Some(Addresses::Service), Some(Addresses::Pod));
         let formed = |addresses| RecordedState { formation_started: true, addresses, ..Default::default() };
         let member = Some(ServiceTarget::Member(Shard(0), 0));

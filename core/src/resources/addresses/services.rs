@@ -57,19 +57,19 @@ pub fn external_name(cluster: &str, target: ServiceTarget, domain: &str) -> Stri
 }
 
 /// Returns the Pod indexes needed for a shard's copies plus one replacement.
-pub(crate) fn usual_indexes(desired: &Desired) -> RangeInclusive<u16> {
+pub(crate) fn baseline_indexes(desired: &Desired) -> RangeInclusive<u16> {
     0..=desired.replicas.saturating_add(1)
 }
 
 /// Returns the Services of type `kind` that these shards always need, regardless of which Pods exist.
-pub(crate) fn usual_targets(
+pub(crate) fn baseline_targets(
     desired: &Desired,
     shards: impl IntoIterator<Item = Shard>,
     kind: ServiceKind,
 ) -> impl Iterator<Item = ServiceTarget> {
-    let of_shard = |shard| usual_indexes(desired).map(move |index| ServiceTarget::Member(shard, index));
-    let first_contact = kind.is_external().then_some(ServiceTarget::AnyMember);
-    shards.into_iter().flat_map(of_shard).chain(first_contact)
+    let of_shard = |shard| baseline_indexes(desired).map(move |index| ServiceTarget::Member(shard, index));
+    let seed_service = kind.is_external().then_some(ServiceTarget::AnyMember);
+    shards.into_iter().flat_map(of_shard).chain(seed_service)
 }
 
 /// Whether a Service must set `publishNotReadyAddresses`, because the Pod that it selects is starting, syncing or
@@ -235,11 +235,11 @@ pub fn observed_service(
     let terminating = live.metadata.deletion_timestamp.is_some();
     let route = recorded_route(live);
     let publish_all = live.spec.as_ref().and_then(|spec| spec.publish_not_ready_addresses).unwrap_or(false);
-    let wanted = build_node_service(desired, target, (kind, route.as_ref()), publish_all);
+    let expected = build_node_service(desired, target, (kind, route.as_ref()), publish_all);
     ExistingService {
         kind,
         port: port.filter(|_| !terminating),
-        is_current: !has_drifted(&wanted, live),
+        is_current: !has_drifted(&expected, live),
         follows_readiness: publish_all == publishes_unready(&desired.key.name, state, target, route.as_ref()),
         terminating,
         ip: live.spec.as_ref().and_then(|spec| spec.cluster_ip.as_ref()?.parse().ok()),
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_names_of_these_services_have_a_target() {
+    fn parses_target_from_service_name() {
         assert_eq!(target_of_service("c", "valkey-c-1-2"), Some(MEMBER));
         assert_eq!(target_of_service("c", "valkey-c-external"), Some(ServiceTarget::AnyMember));
         for (cluster, name) in [("c", "valkey-c"), ("c-1-2", "valkey-c-1-2"), ("c", "internal-c-nodes")] {
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_has_a_port_once_clients_can_reach_it() {
+    fn port_is_reported_once_reachable() {
         let desired = balanced();
         let port =
             |live: &Service| observed_service(&desired, MEMBER, live, &KubernetesState::default()).port;
@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn a_route_is_read_back_and_decides_the_selector() {
+    fn route_round_trips_and_sets_selector() {
         let desired = balanced();
         let holder = Holder { node: NodeId::new("a"), pod_ip: "fd00::7".parse().unwrap() };
         let route = Route { to: (Shard(1), 0), holder: Some(holder) };
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_removed_from_the_spec_makes_a_service_outdated() {
+    fn detects_removed_spec_fields() {
         let live = build_node_service(&balanced(), MEMBER, (ServiceKind::LoadBalancer, None), false);
         assert_eq!(live.spec.as_ref().unwrap().load_balancer_class.as_deref(), Some("example.com/internal"));
         for key in ["external-dns.kubernetes.io/hostname", "external-dns.alpha.kubernetes.io/hostname"] {
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_live_unready_pod_is_published() {
+    fn publishes_only_live_unready_pods() {
         use crate::model::{Pod, PodUid, Revision};
         let publishes = |change: fn(&mut Pod)| {
             let name = labels::pod_name("c", Shard(1), 2);

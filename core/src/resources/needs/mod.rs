@@ -17,7 +17,7 @@ pub(crate) use self::references::missing_storage_secret;
 pub use self::references::{Reference, ReferenceKind};
 use self::references::{pod_references, read_by_operator, with_transfer_keys};
 pub use self::usage::Usage;
-use super::addresses::services::{build_node_service, usual_targets};
+use super::addresses::services::{baseline_targets, build_node_service};
 use super::pod::sidecars::{wants_own_exporter, with_own_exporter};
 use super::pod::transfer::build_transfer_pod;
 use super::{
@@ -84,7 +84,7 @@ impl Needs {
 
     /// Returns the cluster's steady-state `ResourceQuota` usage, excluding replacement, backup and
     /// restore Pods.
-    pub fn usage_at_rest(&self, desired: &Desired) -> Usage {
+    pub fn steady_state_usage(&self, desired: &Desired) -> Usage {
         let mut usage = Usage::default();
         for needed in &self.pods {
             match needed.purpose {
@@ -169,7 +169,7 @@ pub(crate) fn services(desired: &Desired) -> Vec<Service> {
     let build = |target, kind| build_node_service(desired, target, (kind, None), false);
     let mut all = build_services(desired, false).to_vec();
     if let Some(kind) = outside.or(inside) {
-        all.extend(usual_targets(desired, desired.shards(), kind).map(|target| build(target, kind)));
+        all.extend(baseline_targets(desired, desired.shards(), kind).map(|target| build(target, kind)));
     }
     if access.has_primary_service {
         all.push(build(ServiceTarget::Primary, ServiceKind::ClusterIp));

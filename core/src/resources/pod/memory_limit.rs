@@ -14,7 +14,7 @@ use crate::resources::{pod_revision, valkey_conf};
 
 /// A node's memory overhead, in bytes (13 to 18 MB on Valkey 8.0.1 and 9.1.2 with 190 to 340 MB of
 /// data).
-const SERVER: u64 = 16 << 20;
+const SERVER_OVERHEAD: u64 = 16 << 20;
 
 /// The resource name for memory in limits and requests.
 const MEMORY: &str = "memory";
@@ -44,8 +44,8 @@ pub fn with_sufficient_limit(
     let Some((pod, memory, least)) = lowered.max_by_key(|(_, _, least)| *least) else {
         return (desired, None);
     };
-    let wanted = pod_revision(&desired);
-    if pods.values().any(|p| p.revision == wanted && !matches!(p.phase, Phase::Finished { .. })) {
+    let target = pod_revision(&desired);
+    if pods.values().any(|p| p.revision == target && !matches!(p.phase, Phase::Finished { .. })) {
         return (desired, None);
     }
     let less = if memory.evicts { "lower spec.config.maxmemory first to evict keys" } else { "delete keys" };
@@ -78,9 +78,9 @@ pub fn node_size(
 /// Returns the lowest limit, in bytes, that fits the data and still allows writes. Write headroom is
 /// ignored if the node evicts keys or the spec sets `maxmemory`.
 fn lowest_sufficient_limit(desired: &Desired, memory: Memory) -> u64 {
-    let held = memory.used + memory.used / 20 + SERVER;
-    let is_own = memory.evicts || desired.config.contains_key(MAXMEMORY);
-    let written = if is_own { 0 } else { MemoryBudget::limit_for(memory.used) };
+    let held = memory.used + memory.used / 20 + SERVER_OVERHEAD;
+    let skips_write_headroom = memory.evicts || desired.config.contains_key(MAXMEMORY);
+    let written = if skips_write_headroom { 0 } else { MemoryBudget::limit_for(memory.used) };
     held.max(written)
 }
 
@@ -112,7 +112,7 @@ mod tests {
 
     const MIB: u64 = 1 << 20;
 
-    fn wanted(limit: Option<u64>) -> Desired {
+    fn target(limit: Option<u64>) -> Desired {
         let desired = Desired { shards: 1, ..Desired::default() };
         with_limit(&desired, limit)
     }
@@ -121,7 +121,7 @@ mod tests {
     /// limit.
     fn member((made_with, in_force): (Option<u64>, Option<u64>)) -> BTreeMap<PodName, Pod> {
         let name = PodName::new("valkey-c-0-0");
-        let made = pod_revision(&wanted(made_with));
+        let made = pod_revision(&target(made_with));
         let pod = Pod {
             memory_limit: in_force,
             phase: Phase::Running,
@@ -130,7 +130,11 @@ mod tests {
         [(name, pod)].into()
     }
 
-    fn taken(desired: &Desired, made: (Option<u64>, Option<u64>), used: u64) -> (Revision, Option<String>) {
+    fn apply_limit(
+        desired: &Desired,
+        made: (Option<u64>, Option<u64>),
+        used: u64,
+    ) -> (Revision, Option<String>) {
         let (kept, refused) = with_sufficient_limit(desired.clone(), &member(made), |_| {
             Some(Memory { used, ..Memory::default() })
         });
@@ -138,23 +142,23 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_below_the_data_replaces_nothing_and_says_what_would_do() {
+    fn rejects_low_limit_and_suggests_minimum() {
         for before in [None, Some(2048 * MIB)] {
-            let (revision, refused) = taken(&wanted(Some(64 * MIB)), (before, before), 332 * MIB);
-            assert_eq!(revision, pod_revision(&wanted(before)), "its members are as they should be");
+            let (revision, refused) = apply_limit(&target(Some(64 * MIB)), (before, before), 332 * MIB);
+            assert_eq!(revision, pod_revision(&target(before)), "its members are as they should be");
             let refused = refused.unwrap();
             for words in ["is 64 MiB", "shard 0 holds 332 MiB", "at least 511Mi"] {
                 assert!(refused.contains(words), "{words}: {refused}");
             }
-            assert_eq!(taken(&wanted(Some(511 * MIB)), (before, before), 332 * MIB).1, None);
-            assert!(taken(&wanted(Some(510 * MIB)), (before, before), 332 * MIB).1.is_some());
+            assert_eq!(apply_limit(&target(Some(511 * MIB)), (before, before), 332 * MIB).1, None);
+            assert!(apply_limit(&target(Some(510 * MIB)), (before, before), 332 * MIB).1.is_some());
         }
     }
 
     #[test]
-    fn a_request_that_is_lowered_with_the_limit_stays_too() {
+    fn keeps_request_along_with_limit() {
         let both = |bytes: u64| {
-            let mut desired = wanted(Some(bytes));
+            let mut desired = target(Some(bytes));
             let requests = desired.template.resources.requests.get_or_insert_default();
             requests.insert(MEMORY.to_owned(), Quantity(bytes.to_string()));
             desired
@@ -170,25 +174,25 @@ mod tests {
     }
 
     #[test]
-    fn the_limit_of_a_limit_range_is_left_to_it() {
-        let (revision, refused) = taken(&wanted(Some(64 * MIB)), (None, Some(1024 * MIB)), 332 * MIB);
-        assert_eq!((revision, refused.is_some()), (pod_revision(&wanted(None)), true));
+    fn does_not_adopt_limit_range_default() {
+        let (revision, refused) = apply_limit(&target(Some(64 * MIB)), (None, Some(1024 * MIB)), 332 * MIB);
+        assert_eq!((revision, refused.is_some()), (pod_revision(&target(None)), true));
     }
 
     #[test]
-    fn a_limit_that_is_not_lowered_is_taken_however_full_its_members_are() {
+    fn accepts_equal_or_higher_limit() {
         for limit in [64, 65] {
-            let desired = wanted(Some(limit * MIB));
+            let desired = target(Some(limit * MIB));
             assert_eq!(
-                taken(&desired, (Some(64 * MIB), Some(64 * MIB)), 60 * MIB),
+                apply_limit(&desired, (Some(64 * MIB), Some(64 * MIB)), 60 * MIB),
                 (pod_revision(&desired), None)
             );
         }
     }
 
     #[test]
-    fn a_cache_needs_room_for_a_copy_alone() {
-        let desired = wanted(Some(400 * MIB));
+    fn cache_needs_no_write_headroom() {
+        let desired = target(Some(400 * MIB));
         let refused = |used| {
             let holds = |_: &PodUid| Some(Memory { used, evicts: true, ..Memory::default() });
             with_sufficient_limit(desired.clone(), &member((None, None)), holds).1
@@ -198,9 +202,9 @@ mod tests {
     }
 
     #[test]
-    fn a_change_that_has_begun_goes_on() {
+    fn continues_update_in_progress() {
         let mut pods = member((None, None));
-        let desired = wanted(Some(64 * MIB));
+        let desired = target(Some(64 * MIB));
         let name = PodName::new("valkey-c-0-1");
         let new_pod = Pod::new(name.clone(), PodUid::new("v"), (Shard(0), 1), pod_revision(&desired));
         pods.insert(name, new_pod);

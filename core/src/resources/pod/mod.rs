@@ -23,8 +23,8 @@ use serde_json::json;
 
 use super::labels::{
     APART, FAILURES, IMAGE, INSTEAD_OF, MODULES, PRESTARTED, READINESS_GATE, RESOURCES, REVISION, WORKER,
-    certificates_name, common_name, member_labels, nodes_name, object_metadata, other_host_name, owned_by,
-    secret_name,
+    alternate_host_name, certificates_name, common_name, member_labels, nodes_name, object_metadata,
+    owned_by, secret_name,
 };
 use super::metadata::add_metadata;
 use super::tls::secret;
@@ -76,7 +76,7 @@ fn pod_spec(desired: &Desired, plan: &PodPlan) -> PodSpec {
     let changed = template.containers.iter().find(|c| c.name == SERVER);
     let has_stable_names = desired.access.has_stable_addresses() && desired.host_names.is_some();
     let hostname =
-        if has_stable_names { other_host_name(plan.shard, plan.index) } else { plan.name.to_string() };
+        if has_stable_names { alternate_host_name(plan.shard, plan.index) } else { plan.name.to_string() };
     PodSpec {
         // A Pod only gets a DNS record if both fields are set. Always set them, so that hostname
         // discovery can be enabled without replacing Pods.

@@ -5,7 +5,7 @@ use crate::resources::valkey_conf::valkey_conf;
 
 const IMAGE: &str = "valkey:9";
 
-fn wish(config: &[(&str, &str)]) -> Desired {
+fn desired_state(config: &[(&str, &str)]) -> Desired {
     let mut desired = Desired::default();
     desired.template.image = IMAGE.to_owned();
     desired.config = config.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect();
@@ -44,13 +44,13 @@ impl Cluster {
 
     /// Returns the settings in the file after `spec.config` changes from `before` to `now`.
     fn after(&self, before: &[(&str, &str)], now: &[(&str, &str)]) -> Vec<(String, String)> {
-        let file = valkey_conf(&EffectiveSpec::unadjusted(wish(before)));
+        let file = valkey_conf(&EffectiveSpec::unadjusted(desired_state(before)));
         let running = Running { pods: &self.pods, nodes: &self.nodes, applied: &self.applied };
-        let settled = with_start_settings(wish(now), Some(&file), running);
+        let settled = with_start_settings(desired_state(now), Some(&file), running);
         let at_start = settled.template.at_start.clone().unwrap();
         // A restarted operator must derive the same settings from the new file.
         let again = super::with_start_settings(
-            wish(now),
+            desired_state(now),
             Some(&valkey_conf(&EffectiveSpec::unadjusted(settled.clone()))),
             running,
         );
@@ -64,13 +64,14 @@ fn of(settings: &[(&str, &str)]) -> Vec<(String, String)> {
 }
 
 #[test]
-fn the_first_file_has_what_is_known_to_be_read_at_the_start() {
+fn initial_file_has_known_startup_settings() {
     let none = Cluster { pods: BTreeMap::new(), nodes: BTreeMap::new(), applied: AppliedValues::new() };
     let running = Running { pods: &none.pods, nodes: &none.nodes, applied: &none.applied };
-    let wish = wish(&[("databases", "4"), ("io-threads", "2"), ("tcp-backlog", "many"), ("timeout", "5")]);
-    let settled = with_start_settings(wish.clone(), None, running);
+    let desired_state =
+        desired_state(&[("databases", "4"), ("io-threads", "2"), ("tcp-backlog", "many"), ("timeout", "5")]);
+    let settled = with_start_settings(desired_state.clone(), None, running);
     assert_eq!(settings(&settled), of(&[("databases", "4"), ("io-threads", "2")]));
-    let good = Desired { config: settings(&settled).into_iter().collect(), ..wish };
+    let good = Desired { config: settings(&settled).into_iter().collect(), ..desired_state };
     assert_eq!(pod_revision(&settled), pod_revision(&good), "as the released operator has it");
 }
 
@@ -79,7 +80,7 @@ fn settings(desired: &Desired) -> Vec<(String, String)> {
 }
 
 #[test]
-fn databases_without_a_cluster_replace_no_pod() {
+fn changing_databases_replaces_no_pods() {
     for version in ["8.0.1", "9.1.2"] {
         let cluster = Cluster::new(version, &[("databases", "16")]);
         assert_eq!(cluster.after(&[("databases", "4")], &[("databases", "8")]), of(&[("databases", "4")]));
@@ -89,7 +90,7 @@ fn databases_without_a_cluster_replace_no_pod() {
 }
 
 #[test]
-fn threads_are_in_the_file_where_a_server_does_not_change_them() {
+fn writes_io_threads_only_if_immutable() {
     let (before, now) = ([("io-threads", "2")], [("io-threads", "4")]);
     assert_eq!(Cluster::new("8.1.1", &before).after(&before, &now), of(&now));
     assert_eq!(Cluster::new("9.1.2", &before).after(&before, &now), of(&before));
@@ -103,7 +104,7 @@ fn threads_are_in_the_file_where_a_server_does_not_change_them() {
 }
 
 #[test]
-fn what_servers_take_and_do_not_show_stays() {
+fn keeps_unreported_settings() {
     let reads = [("io-threads-do-reads", "yes")];
     for version in ["8.1.1", "9.1.2"] {
         assert_eq!(Cluster::new(version, &[]).after(&reads, &reads), of(&reads), "{version}");
@@ -111,16 +112,19 @@ fn what_servers_take_and_do_not_show_stays() {
 }
 
 #[test]
-fn without_the_file_the_revision_shows_what_was_in_it() {
-    let wish = wish(&[("io-threads", "2"), ("databases", "4")]);
+fn infers_missing_file_from_revision() {
+    let desired_state = desired_state(&[("io-threads", "2"), ("databases", "4")]);
     let mut cluster = Cluster::new("9.1.2", &[("io-threads", "2")]);
-    cluster.pods.values_mut().for_each(|p| p.revision = pod_revision(&wish));
+    cluster.pods.values_mut().for_each(|p| p.revision = pod_revision(&desired_state));
     let running = Running { pods: &cluster.pods, nodes: &cluster.nodes, applied: &cluster.applied };
-    assert_eq!(pod_revision(&with_start_settings(wish.clone(), None, running)), pod_revision(&wish));
+    assert_eq!(
+        pod_revision(&with_start_settings(desired_state.clone(), None, running)),
+        pod_revision(&desired_state)
+    );
 }
 
 #[test]
-fn what_servers_of_the_image_do_not_know_is_kept_out() {
+fn omits_unsupported_settings() {
     let now = [("cluster-databases", "2")];
     let mut old = Cluster::new("8.0.1", &[]);
     assert_eq!(old.after(&[], &now), of(&[]));
@@ -135,7 +139,7 @@ fn what_servers_of_the_image_do_not_know_is_kept_out() {
 }
 
 #[test]
-fn what_a_server_reads_once_is_learned_from_its_answer() {
+fn learns_immutable_settings_from_errors() {
     let mut cluster = Cluster::new("10.0.0", &[("new-thing", "1")]);
     let now = [("new-thing", "2")];
     assert_eq!(cluster.after(&[], &now), of(&[]));
@@ -147,7 +151,7 @@ fn what_a_server_reads_once_is_learned_from_its_answer() {
 }
 
 #[test]
-fn fewer_databases_wait_until_nothing_is_in_the_others() {
+fn keeps_databases_until_empty() {
     let (before, now) = ([("cluster-databases", "16")], [("cluster-databases", "4")]);
     let mut cluster = Cluster::new("9.1.2", &before);
     assert_eq!(cluster.after(&before, &now), of(&now));

@@ -138,7 +138,7 @@ impl CertificateStore {
 ///
 /// # Errors
 /// Returns a user-facing message that names the Secret and explains the fix.
-pub fn read_wanted_certificates(
+pub fn read_desired_certificates(
     secret: &Secret,
     host_domain: Option<&str>,
     now: Moment,
@@ -266,7 +266,7 @@ pub fn check_external_names(
 }
 
 /// Returns the DNS names of a certificate in the store.
-pub fn names_of_leaf<'a>(store: &'a CertificateStore, leaf: &Fingerprint) -> &'a [String] {
+pub fn leaf_dns_names<'a>(store: &'a CertificateStore, leaf: &Fingerprint) -> &'a [String] {
     store.leaves.get(leaf).map_or(&[], |leaf| &leaf.names)
 }
 
@@ -277,7 +277,7 @@ fn check_wildcard(
     field: &str,
 ) -> Result<(), String> {
     let name = format!("*.{domain}");
-    if names_of_leaf(store, leaf).iter().any(|n| n.eq_ignore_ascii_case(&name)) {
+    if leaf_dns_names(store, leaf).iter().any(|n| n.eq_ignore_ascii_case(&name)) {
         return Ok(());
     }
     Err(format!(

@@ -164,7 +164,11 @@ mod tests {
         let (old, new) = (Ca::new("old").unwrap(), Ca::new("new").unwrap());
         let (first, second) = (fixtures::issue(&old, "valkey-c"), fixtures::issue(&new, "valkey-c"));
         let read = |ca: &str, i: &Issued| {
-            certificates::read_wanted_certificates(&fixtures::secret(ca, &i.pem, &i.key), None, fixtures::NOW)
+            certificates::read_desired_certificates(
+                &fixtures::secret(ca, &i.pem, &i.key),
+                None,
+                fixtures::NOW,
+            )
         };
         let (mut store, before) = read(&old.pem, &first).unwrap();
         let (more, target) = read(&new.pem, &second).unwrap();

@@ -119,7 +119,7 @@ fn first_label(v: &ClusterView<'_>, member: &Member<'_>, target: Option<ServiceT
         Some((target, Verdict::Works)) => Some(services::service_name(&v.snapshot.desired.key.name, target)),
         Some((_, Verdict::Pending)) => None,
         _ if member.pod.has_own_name => Some(member.pod.name.to_string()),
-        _ => Some(labels::other_host_name(member.pod.shard, member.pod.index)),
+        _ => Some(labels::alternate_host_name(member.pod.shard, member.pod.index)),
     }
 }
 

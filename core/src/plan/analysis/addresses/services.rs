@@ -7,7 +7,7 @@ use crate::model::addresses::external::{ServiceKind, ServiceState, ServiceTarget
 use crate::model::{Phase, Shard};
 use crate::plan::analysis::addresses;
 use crate::resources::addresses::external::has_external_services;
-use crate::resources::addresses::services::usual_targets;
+use crate::resources::addresses::services::baseline_targets;
 use crate::view::ClusterView;
 
 /// The maximum number of Services to look up, write or delete per reconciliation, so that a failover
@@ -42,7 +42,7 @@ pub fn desired_services(v: &ClusterView<'_>) -> Option<DesiredServices> {
     let by_name = members().filter(|m| !is_stable || addresses::is_bound_to_name(v, m));
     let by_name = by_name.map(|m| ServiceTarget::Member(m.pod.shard, m.pod.index));
     let in_use = members().filter_map(|m| addresses::best_held(v, m)).map(|address| address.target());
-    let targets = usual_targets(desired, shards, kind).chain(by_name).chain(in_use);
+    let targets = baseline_targets(desired, shards, kind).chain(by_name).chain(in_use);
     Some(DesiredServices { kind, targets: targets.collect(), is_frozen })
 }
 

@@ -42,7 +42,7 @@ fn accepts_cert_manager_secret() {
     let ca = Ca::new("ca").unwrap();
     let issued = issue(&ca, "valkey-c");
     let (loaded, trust) =
-        read_wanted_certificates(&secret(&ca.pem, &issued.pem, &issued.key), None, NOW).unwrap();
+        read_desired_certificates(&secret(&ca.pem, &issued.pem, &issued.key), None, NOW).unwrap();
     let leaf = loaded.leaves.get(&trust.leaf).unwrap();
     assert_eq!(leaf.names, ["valkey-c.ns.svc", "*.valkey-c.ns.svc"]);
     assert_eq!(trust.authorities.len(), 1);
@@ -57,17 +57,17 @@ fn accepts_intermediates_in_either_file() {
     let intermediate = root.below("between").unwrap();
     let issued = issue(&intermediate, "valkey-c");
     let whole = format!("{}{}", issued.pem, intermediate.pem);
-    read_wanted_certificates(&secret(&root.pem, &whole, &issued.key), None, NOW).unwrap();
-    read_wanted_certificates(
+    read_desired_certificates(&secret(&root.pem, &whole, &issued.key), None, NOW).unwrap();
+    read_desired_certificates(
         &secret(&format!("{}{}", intermediate.pem, root.pem), &issued.pem, &issued.key),
         None,
         NOW,
     )
     .unwrap();
-    let why = read_wanted_certificates(&secret(&intermediate.pem, &issued.pem, &issued.key), None, NOW)
+    let why = read_desired_certificates(&secret(&intermediate.pem, &issued.pem, &issued.key), None, NOW)
         .unwrap_err();
     assert!(why.contains("add the root"), "{why}");
-    let why = read_wanted_certificates(&secret(&root.pem, &issued.pem, &issued.key), None, NOW).unwrap_err();
+    let why = read_desired_certificates(&secret(&root.pem, &issued.pem, &issued.key), None, NOW).unwrap_err();
     assert!(why.contains("was not signed by a CA in ca.crt"), "{why}");
 }
 
@@ -119,7 +119,7 @@ fn rejects_invalid_certificates_with_remedy() {
         ),
         (&old.pem, &from_expired_ca.pem, &from_expired_ca.key, "no self-signed CA that is still valid"),
     ] {
-        let why = read_wanted_certificates(&secret(ca_crt, crt, key), None, NOW).unwrap_err();
+        let why = read_desired_certificates(&secret(ca_crt, crt, key), None, NOW).unwrap_err();
         assert!(why.starts_with("the Secret certs cannot be used for TLS: ") && why.contains(part), "{why}");
     }
 }
@@ -129,7 +129,7 @@ fn requires_wildcard_for_hostnames() {
     let ca = Ca::new("ca").unwrap();
     let issued = issue(&ca, "valkey-c");
     let read =
-        |domain| read_wanted_certificates(&secret(&ca.pem, &issued.pem, &issued.key), Some(domain), NOW);
+        |domain| read_desired_certificates(&secret(&ca.pem, &issued.pem, &issued.key), Some(domain), NOW);
     assert!(read("valkey-c.ns.svc").is_ok() && read("VALKEY-c.ns.svc").is_ok());
     let why = read("internal-c-nodes.ns.svc.cluster.local").unwrap_err();
     assert!(why.contains("is missing the DNS name *.internal-c-nodes.ns.svc.cluster.local"), "{why}");
@@ -139,7 +139,7 @@ fn requires_wildcard_for_hostnames() {
 fn adds_client_cas() {
     let (own, more) = (Ca::new("own").unwrap(), Ca::new("more").unwrap());
     let issued = issue(&own, "valkey-c");
-    let held = || read_wanted_certificates(&secret(&own.pem, &issued.pem, &issued.key), None, NOW).unwrap();
+    let held = || read_desired_certificates(&secret(&own.pem, &issued.pem, &issued.key), None, NOW).unwrap();
     let source = AuthoritySource { name: "spire".into(), is_config_map: true, key: "bundle.spiffe".into() };
     let base64: String = more.pem.lines().filter(|line| !line.starts_with("---")).collect();
     let bundle = serde_json::json!({"keys": [{"use": "jwt-svid"}, {"use": "x509-svid", "x5c": [base64]}]});
