@@ -27,7 +27,7 @@ use crate::node_metrics::exporter;
 use crate::node_metrics::inventory::OperatorInventory;
 use crate::node_metrics::pages::NodePages;
 use crate::state::context::{Ctx, Runtimes};
-use crate::telemetry::http::{self, LaterPages};
+use crate::telemetry::http::{self, DeferredPages};
 use crate::telemetry::{Metrics, Readiness, logs};
 use crate::{transfer, valkey};
 
@@ -132,7 +132,7 @@ async fn run_operator(flags: &Flags, runtimes: Runtimes) -> anyhow::Result<ExitC
     let mut signals = Signals::listen()?;
     let (metrics, ready) = (Metrics::new()?, Readiness::default());
     let stop_serving = CancellationToken::new();
-    let (listener, node_pages) = (http::bind_flag_address(flags.listen).await?, LaterPages::default());
+    let (listener, node_pages) = (http::bind_flag_address(flags.listen).await?, DeferredPages::default());
     let (served_metrics, pages) = (metrics.clone(), node_pages.clone());
     let served =
         tokio::spawn(http::serve_with(listener, served_metrics, ready.clone(), pages, stop_serving.clone()));

@@ -44,7 +44,7 @@ const CHECK_INTERVAL: Duration = Duration::from_mins(10);
 
 /// Runs the cleanup controller until `stop` is cancelled.
 pub async fn run(ctx: Arc<Ctx>, stop: CancellationToken) {
-    let woken = ctx.triggers.woken_secrets();
+    let woken = ctx.triggers.triggered_secrets();
     let everything = stream::iter(ctx.stores.secrets.state_filter(labels::is_managed));
     Controller::for_shared_stream(everything, ctx.stores.secrets.clone())
         .with_config(controller::Config::default().concurrency(CONCURRENCY))

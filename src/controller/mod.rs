@@ -54,8 +54,8 @@ where
     F: Future<Output = Result<Action>> + Send + 'static,
 {
     // Subscribe before reading the store, so that a change in between is seen twice rather than missed.
-    let woken = ctx.triggers.woken_clusters();
-    let mut gone = ctx.triggers.gone_clusters();
+    let woken = ctx.triggers.triggered_clusters();
+    let mut gone = ctx.triggers.deleted_clusters();
     let everything = stream::iter(ctx.stores.clusters.state());
     let [regular, for_urgent] = [concurrency; 2].map(|permits| Semaphore::new(permits.get().into()));
     let permits = Arc::new(PassLimiter { regular, for_urgent, stop: stop.clone() });

@@ -35,7 +35,7 @@ pub async fn reconcile(cluster: Arc<ValkeyCluster>, ctx: Arc<Ctx>) -> Result<Act
     let uid = cluster.uid().ok_or(Error::Incomplete("metadata.uid"))?;
     // In-memory state from earlier passes, locked until this pass ends.
     let memory = &mut *ctx.memory.lock_cluster(&uid).await;
-    ctx.metrics.see_cluster(&cluster.namespace().unwrap_or_default(), &cluster.name_any());
+    ctx.metrics.init_cluster(&cluster.namespace().unwrap_or_default(), &cluster.name_any());
 
     // A standby runs fewer passes than the leader. It only fails over dead primaries and keeps the
     // other nodes serving, in case the leader died along with a primary.

@@ -37,7 +37,7 @@ const MAX_KEPT: usize = 50;
 const LANES: u64 = 8;
 /// Queue length at which new events are dropped. The limit for warnings is twice as high. For scale,
 /// creating a small cluster produces about ten events.
-pub const QUEUED: usize = 2000;
+pub const MAX_QUEUED: usize = 2000;
 
 /// Publishes events.
 pub struct Recorder {
@@ -65,7 +65,7 @@ impl Recorder {
     /// Queues an event about an object, with an optional related object. The event is dropped if the
     /// queue is full or the API server rejects it.
     pub fn publish(&self, note: &EventNote, regarding: &ObjectReference, related: Option<&ObjectReference>) {
-        if self.queue.len() >= if note.warning { 2 * QUEUED } else { QUEUED } {
+        if self.queue.len() >= if note.warning { 2 * MAX_QUEUED } else { MAX_QUEUED } {
             tracing::debug!(reason = note.reason, "event queue is full, dropped an event");
             return;
         }

@@ -117,7 +117,7 @@ impl Leadership {
     }
 
     /// Renews or reads the Lease now instead of at the next attempt.
-    pub fn ask_api_now(&self) {
+    pub fn refresh_lease_now(&self) {
         self.contact.retry_now.notify_one();
     }
 

@@ -59,8 +59,8 @@ impl Pages for NodePage {
         Box::pin(async move {
             Some(match path {
                 "/metrics" => Page::metrics(self.metrics().await),
-                "/health" => Page::sentence(StatusCode::OK, "ok\n"),
-                _ => Page::sentence(StatusCode::NOT_FOUND, "not found; use /metrics or /health\n"),
+                "/health" => Page::plain_text(StatusCode::OK, "ok\n"),
+                _ => Page::plain_text(StatusCode::NOT_FOUND, "not found; use /metrics or /health\n"),
             })
         })
     }

@@ -144,7 +144,7 @@ impl AsRef<[u8]> for BodyWithPermit {
 }
 
 fn error_page(status: StatusCode, message: &str) -> Page {
-    Page::sentence(status, format!("{message}\n"))
+    Page::plain_text(status, format!("{message}\n"))
 }
 
 /// Returns the error message for an unknown cluster, suggesting similar names.

@@ -79,7 +79,7 @@ pub async fn observe(
         .values()
         .all(|since| snapshot.has_reached_api_since(*since))
     {
-        ctx.leadership.ask_api_now();
+        ctx.leadership.refresh_lease_now();
     }
     nodes::keep_connections(ctx, &snapshot, memory);
     Ok(snapshot)

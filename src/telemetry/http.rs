@@ -63,7 +63,7 @@ pub struct Page {
 
 impl Page {
     /// Returns a plain text page.
-    pub fn sentence(status: StatusCode, body: impl Into<Bytes>) -> Self {
+    pub fn plain_text(status: StatusCode, body: impl Into<Bytes>) -> Self {
         Self { status, media_type: "text/plain; charset=utf-8", body: body.into() }
     }
 
@@ -82,9 +82,9 @@ pub trait Pages: Send + Sync {
 
 /// Endpoints that are registered after the server has started.
 #[derive(Clone, Default)]
-pub struct LaterPages(Arc<OnceLock<Arc<dyn Pages>>>);
+pub struct DeferredPages(Arc<OnceLock<Arc<dyn Pages>>>);
 
-impl LaterPages {
+impl DeferredPages {
     /// Adds the pages. Only the first call has an effect.
     pub fn set(&self, pages: Arc<dyn Pages>) {
         let _ = self.0.set(pages);
@@ -95,21 +95,21 @@ impl LaterPages {
 struct BuiltInPages {
     metrics: Metrics,
     ready: Readiness,
-    more: LaterPages,
+    more: DeferredPages,
 }
 
 impl Pages for BuiltInPages {
     fn page<'a>(&'a self, path: &'a str, host: &'a str) -> BoxFuture<'a, Option<Page>> {
         Box::pin(async move {
             let page = match path {
-                "/livez" => Page::sentence(StatusCode::OK, "ok\n"),
-                "/readyz" if self.ready.is_ready() => Page::sentence(StatusCode::OK, "ok\n"),
+                "/livez" => Page::plain_text(StatusCode::OK, "ok\n"),
+                "/readyz" if self.ready.is_ready() => Page::plain_text(StatusCode::OK, "ok\n"),
                 "/readyz" => {
-                    Page::sentence(StatusCode::SERVICE_UNAVAILABLE, "the caches are not synced yet\n")
+                    Page::plain_text(StatusCode::SERVICE_UNAVAILABLE, "the caches are not synced yet\n")
                 }
                 "/metrics" => match self.metrics.encode() {
                     Ok(body) => Page::metrics(body),
-                    Err(error) => Page::sentence(StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")),
+                    Err(error) => Page::plain_text(StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")),
                 },
                 _ => return self.more.0.get()?.page(path, host).await,
             };
@@ -145,7 +145,7 @@ pub async fn bind_any_family(address: SocketAddr) -> io::Result<TcpListener> {
 
 /// Serves the built-in endpoints until `stop` is cancelled.
 pub async fn serve(listener: TcpListener, metrics: Metrics, ready: Readiness, stop: CancellationToken) {
-    serve_with(listener, metrics, ready, LaterPages::default(), stop).await;
+    serve_with(listener, metrics, ready, DeferredPages::default(), stop).await;
 }
 
 /// Like [`serve`], with additional endpoints.
@@ -153,7 +153,7 @@ pub async fn serve_with(
     listener: TcpListener,
     metrics: Metrics,
     ready: Readiness,
-    more: LaterPages,
+    more: DeferredPages,
     stop: CancellationToken,
 ) {
     serve_pages(listener, Arc::new(BuiltInPages { metrics, ready, more }), stop).await;
@@ -217,7 +217,7 @@ async fn respond_to(request: &Request<Incoming>, pages: &dyn Pages) -> Response<
         _ => None,
     };
     let page = page.unwrap_or_else(|| {
-        Page::sentence(
+        Page::plain_text(
             StatusCode::NOT_FOUND,
             "not found; use GET and /metrics, /metrics/nodes, /metrics/targets, /livez or /readyz\n",
         )

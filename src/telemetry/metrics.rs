@@ -234,7 +234,7 @@ impl Metrics {
 
     /// Initializes a cluster's counters to 0. Prometheus needs two samples to detect an increase, so
     /// alerts would otherwise miss the first event.
-    pub fn see_cluster(&self, namespace: &str, cluster: &str) {
+    pub fn init_cluster(&self, namespace: &str, cluster: &str) {
         self.deletions.unmark(namespace, cluster);
         for counter in self.cluster_counters() {
             drop(counter.with_label_values(&cluster_labels(namespace, cluster, &[])));

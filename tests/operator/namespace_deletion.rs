@@ -46,7 +46,7 @@ async fn deletes_pods_in_terminating_namespace() {
     let ctx = start_watches(&server, &Namespaces::All).await;
     // The operator does not wait for the first list of namespaces.
     sleep(Duration::from_millis(100)).await;
-    let mut woken = ctx.triggers.woken_clusters();
+    let mut woken = ctx.triggers.triggered_clusters();
     let mut memory = ClusterMemory::default();
     namespace_deletion::delete_pods_of_terminating_namespace(&ctx, &a, &mut memory).await.unwrap();
     assert!(server.writes().is_empty() && !memory.is_namespace_deleted);

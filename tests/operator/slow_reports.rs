@@ -12,7 +12,7 @@ use simulation::api_server::{ApiServer, Fault};
 use tokio::time::{sleep, timeout};
 use valkey_cluster_operator::api::ValkeyCluster;
 use valkey_cluster_operator::controller::reconcile::reconcile;
-use valkey_cluster_operator::kubernetes::event_recorder::{QUEUED, Recorder};
+use valkey_cluster_operator::kubernetes::event_recorder::{MAX_QUEUED, Recorder};
 use valkey_cluster_operator::kubernetes::watch::Namespaces;
 use valkey_cluster_operator::model::event::EventNote;
 use valkey_cluster_operator::resources::labels::FORMED;
@@ -125,12 +125,12 @@ async fn full_queue_still_accepts_warnings() {
     let about = server.put(&cluster("ns", "a")).object_ref(&());
     let note =
         |reason: &str, warning| EventNote { warning, reason: reason.into(), note: "text".into(), pod: None };
-    for _ in 0..QUEUED + 10 {
+    for _ in 0..MAX_QUEUED + 10 {
         recorder.publish(&note("PodCreated", false), &about, None);
     }
     recorder.publish(&note("ShardLost", true), &about, None);
     timeout(SETTLE_TIME, recorder.flush()).await.unwrap();
     let count = |event: &Event| event.series.as_ref().map_or(1, |series| series.count);
     let counts: Vec<i32> = server.all::<Event>().iter().map(count).collect();
-    assert_eq!(counts, [i32::try_from(QUEUED).unwrap(), 1]);
+    assert_eq!(counts, [i32::try_from(MAX_QUEUED).unwrap(), 1]);
 }

@@ -109,14 +109,14 @@ impl ValkeyExecutor {
         for target in witnesses {
             reads.push(async { timeout(reply_timeout, self.read_witness(target)).await.ok()?.ok() }.boxed());
         }
-        let (candidate, others, there) = tokio::join!(
+        let (candidate, others, address_owner) = tokio::join!(
             self.read_witness(on),
             parallel::join_limited(reads, PARALLEL),
             self.probe_address(at, request)
         );
         let (candidate, link) = candidate?;
         let others = others.into_iter().flatten().collect();
-        Ok(FailoverFacts { candidate, link, asked: witnesses.len(), others, there })
+        Ok(FailoverFacts { candidate, link, queried: witnesses.len(), others, address_owner })
     }
 
     async fn read_witness(&self, target: &Target) -> Result<Witness, StepError> {

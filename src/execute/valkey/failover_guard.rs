@@ -40,11 +40,11 @@ pub struct FailoverFacts {
     /// The candidate's replication link.
     pub link: Option<ReplicationLink>,
     /// The number of other nodes that were queried.
-    pub asked: usize,
+    pub queried: usize,
     /// The state of each queried node that replied.
     pub others: Vec<Witness>,
     /// Who responds at the dead primary's address.
-    pub there: AddressOwner,
+    pub address_owner: AddressOwner,
 }
 
 impl FailoverFacts {
@@ -70,7 +70,7 @@ pub fn check_forced_failover(
         Some(primary) if primary == dead => {}
         Some(_) | None => return Err(format!("it no longer replicates from {dead}")),
     }
-    match facts.there {
+    match facts.address_owner {
         AddressOwner::Itself => return Err(format!("{dead} is responding, so it is alive")),
         AddressOwner::Unclear => return Err(format!("an unknown process responds at the address of {dead}")),
         AddressOwner::Free | AddressOwner::Another => {}
@@ -115,7 +115,7 @@ fn check_connections_lost(facts: &FailoverFacts, link: ReplicationLink, dead: &N
         return Ok(());
     }
     // In a cluster of one primary and one replica, the replica is the only other node.
-    if facts.asked == 0 && has_lost(&facts.candidate, dead) {
+    if facts.queried == 0 && has_lost(&facts.candidate, dead) {
         return Ok(());
     }
     if facts.others.is_empty() {

@@ -41,10 +41,10 @@ const INTERRUPT_POLL: Duration = Duration::from_millis(10);
 
 /// Grace period for in-flight commands after an interrupt. A command that waits for the lost member
 /// would take seconds.
-const LAST_REPLY: Duration = Duration::from_millis(50);
+const INTERRUPT_GRACE: Duration = Duration::from_millis(50);
 
 /// How long measured key sizes stay valid, since clients may grow a key at any time.
-const SIZES_HOLD: Duration = Duration::from_millis(50);
+const SIZES_MAX_AGE: Duration = Duration::from_millis(50);
 
 /// The timeout for a burst. It is shorter than the connection timeout, so that the replies arrive in time.
 const BURST_TIME: Duration = Duration::from_secs(4);
@@ -52,16 +52,16 @@ const BURST_TIME: Duration = Duration::from_secs(4);
 /// The expected transfer rate for one large key, in bytes per second. Both nodes are blocked during the
 /// transfer. Measured with Valkey 8.1.1 and incompressible lists: 38 MB/s on a machine loaded to four times
 /// its capacity, and at least 53 MB/s elsewhere.
-const BYTES_A_SECOND: u64 = 32 << 20;
+const BYTES_PER_SECOND: u64 = 32 << 20;
 
 /// The setting that says how long other nodes wait for a node before they suspect it.
 const NODE_TIMEOUT: &str = "cluster-node-timeout";
 
 /// Maximum length of a key name in a message, in bytes.
-const SHOWN: usize = 64;
+const MAX_SHOWN_KEY_BYTES: usize = 64;
 
 /// The time budget of one call.
-struct Turn {
+struct TimeBudget {
     begun: Instant,
     interrupt: Interrupt,
     /// Held while a large key moves. Its nodes may seem lost meanwhile, and the next pass would
@@ -69,7 +69,7 @@ struct Turn {
     large_key: tokio::sync::Mutex<()>,
 }
 
-impl Turn {
+impl TimeBudget {
     fn is_within(&self, limit: Duration) -> bool {
         self.begun.elapsed() < limit && !(self.interrupt)()
     }
@@ -79,7 +79,7 @@ impl Turn {
         while !(self.interrupt)() {
             sleep(INTERRUPT_POLL).await;
         }
-        sleep(LAST_REPLY).await;
+        sleep(INTERRUPT_GRACE).await;
         drop(self.large_key.lock().await);
     }
 }
@@ -113,11 +113,12 @@ impl ValkeyExecutor {
     /// crash.
     pub(super) async fn migrate_by_key(&self, on: &Target, to: &Target, slots: &Slots) -> Done {
         let interrupt = Arc::clone(&self.interrupt);
-        let turn = Turn { begun: Instant::now(), interrupt, large_key: tokio::sync::Mutex::default() };
+        let budget =
+            TimeBudget { begun: Instant::now(), interrupt, large_key: tokio::sync::Mutex::default() };
         tokio::select! {
             biased;
-            done = Box::pin(self.migrate_groups(on, to, slots, &turn)) => done,
-            () = turn.abandoned() => Err(stale_error(on, "a member was lost while its slots were migrating")),
+            done = Box::pin(self.migrate_groups(on, to, slots, &budget)) => done,
+            () = budget.abandoned() => Err(stale_error(on, "a member was lost while its slots were migrating")),
         }
     }
 
@@ -130,7 +131,7 @@ impl ValkeyExecutor {
         slots: &Slots,
     ) -> Result<Option<(MigrationPath<'a>, SlotsLeft)>, StepError> {
         let (node, source) = self.facts(on).await?;
-        let (there, target) = self.facts(to).await?;
+        let (target_node, target) = self.facts(to).await?;
         let Some(slots) =
             guard::check_migrate_by_key(&source, &target, slots).map_err(|why| stale_error(on, &why))?
         else {
@@ -139,16 +140,16 @@ impl ValkeyExecutor {
         let (open, closed) = slots.iter().partition(|&slot| is_open(&source, slot) || is_open(&target, slot));
         let memory = commands::info(node.as_ref(), &["memory"]).await.map_err(|e| refusal_error(on, &e))?;
         let path = MigrationPath {
-            lanes: lanes::lanes_to_each(source.others.len() + 1),
+            lanes: lanes::lanes_per_node(source.others.len() + 1),
             key_bytes: memory.count("used_memory_dataset") / source.keys.max(1),
             on: MigrationEndpoint { at: on, node, facts: source },
-            to: MigrationEndpoint { at: to, node: there, facts: target },
+            to: MigrationEndpoint { at: to, node: target_node, facts: target },
         };
         Ok(Some((path, SlotsLeft { open, closed })))
     }
 
     /// Finishes the open slots, and then opens one group after another.
-    async fn migrate_groups(&self, on: &Target, to: &Target, slots: &Slots, turn: &Turn) -> Done {
+    async fn migrate_groups(&self, on: &Target, to: &Target, slots: &Slots, budget: &TimeBudget) -> Done {
         let Some((path, left)) = self.migration_path(on, to, slots).await? else { return Ok(()) };
         self.copy_all_libraries(to, path.to.node.as_ref(), &path.to.facts, on, path.on.node.as_ref()).await?;
         let SlotsLeft { mut open, mut closed } = left;
@@ -158,19 +159,19 @@ impl ValkeyExecutor {
             self.open_slots(&path, group).await?;
         }
         let mut has_advanced = !open.is_empty();
-        while !open.is_empty() && turn.is_within(WORK_LIMIT) {
+        while !open.is_empty() && budget.is_within(WORK_LIMIT) {
             let group = path.take_group(&mut open).await?;
-            self.move_and_close(&path, group, turn).await?;
+            self.move_and_close(&path, group, budget).await?;
         }
         let allowed = path.shortest_node_timeout().await?.min(self.large_key_limit);
         let mut obstacle = None;
-        while !closed.is_empty() && turn.is_within(OPEN_LIMIT) {
+        while !closed.is_empty() && budget.is_within(OPEN_LIMIT) {
             let group = path.take_group(&mut closed).await?;
             let movable = path.movable_slots(&group, allowed).await?;
             obstacle = obstacle.or(movable.obstacle);
             if !movable.slots.is_empty() {
                 self.open_slots(&path, &movable.slots).await?;
-                self.move_and_close(&path, movable.slots, turn).await?;
+                self.move_and_close(&path, movable.slots, budget).await?;
                 has_advanced = true;
             }
         }
@@ -182,9 +183,9 @@ impl ValkeyExecutor {
     /// Opens the slots on the target first, then on the source. From then on the source redirects
     /// clients to the target, which must expect them.
     async fn open_slots(&self, MigrationPath { on, to, .. }: &MigrationPath<'_>, slots: &[u16]) -> Done {
-        let importing = self.set_slots_at_once(to.at, slots, SlotState::Importing(&on.at.node)).await?;
+        let importing = self.set_slots_concurrently(to.at, slots, SlotState::Importing(&on.at.node)).await?;
         importing.map_err(|e| refusal_error(to.at, &e))?;
-        let migrating = self.set_slots_at_once(on.at, slots, SlotState::Migrating(&to.at.node)).await?;
+        let migrating = self.set_slots_concurrently(on.at, slots, SlotState::Migrating(&to.at.node)).await?;
         migrating.map_err(|e| refusal_error(on.at, &e))
     }
 
@@ -192,8 +193,8 @@ impl ValkeyExecutor {
     /// source. If the target fails before it claims them, the source still owns them.
     async fn close_slots(&self, MigrationPath { on, to, .. }: &MigrationPath<'_>, slots: &[u16]) -> Done {
         let owner = SlotState::Node(&to.at.node);
-        self.set_slots_at_once(to.at, slots, owner).await?.map_err(|e| refusal_error(to.at, &e))?;
-        match self.set_slots_at_once(on.at, slots, owner).await? {
+        self.set_slots_concurrently(to.at, slots, owner).await?.map_err(|e| refusal_error(to.at, &e))?;
+        match self.set_slots_concurrently(on.at, slots, owner).await? {
             // The source has learned the new owner over the cluster bus already.
             Err(ValkeyError::Server(_)) => Ok(()),
             other => other.map_err(|e| refusal_error(on.at, &e)),
@@ -201,44 +202,55 @@ impl ValkeyExecutor {
     }
 
     /// Sends the keys of open slots, and closes each slot when it is empty.
-    async fn move_and_close(&self, path: &MigrationPath<'_>, mut open: Vec<u16>, turn: &Turn) -> Done {
-        while turn.is_within(WORK_LIMIT) {
-            let Left { empty, database, keys } = path.left(&open).await?;
+    async fn move_and_close(
+        &self,
+        path: &MigrationPath<'_>,
+        mut open: Vec<u16>,
+        budget: &TimeBudget,
+    ) -> Done {
+        while budget.is_within(WORK_LIMIT) {
+            let RemainingKeys { empty, database, keys } = path.left(&open).await?;
             if !empty.is_empty() {
                 self.close_slots(path, &empty).await?;
             }
             if keys.is_empty() {
                 return Ok(());
             }
-            self.send(path, database, keys, turn).await?;
+            self.send(path, database, keys, budget).await?;
             open.retain(|slot| !empty.contains(slot));
         }
         Ok(())
     }
 
     /// Sends these keys, grouped by slot, one chunk at a time. Large keys are sent last.
-    async fn send(&self, path: &MigrationPath<'_>, database: u32, slots: Vec<Vec<Key>>, turn: &Turn) -> Done {
+    async fn send(
+        &self,
+        path: &MigrationPath<'_>,
+        database: u32,
+        slots: Vec<Vec<Key>>,
+        budget: &TimeBudget,
+    ) -> Done {
         let MigrationPath { on: MigrationEndpoint { at, node, .. }, to, .. } = path;
         let (mut has_sent, mut large) = (false, None);
-        for portion in batches::into_portions(slots) {
-            let keys: Vec<&Key> = portion.iter().flatten().collect();
+        for chunk in batches::into_chunks(slots) {
+            let keys: Vec<&Key> = chunk.iter().flatten().collect();
             let sizes = commands::memory_usage(node.as_ref(), database, &keys).await;
             let (sizes, measured) = (sizes.map_err(|e| refusal_error(at, &e))?, Instant::now());
             large = keys.first().map(|key| (*key).clone()).zip(sizes.first().copied());
-            for burst in batches::into_bursts(portion, &sizes) {
+            for burst in batches::into_bursts(chunk, &sizes) {
                 let moved = self.migrate_keys(node.as_ref(), database, &burst, BURST_TIME, to.at).await;
                 moved.map_err(|e| refusal_error(at, &e))?;
                 has_sent = true;
-                if !turn.is_within(WORK_LIMIT) {
+                if !budget.is_within(WORK_LIMIT) {
                     return Ok(());
                 }
-                if measured.elapsed() >= SIZES_HOLD {
+                if measured.elapsed() >= SIZES_MAX_AGE {
                     break;
                 }
             }
         }
         let Some((key, bytes)) = large.filter(|_| !has_sent) else { return Ok(()) };
-        let _uninterrupted = turn.large_key.lock().await;
+        let _uninterrupted = budget.large_key.lock().await;
         self.send_alone(path, database, &key, bytes).await
     }
 
@@ -247,20 +259,21 @@ impl ValkeyExecutor {
     /// the key's old value (measured with Valkey 8.1.1).
     async fn send_alone(&self, path: &MigrationPath<'_>, database: u32, key: &[u8], bytes: u64) -> Done {
         let MigrationPath { on, to, .. } = path;
-        let stands = transfer_time(bytes);
-        let patience = path.shortest_node_timeout().await?;
-        let allowed = patience.min(self.large_key_limit);
-        if stands > allowed {
-            return Err(StepError::Failed(too_large(on.at, key, bytes, stands, allowed)));
+        let blocking_time = transfer_time(bytes);
+        let shortest_timeout = path.shortest_node_timeout().await?;
+        let allowed = shortest_timeout.min(self.large_key_limit);
+        if blocking_time > allowed {
+            return Err(StepError::Failed(too_large(on.at, key, bytes, blocking_time, allowed)));
         }
         // Lift the client memory limit, because the target receives the key in a client buffer and
         // would evict that client. The next pass restores the limit.
         let unlimited = [(CLIENT_MEMORY.to_owned(), "0".to_owned())].into();
         commands::config_set(to.node.as_ref(), &unlimited).await.map_err(|e| refusal_error(to.at, &e))?;
-        let limit = patience.max(BURST_TIME);
+        let limit = shortest_timeout.max(BURST_TIME);
         let limits = CommandTimeouts { long_reply: limit + Duration::from_secs(1), ..self.access.limits };
-        let patient = self.own_connection(on.at, limits).await?;
-        let moved = self.migrate_keys(patient.as_ref(), database, &[vec![key.to_vec()]], limit, to.at).await;
+        let connection = self.own_connection(on.at, limits).await?;
+        let moved =
+            self.migrate_keys(connection.as_ref(), database, &[vec![key.to_vec()]], limit, to.at).await;
         moved.map_err(|e| refusal_error(on.at, &e))
     }
 
@@ -300,7 +313,7 @@ impl ValkeyExecutor {
 }
 
 /// The keys that open slots still hold.
-struct Left {
+struct RemainingKeys {
     /// Slots without a key in any database.
     empty: Vec<u16>,
     /// The database of `keys`.
@@ -331,11 +344,11 @@ impl MigrationPath<'_> {
 
     /// Lists the remaining keys, one database at a time. The source accepts no new keys in an open
     /// slot, so an empty slot stays empty.
-    async fn left(&self, open: &[u16]) -> Result<Left, StepError> {
-        let each = batches::keys_to_list(open.len());
+    async fn left(&self, open: &[u16]) -> Result<RemainingKeys, StepError> {
+        let keys_per_slot = batches::keys_to_list(open.len());
         let mut next = Some(0);
         while let Some(database) = next {
-            let listed = commands::keys_in_slots(self.on.node.as_ref(), database, open, each).await;
+            let listed = commands::keys_in_slots(self.on.node.as_ref(), database, open, keys_per_slot).await;
             let listed = listed.map_err(|e| refusal_error(self.on.at, &e))?;
             if !listed.leads {
                 return Err(stale_error(self.on.at, "it has become a replica"));
@@ -346,10 +359,14 @@ impl MigrationPath<'_> {
             if !held.is_empty() {
                 // Slots that are empty here may have keys in the databases that follow.
                 let empty = empty.into_iter().filter(|_| next.is_none()).map(|(slot, _)| slot).collect();
-                return Ok(Left { empty, database, keys: held.into_iter().map(|(_, keys)| keys).collect() });
+                return Ok(RemainingKeys {
+                    empty,
+                    database,
+                    keys: held.into_iter().map(|(_, keys)| keys).collect(),
+                });
             }
         }
-        Ok(Left { empty: open.to_vec(), database: 0, keys: Vec::new() })
+        Ok(RemainingKeys { empty: open.to_vec(), database: 0, keys: Vec::new() })
     }
 }
 
@@ -363,17 +380,17 @@ async fn node_timeout(node: &dyn Connection) -> Result<Duration, ValkeyError> {
 
 /// Returns how long a key of this many bytes blocks both nodes.
 fn transfer_time(bytes: u64) -> Duration {
-    Duration::from_millis(bytes.saturating_mul(1000) / BYTES_A_SECOND)
+    Duration::from_millis(bytes.saturating_mul(1000) / BYTES_PER_SECOND)
 }
 
-fn too_large(on: &Target, key: &[u8], bytes: u64, stands: Duration, allowed: Duration) -> String {
-    let name = String::from_utf8_lossy(key.get(..SHOWN).unwrap_or(key));
+fn too_large(on: &Target, key: &[u8], bytes: u64, blocking_time: Duration, allowed: Duration) -> String {
+    let name = String::from_utf8_lossy(key.get(..MAX_SHOWN_KEY_BYTES).unwrap_or(key));
     format!(
         "{}: the key {name:?} is {bytes} bytes and cannot be migrated: Valkey 8 would block both nodes for \
-         about {stands:.1?}, which is longer than the allowed {allowed:.1?}. Set {NODE_TIMEOUT} to {} or \
+         about {blocking_time:.1?}, which is longer than the allowed {allowed:.1?}. Set {NODE_TIMEOUT} to {} or \
          more in spec.config during the migration, make the key smaller, or upgrade to 9.0 first",
         on.pod,
-        (stands.as_millis() * 3 / 2).max(NODE_TIMEOUT_MS.into())
+        (blocking_time.as_millis() * 3 / 2).max(NODE_TIMEOUT_MS.into())
     )
 }
 

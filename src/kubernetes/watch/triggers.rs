@@ -41,17 +41,17 @@ impl ReconcileTriggers {
     }
 
     /// Subscribes to cluster triggers.
-    pub fn woken_clusters(&self) -> UnboundedReceiver<ObjectRef<ValkeyCluster>> {
+    pub fn triggered_clusters(&self) -> UnboundedReceiver<ObjectRef<ValkeyCluster>> {
         self.clusters.open()
     }
 
     /// Subscribes to Secret triggers, which drive the cleanup of deleted clusters.
-    pub fn woken_secrets(&self) -> UnboundedReceiver<ObjectRef<SecretMeta>> {
+    pub fn triggered_secrets(&self) -> UnboundedReceiver<ObjectRef<SecretMeta>> {
         self.secrets.open()
     }
 
     /// Subscribes to cluster deletions.
-    pub fn gone_clusters(&self) -> UnboundedReceiver<ClusterKey> {
+    pub fn deleted_clusters(&self) -> UnboundedReceiver<ClusterKey> {
         self.gone.open()
     }
 

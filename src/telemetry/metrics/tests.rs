@@ -83,13 +83,13 @@ fn counts_migrations_per_cluster() {
 fn initializes_and_removes_cluster_counters() {
     let metrics = Metrics::new().unwrap();
     let series = |name: &str| format!(r#"valkey_operator_{name}_total{{cluster="a",namespace="ns"}}"#);
-    metrics.see_cluster("ns", "a");
+    metrics.init_cluster("ns", "a");
     let text = page(&metrics);
     for name in ["forced_failovers", "shards_lost", "purges", "migrated_slots", "migration_job_failures"] {
         assert!(text.contains(&format!("{} 0\n", series(name))), "{name} is not in\n{text}");
     }
     metrics.shard_lost("ns", "a");
-    metrics.see_cluster("ns", "a");
+    metrics.init_cluster("ns", "a");
     assert!(page(&metrics).contains(&format!("{} 1\n", series("shards_lost"))));
     metrics.forget_cluster("ns", "a");
     assert_eq!(series_of_a(&metrics), DELETED);
@@ -165,11 +165,11 @@ async fn deletion_marker_ends_on_expiry_or_recreation() {
     let metrics = Metrics::new().unwrap();
     metrics.forget_cluster("ns", "a");
     tokio::time::advance(Duration::from_mins(14)).await;
-    metrics.see_cluster("ns", "b");
+    metrics.init_cluster("ns", "b");
     assert_eq!(series_of_a(&metrics), DELETED);
     tokio::time::advance(Duration::from_mins(1)).await;
     assert_eq!(series_of_a(&metrics), [""; 0]);
     metrics.forget_cluster("ns", "a");
-    metrics.see_cluster("ns", "a");
+    metrics.init_cluster("ns", "a");
     assert!(!page(&metrics).contains("cluster_deleted"));
 }

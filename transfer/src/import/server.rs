@@ -62,7 +62,7 @@ impl<'a> Sentinel<'a> {
     /// # Errors
     /// If the Sentinel does not reply.
     pub(super) fn primary(&self) -> Result<String> {
-        let mut connection = Connection::open_with_limit(self.address, &self.access, QUERY_TIMEOUT)?;
+        let mut connection = Connection::open_with_timeout(self.address, &self.access, QUERY_TIMEOUT)?;
         match connection.call(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", &self.name])?.items() {
             [host, port] if host.text().contains(':') => Ok(format!("[{}]:{}", host.text(), port.text())),
             [host, port] => Ok(format!("{}:{}", host.text(), port.text())),

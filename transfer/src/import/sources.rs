@@ -129,7 +129,7 @@ fn failed_over() -> Error {
 /// other.
 fn check_shard(shard: &ShardNodes, access: &Access) -> Result<()> {
     let reach = |address: &String| {
-        let mut node = Connection::open_with_limit(address, access, QUERY_TIMEOUT).ok()?;
+        let mut node = Connection::open_with_timeout(address, access, QUERY_TIMEOUT).ok()?;
         let is_serving = node.info(&["persistence"]).is_ok_and(|info| !info.is_loading());
         is_serving.then_some(node)
     };

@@ -12,7 +12,7 @@ use super::sources::Sources;
 use super::watch::{ObservedSource, Watch};
 use crate::error::{Error, Result};
 use crate::load::{Screen, Targets};
-use crate::node::SILENCE;
+use crate::node::IO_TIMEOUT;
 use crate::parallel::locked;
 use crate::progress::Progress;
 
@@ -132,7 +132,7 @@ impl Supervisor<'_> {
     fn check_targets(self, replied: &mut Instant) -> Result<()> {
         if self.targets.check_responsive()? {
             *replied = Instant::now();
-        } else if replied.elapsed() > SILENCE {
+        } else if replied.elapsed() > IO_TIMEOUT {
             return Err(Error::Interrupted("a primary of the new cluster is not responding".to_owned()));
         }
         Ok(())

@@ -7,7 +7,7 @@ use valkey_cluster_core::model::transfer::Findings;
 use super::server::QUERY_TIMEOUT;
 use super::sources::{PARALLEL, Source, Sources};
 use crate::error::{Error, Result};
-use crate::node::KeptConnection;
+use crate::node::ReusableConnection;
 use crate::parallel::map_parallel;
 
 /// The result of polling one source.
@@ -36,7 +36,7 @@ pub(super) struct Watch<'a> {
 
 struct Watched<'a> {
     source: &'a Source,
-    server: KeptConnection<'a>,
+    server: ReusableConnection<'a>,
     /// The highest replica count seen for this source.
     max_replicas: u16,
     shutdown_seen: Option<Instant>,
@@ -46,7 +46,7 @@ impl<'a> Watch<'a> {
     pub(super) fn new(sources: &'a Sources<'a>) -> Self {
         let watched = |source: &'a Source| Watched {
             source,
-            server: KeptConnection::new(&source.address, sources.access, QUERY_TIMEOUT),
+            server: ReusableConnection::new(&source.address, sources.access, QUERY_TIMEOUT),
             max_replicas: source.info.count_replicas(),
             shutdown_seen: None,
         };

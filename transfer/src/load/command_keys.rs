@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use valkey_cluster_core::protocol::writes::Words;
 
 use crate::error::{Error, Result};
-use crate::node::{Access, KeptConnection, SILENCE, Value, error_replies};
+use crate::node::{Access, IO_TIMEOUT, ReusableConnection, Value, error_replies};
 
 /// A command's key positions, according to `COMMAND INFO`.
 #[derive(Clone, Copy)]
@@ -22,13 +22,13 @@ enum Layout {
 
 /// Looks up and caches one server's key positions for each command.
 pub(crate) struct CommandKeys<'a> {
-    server: KeptConnection<'a>,
+    server: ReusableConnection<'a>,
     layouts: BTreeMap<Vec<u8>, Layout>,
 }
 
 impl<'a> CommandKeys<'a> {
     pub(crate) fn new(address: &'a str, access: &'a Access) -> Self {
-        Self { server: KeptConnection::new(address, access, SILENCE), layouts: BTreeMap::new() }
+        Self { server: ReusableConnection::new(address, access, IO_TIMEOUT), layouts: BTreeMap::new() }
     }
 
     /// Returns a command's keys, or `None` if the server does not know the command.

@@ -19,18 +19,18 @@ use super::error_replies;
 use crate::error::{Error, Result};
 
 /// Connect timeout.
-const CONNECT: Duration = Duration::from_secs(3);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Authentication timeout.
-const LOGIN: Duration = Duration::from_secs(10);
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for all other reads and writes. Loading a large value takes seconds, and a source sends a
 /// `PING` every 10 s.
-pub(crate) const SILENCE: Duration = Duration::from_mins(1);
+pub(crate) const IO_TIMEOUT: Duration = Duration::from_mins(1);
 /// Size of the read buffer, in bytes.
 const BUFFER: usize = 64 << 10;
 /// How many characters of an error reply are shown.
-const SHOWN: usize = 300;
+const MAX_ERROR_CHARS: usize = 300;
 /// Error codes that are transient, such as those caused by a failover or slot migration.
-const PASSING: [&str; 11] = [
+const TRANSIENT_CODES: [&str; 11] = [
     "MOVED",
     "ASK",
     "TRYAGAIN",
@@ -125,15 +125,15 @@ pub struct Connection {
 impl Connection {
     /// Connects to `HOST:PORT` and logs in.
     pub fn open(address: &str, access: &Access) -> Result<Self> {
-        Self::open_with_limit(address, access, SILENCE)
+        Self::open_with_timeout(address, access, IO_TIMEOUT)
     }
 
     /// Like [`Connection::open`], with a custom read timeout.
-    pub(crate) fn open_with_limit(address: &str, access: &Access, limit: Duration) -> Result<Self> {
+    pub(crate) fn open_with_timeout(address: &str, access: &Access, limit: Duration) -> Result<Self> {
         let socket =
             open_socket(address, access.tls.as_ref()).map_err(|error| Error::from(error).within(address))?;
         let mut this = Self { address: address.to_owned(), stream: BufReader::with_capacity(BUFFER, socket) };
-        this.set_read_limit(LOGIN.min(limit))?;
+        this.set_read_limit(LOGIN_TIMEOUT.min(limit))?;
         if let Some(Login { user, password }) = &access.login {
             this.send(&["AUTH", user, password])?;
             // Redact the password, because a server that does not know the command echoes its
@@ -206,10 +206,12 @@ impl Connection {
 
     /// Converts an error reply to a transient or permanent error.
     pub(crate) fn refusal(&self, words: &str) -> Error {
-        let sentence =
-            error_replies::with_address(&self.address, &words.chars().take(SHOWN).collect::<String>());
-        let is_passing = PASSING.contains(&words.split(' ').next().unwrap_or_default());
-        if is_passing { Error::Interrupted(sentence) } else { Error::Refused(sentence) }
+        let sentence = error_replies::with_address(
+            &self.address,
+            &words.chars().take(MAX_ERROR_CHARS).collect::<String>(),
+        );
+        let is_transient = TRANSIENT_CODES.contains(&words.split(' ').next().unwrap_or_default());
+        if is_transient { Error::Interrupted(sentence) } else { Error::Refused(sentence) }
     }
 
     /// Adds the server's address to an error.
@@ -231,7 +233,7 @@ impl Connection {
     pub(crate) fn wait_for_input(&mut self, limit: Duration) -> Result<bool> {
         self.set_read_limit(limit)?;
         let filled = self.stream.fill_buf().map(drop);
-        self.set_read_limit(SILENCE)?;
+        self.set_read_limit(IO_TIMEOUT)?;
         match filled {
             Ok(()) => Ok(true),
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => Ok(false),
@@ -253,11 +255,11 @@ impl Connection {
 fn open_socket(address: &str, tls: Option<&Tls>) -> io::Result<Socket> {
     let mut tcp = Err(io::Error::other("the hostname does not resolve to an address"));
     for candidate in address.to_socket_addrs()? {
-        tcp = tcp.or_else(|_| TcpStream::connect_timeout(&candidate, CONNECT));
+        tcp = tcp.or_else(|_| TcpStream::connect_timeout(&candidate, CONNECT_TIMEOUT));
     }
     let tcp = tcp?;
     tcp.set_nodelay(true)?;
-    tcp.set_write_timeout(Some(SILENCE))?;
+    tcp.set_write_timeout(Some(IO_TIMEOUT))?;
     let Some(Tls { config, name }) = tls else { return Ok(Socket::Plain(tcp)) };
     let session = ClientConnection::new(Arc::clone(config), name.clone()).map_err(io::Error::other)?;
     Ok(Socket::Tls(Box::new(StreamOwned::new(session, tcp))))

@@ -6,7 +6,7 @@ use super::{Access, Connection};
 use crate::error::{Error, Result};
 
 /// A server's connection settings, and the cached connection if it is still usable.
-pub(crate) struct KeptConnection<'a> {
+pub(crate) struct ReusableConnection<'a> {
     address: &'a str,
     access: &'a Access,
     /// Read timeout.
@@ -14,7 +14,7 @@ pub(crate) struct KeptConnection<'a> {
     open: Option<Connection>,
 }
 
-impl<'a> KeptConnection<'a> {
+impl<'a> ReusableConnection<'a> {
     pub(crate) fn new(address: &'a str, access: &'a Access, limit: Duration) -> Self {
         Self { address, access, limit, open: None }
     }
@@ -29,7 +29,7 @@ impl<'a> KeptConnection<'a> {
             return Ok(answer);
         }
         self.open = None;
-        let mut connection = Connection::open_with_limit(self.address, self.access, self.limit)?;
+        let mut connection = Connection::open_with_timeout(self.address, self.access, self.limit)?;
         let answer = query(&mut connection);
         // After any other error, a late reply could be mistaken for the next query's reply.
         if matches!(answer, Ok(_) | Err(Error::Refused(_))) {

@@ -10,8 +10,8 @@ mod topology;
 pub use connection::{Access, Connection, Login, Tls};
 pub use valkey_cluster_core::protocol::resp::Value;
 
-pub(crate) use connection::SILENCE;
-pub(crate) use kept::KeptConnection;
+pub(crate) use connection::IO_TIMEOUT;
+pub(crate) use kept::ReusableConnection;
 pub(crate) use snapshot::{
     PSYNC, continue_stream, introduce_replica, read_full_resync, read_snapshot, request_snapshot,
 };

@@ -67,8 +67,8 @@ pub(crate) fn read_snapshot<W: Write, T>(
     read: impl FnOnce(&mut Reader<&mut BufReader<Socket>, W>) -> Result<T>,
 ) -> Result<T> {
     /// A server that writes the snapshot into a file first needs about a minute for each 5 GB.
-    const SAVING: Duration = Duration::from_hours(1);
-    let header = next_line(server, SAVING)?;
+    const SAVE_TIMEOUT: Duration = Duration::from_hours(1);
+    let header = next_line(server, SAVE_TIMEOUT)?;
     let mark = header.strip_prefix("$EOF:").unwrap_or_default();
     let result = read(&mut Reader::new(server.stream(), copy)?)?;
     let mut end = vec![0; mark.len()];

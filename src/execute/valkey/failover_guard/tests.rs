@@ -16,9 +16,9 @@ fn failover_facts(others: &[(&[&str], Option<ReplicationLink>)]) -> FailoverFact
     FailoverFacts {
         candidate: facts(9, CANDIDATE),
         link: Some(DOWN),
-        asked: others.len(),
+        queried: others.len(),
         others: others.iter().map(|(view, link)| (facts(9, view), *link)).collect(),
-        there: AddressOwner::Free,
+        address_owner: AddressOwner::Free,
     }
 }
 
@@ -47,9 +47,9 @@ fn timed_out_witnesses_do_not_count() {
     let dead = id('a');
     let check =
         |s: &FailoverFacts| check_forced_failover(s, request(&dead, FailoverBasis::ConnectionRefused));
-    let pair = FailoverFacts { asked: 0, ..failover_facts(&[]) };
+    let pair = FailoverFacts { queried: 0, ..failover_facts(&[]) };
     assert_eq!(check(&pair), Ok(Some(())), "there is no other node");
-    let slow = FailoverFacts { asked: 2, ..failover_facts(&[]) };
+    let slow = FailoverFacts { queried: 2, ..failover_facts(&[]) };
     assert!(check(&slow).unwrap_err().starts_with("no other node responded"));
 }
 
@@ -83,9 +83,9 @@ fn keeps_responsive_or_connected_primary() {
         FailoverBasis::WithoutVotes(DeathEvidence::Refused),
         FailoverBasis::WithoutVotes(DeathEvidence::ContainerExited),
     ] {
-        let alive = FailoverFacts { there: AddressOwner::Itself, ..valid.clone() };
+        let alive = FailoverFacts { address_owner: AddressOwner::Itself, ..valid.clone() };
         assert!(rejection(&alive, by).ends_with("it is alive"));
-        let unclear = FailoverFacts { there: AddressOwner::Unclear, ..valid.clone() };
+        let unclear = FailoverFacts { address_owner: AddressOwner::Unclear, ..valid.clone() };
         assert!(rejection(&unclear, by).starts_with("an unknown process responds"));
     }
     let own = FailoverFacts { link: Some(UP), ..valid.clone() };
@@ -167,7 +167,7 @@ fn unreachable_host_needs_unanswered_pings() {
     let open = OpenSlot { slot: 10, direction: Direction::Migrating, other: dead.clone() };
     migrating.others[1].0.own.open_slots.push(open);
     assert!(check(&migrating).unwrap_err().starts_with("slots are migrating"));
-    let is_back = FailoverFacts { there: AddressOwner::Itself, ..with_waits([500; 4]) };
+    let is_back = FailoverFacts { address_owner: AddressOwner::Itself, ..with_waits([500; 4]) };
     assert!(check(&is_back).unwrap_err().ends_with("it is alive"));
 }
 

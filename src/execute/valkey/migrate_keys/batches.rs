@@ -45,7 +45,7 @@ pub(super) fn keys_to_list(slots: usize) -> usize {
 
 /// Splits the slots' keys into chunks whose sizes are queried together. A chunk of small keys fits into
 /// one burst.
-pub(super) fn into_portions(slots: Vec<Vec<Key>>) -> Vec<Burst> {
+pub(super) fn into_chunks(slots: Vec<Vec<Key>>) -> Vec<Burst> {
     let unmeasured = vec![0; slots.iter().map(Vec::len).sum()];
     into_bursts(slots, &unmeasured)
 }
@@ -85,7 +85,7 @@ mod tests {
     /// small keys in each slot.
     fn shape_of_bursts(counts: &[usize]) -> Vec<Vec<usize>> {
         let slots = counts.iter().map(|count| vec![key("k"); *count]).collect();
-        let bursts = into_portions(slots);
+        let bursts = into_chunks(slots);
         bursts.iter().map(|burst| burst.iter().map(Vec::len).collect()).collect()
     }
 

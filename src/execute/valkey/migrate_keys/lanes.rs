@@ -33,14 +33,14 @@ const CLUSTER_LANE_BUDGET: usize = 512;
 const MAX_CONCURRENT_CONNECTS: usize = 16;
 
 /// Returns the number of lanes per node for a cluster of the given size.
-pub(super) fn lanes_to_each(nodes: usize) -> usize {
+pub(super) fn lanes_per_node(nodes: usize) -> usize {
     (CLUSTER_LANE_BUDGET / nodes.max(1)).clamp(MIN_LANES, MAX_LANES)
 }
 
 impl ValkeyExecutor {
     /// Runs `CLUSTER SETSLOT` for each slot, waits for all replies, and returns the first error. The
     /// outer error means that no command was sent.
-    pub(super) async fn set_slots_at_once(
+    pub(super) async fn set_slots_concurrently(
         &self,
         at: &Target,
         slots: &[u16],

@@ -14,7 +14,7 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 
-use crate::execute::valkey::migrate_keys::BYTES_A_SECOND;
+use crate::execute::valkey::migrate_keys::BYTES_PER_SECOND;
 use crate::execute::valkey::tests::World;
 use crate::model::valkey_config::SLOT_MIGRATION_SINCE;
 use crate::model::{MigrationState, NodeReport, NodeStep, Outcome, Slots};
@@ -333,7 +333,7 @@ async fn move_all(w: &World, sizes: &Sizes, is_atomic: bool) {
     let step = NodeStep::MigrateSlotsByKey { on, to, slots: slots.clone() };
     // A key that would block its nodes for longer than `cluster-node-timeout` is not moved, and the
     // error names it.
-    let blocking_time = Duration::from_millis(sizes.list as u64 * 1000 / BYTES_A_SECOND);
+    let blocking_time = Duration::from_millis(sizes.list as u64 * 1000 / BYTES_PER_SECOND);
     set_node_timeout(w, blocking_time / 2).await;
     let refused = async {
         loop {

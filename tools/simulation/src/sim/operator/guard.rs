@@ -68,14 +68,14 @@ impl World {
                 .map(crate::sim::operator::observe::replication_link)
         };
         let others = witnesses.iter().filter_map(|t| self.identity(t).ok());
-        let there = match at.and_then(|ip| self.heard(ip)) {
+        let address_owner = match at.and_then(|ip| self.heard(ip)) {
             None => AddressOwner::Free,
             Some(n) if n.id == *dead => AddressOwner::Itself,
             Some(_) => AddressOwner::Another,
         };
         let candidate_link = link(&candidate.own.id);
         let others = others.map(|f| (link(&f.own.id), f)).map(|(l, f)| (f, l)).collect();
-        Ok(FailoverFacts { candidate, link: candidate_link, asked: witnesses.len(), others, there })
+        Ok(FailoverFacts { candidate, link: candidate_link, queried: witnesses.len(), others, address_owner })
     }
 
     /// Returns the nodes that may forget `id`. Any single node's state can veto the whole step.
