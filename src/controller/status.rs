@@ -83,7 +83,7 @@ fn has_same_records(a: &ValkeyClusterStatus, b: &ValkeyClusterStatus) -> bool {
 /// Writes the queued status, retrying failures until a newer status is queued.
 async fn write_queued(ctx: Arc<Ctx>, queue: Arc<StatusQueue>) {
     for failures in 0..u32::MAX {
-        let (guard, Some((cr, status))) = queue.take_turn().await else { return };
+        let (guard, Some((cr, status))) = queue.lock_and_take().await else { return };
         // Keep retrying without the lease, because an expired lease may still be renewed.
         if ctx.leadership.holds_lease() {
             let Err(error) = write_status(&ctx, &cr, &status, &queue).await else { return };
@@ -106,7 +106,7 @@ pub(super) async fn write_status_now(
     memory: &mut ClusterMemory,
 ) -> Result<bool> {
     let queue = memory.published.withdraw_queued_status();
-    let _guard = queue.take_turn().await;
+    let _guard = queue.lock_and_take().await;
     let is_written = write_status(ctx, cr, desired, &queue).await?;
     if is_written {
         memory.published.written_at = Some(Instant::now());

@@ -24,7 +24,7 @@ use crate::valkey::socket::{Socket, UNEXPECTED_REPLY};
 use valkey_cluster_core::resources::tls::any_certificate::config_accepting_any_certificate;
 
 /// Total timeout for querying the node.
-const REPLY: Duration = Duration::from_secs(2);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum reply size in bytes. On Valkey 9.1.2, `INFO everything` is 10 KB, plus about 100 bytes for
 /// each distinct command that has been called.
 const LARGEST_REPLY: usize = 4 << 20;
@@ -42,8 +42,12 @@ pub async fn run(flags: &ExporterFlags, stop: CancellationToken) -> anyhow::Resu
     // it.
     let tls = flags.node.tls.then(config_accepting_any_certificate).transpose()?.map(Arc::new);
     tracing::info!(%address, node = %flags.node, "serving node metrics");
-    http::serve_pages(listener, Arc::new(NodePage { flags: flags.clone(), tls, turn: Mutex::new(()) }), stop)
-        .await;
+    http::serve_pages(
+        listener,
+        Arc::new(NodePage { flags: flags.clone(), tls, scrape_lock: Mutex::new(()) }),
+        stop,
+    )
+    .await;
     Ok(())
 }
 
@@ -51,7 +55,7 @@ struct NodePage {
     flags: ExporterFlags,
     tls: Option<Arc<ClientConfig>>,
     /// Serializes scrapes from all clients.
-    turn: Mutex<()>,
+    scrape_lock: Mutex<()>,
 }
 
 impl Pages for NodePage {
@@ -68,10 +72,10 @@ impl Pages for NodePage {
 
 impl NodePage {
     async fn metrics(&self) -> String {
-        let _turn = self.turn.lock().await;
-        let replies = match timeout(REPLY, self.scrape()).await {
+        let _guard = self.scrape_lock.lock().await;
+        let replies = match timeout(REPLY_TIMEOUT, self.scrape()).await {
             Ok(replies) => replies,
-            Err(_) => Err(anyhow::anyhow!("no reply within {} s", REPLY.as_secs())),
+            Err(_) => Err(anyhow::anyhow!("no reply within {} s", REPLY_TIMEOUT.as_secs())),
         };
         let mut page = NodeMetrics::new(Detail::All);
         match replies {

@@ -19,7 +19,7 @@ use crate::resources::system_users::{password_digest, transfer_password};
 use crate::resources::{self, Credentials, labels};
 use crate::state::ClusterMemory;
 use crate::state::context::Ctx;
-use crate::state::user_secrets::{Kept, UserSecret};
+use crate::state::user_secrets::{HashedPassword, UserSecret};
 
 /// Password digests, or an error message, for each user that has passwords.
 type UserPasswords = BTreeMap<String, Result<Vec<Digest>, String>>;
@@ -110,8 +110,9 @@ async fn refresh_system_secret(ctx: &Ctx, desired: &Desired, memory: &mut Cluste
 fn system_user_hashes(desired: &EffectiveSpec, memory: &ClusterMemory) -> Option<SystemUserHashes> {
     let (known, secret) =
         (memory.credentials.system_users.as_ref()?, memory.credentials.system_secret.as_ref()?);
-    let note = |key: &str| secret.annotations().get(key);
-    let asked = desired.rotation.as_ref().is_some_and(|r| note(labels::ROTATED) != Some(r));
+    let annotation = |key: &str| secret.annotations().get(key);
+    let is_rotation_requested =
+        desired.rotation.as_ref().is_some_and(|r| annotation(labels::ROTATED) != Some(r));
     // Ignore any extra keys that a user has added to the Secret.
     let live = |key: &String| secret.data.as_ref().and_then(|data| data.get(key));
     let differs = known
@@ -124,14 +125,14 @@ fn system_user_hashes(desired: &EffectiveSpec, memory: &ClusterMemory) -> Option
     } else if known.former.is_some() {
         // Finish the current rotation first, because only one previous password is kept.
         None
-    } else if asked {
+    } else if is_rotation_requested {
         Some(format!("the annotation {} requests new passwords", annotations::ROTATE))
     } else if labels::has_legacy_instance_label(&secret.metadata) {
         Some("a label from an earlier release could cause Argo CD to delete it".to_owned())
     } else {
         differs.then(|| "the server files differ from the spec".to_owned())
     };
-    let since = note(labels::EXPORTER_SINCE).and_then(|t| t.parse().ok()).map_or(Moment(0), Moment);
+    let since = annotation(labels::EXPORTER_SINCE).and_then(|t| t.parse().ok()).map_or(Moment(0), Moment);
     known
         .missing
         .is_empty()
@@ -159,17 +160,17 @@ async fn user_passwords(
         Passwords::In { secret, .. } => Some(secret.as_str()),
         Passwords::None | Passwords::Any | Passwords::Generated { .. } => None,
     });
-    let mut troubles = BTreeMap::new();
+    let mut errors = BTreeMap::new();
     for name in named.collect::<BTreeSet<_>>() {
-        if !urgent && let Err(why) = read_named(ctx, desired, memory, name).await {
-            troubles.insert(name.to_owned(), why);
+        if !urgent && let Err(why) = refresh_user_secret(ctx, desired, memory, name).await {
+            errors.insert(name.to_owned(), why);
         }
     }
     let known = &memory.credentials.user_secrets;
     let mut all = BTreeMap::new();
-    for (user, wish) in &desired.users {
-        let Passwords::In { secret, keys } = &wish.passwords else { continue };
-        let found = match (troubles.get(secret), known.get(secret)) {
+    for (user, user_spec) in &desired.users {
+        let Passwords::In { secret, keys } = &user_spec.passwords else { continue };
+        let found = match (errors.get(secret), known.get(secret)) {
             (Some(why), _) => {
                 Err(format!("spec.users: {user} has no password: {why} (the user is left unchanged)"))
             }
@@ -182,7 +183,7 @@ async fn user_passwords(
 }
 
 /// Reads the named Secret unless the cached copy is current.
-async fn read_named(
+async fn refresh_user_secret(
     ctx: &Ctx,
     desired: &Desired,
     memory: &mut ClusterMemory,
@@ -218,7 +219,7 @@ async fn read_named(
 /// Editors and `echo` end a file with a newline, and `kubectl create secret --from-file` keeps it.
 /// A client that reads the password from the Secret may or may not remove it, so both forms are
 /// accepted.
-fn password_hash(bytes: &[u8]) -> Result<Kept, &'static str> {
+fn password_hash(bytes: &[u8]) -> Result<HashedPassword, &'static str> {
     let line = bytes.strip_suffix(b"\n").map(|line| line.strip_suffix(b"\r").unwrap_or(line));
     let text = line.unwrap_or(bytes);
     if text.is_empty() {
@@ -226,20 +227,21 @@ fn password_hash(bytes: &[u8]) -> Result<Kept, &'static str> {
     }
     let given = std::str::from_utf8(text).ok().and_then(|text| text.strip_prefix('#'));
     if let Some(hex) = given.filter(|hex| hex.len() == 64 && hex.bytes().all(|b| b.is_ascii_hexdigit())) {
-        return Ok(Kept { digest: hex.to_ascii_lowercase(), trimmed: None });
+        return Ok(HashedPassword { digest: hex.to_ascii_lowercase(), trimmed: None });
     }
-    Ok(Kept { digest: password_digest(bytes), trimmed: line.map(password_digest) })
+    Ok(HashedPassword { digest: password_digest(bytes), trimmed: line.map(password_digest) })
 }
 
 /// Returns a warning, including the fix, for each user password that ends with a newline.
 fn password_warnings(desired: &Desired, known: &BTreeMap<String, UserSecret>) -> BTreeSet<Warning> {
-    let mut odd = BTreeSet::new();
-    for (user, wish) in &desired.users {
-        let Passwords::In { secret, keys } = &wish.passwords else { continue };
+    let mut warnings = BTreeSet::new();
+    for (user, user_spec) in &desired.users {
+        let Passwords::In { secret, keys } = &user_spec.passwords else { continue };
         let Some(known) = known.get(secret) else { continue };
-        let ends =
-            |key: &&String| matches!(known.passwords.get(*key), Some(Ok(Kept { trimmed: Some(_), .. })));
-        odd.extend(keys.iter().filter(ends).map(|key| Warning {
+        let ends_with_newline = |key: &&String| {
+            matches!(known.passwords.get(*key), Some(Ok(HashedPassword { trimmed: Some(_), .. })))
+        };
+        warnings.extend(keys.iter().filter(ends_with_newline).map(|key| Warning {
             id: format!("{user}/{secret}/{key}"),
             message: format!(
                 "spec.users: the password for {user} in key {key} of Secret {secret} ends with a newline \
@@ -248,7 +250,7 @@ fn password_warnings(desired: &Desired, known: &BTreeMap<String, UserSecret>) ->
             ),
         }));
     }
-    odd
+    warnings
 }
 
 fn password_digests(
@@ -257,7 +259,7 @@ fn password_digests(
     keys: &[String],
     known: &UserSecret,
 ) -> Result<Vec<Digest>, String> {
-    let one = |key: &String| {
+    let lookup = |key: &String| {
         let found = known.passwords.get(key).cloned().unwrap_or(Err("is missing"));
         found.map_err(|what| {
             format!(
@@ -266,8 +268,8 @@ fn password_digests(
             )
         })
     };
-    let all: Vec<Kept> = keys.iter().map(one).collect::<Result<_, _>>()?;
-    Ok(all.into_iter().flat_map(|kept| [kept.digest].into_iter().chain(kept.trimmed)).collect())
+    let all: Vec<HashedPassword> = keys.iter().map(lookup).collect::<Result<_, _>>()?;
+    Ok(all.into_iter().flat_map(|hashed| [hashed.digest].into_iter().chain(hashed.trimmed)).collect())
 }
 
 #[cfg(test)]
@@ -275,12 +277,12 @@ mod tests {
     use super::*;
     use crate::model::acl::User;
 
-    fn plain(bytes: &[u8]) -> Kept {
-        Kept { digest: password_digest(bytes), trimmed: None }
+    fn plain(bytes: &[u8]) -> HashedPassword {
+        HashedPassword { digest: password_digest(bytes), trimmed: None }
     }
 
     #[test]
-    fn a_password_is_hashed_unless_it_is_given_as_a_hash() {
+    fn hashes_password_unless_prehashed() {
         let hash = "30C952FAB122C3F9759F02A6D95C3758B246B4FEE239957B2D4FEE46E26170C4";
         assert_eq!(password_hash(b"pw").unwrap().digest, hash.to_ascii_lowercase());
         for given in [format!("#{hash}"), format!("#{hash}\n")] {
@@ -291,9 +293,9 @@ mod tests {
     }
 
     #[test]
-    fn a_password_that_ends_with_a_newline_is_taken_with_and_without_it_and_named() {
+    fn trailing_newline_is_optional_and_warns() {
         for (written, without) in [("pw\n", "pw"), ("pw\r\n", "pw"), ("pw\n\n", "pw\n")] {
-            let both = Kept {
+            let both = HashedPassword {
                 digest: password_digest(written.as_bytes()),
                 trimmed: Some(password_digest(without.as_bytes())),
             };
@@ -301,7 +303,7 @@ mod tests {
         }
         assert_eq!(password_hash(b"p w "), Ok(plain(b"p w ")), "spaces belong to it");
         let passwords = [("a", password_hash(b"pw\n")), ("b", password_hash(b"pw"))]
-            .map(|(key, kept)| (key.to_owned(), kept));
+            .map(|(key, hashed)| (key.to_owned(), hashed));
         let known = UserSecret { version: None, passwords: passwords.into() };
         let keys = ["a".to_owned(), "b".to_owned()].to_vec();
         let digests = password_digests("app", "logins", &keys, &known).unwrap();
@@ -313,15 +315,19 @@ mod tests {
             databases: None,
         };
         let desired = Desired { users: [("app".to_owned(), user)].into(), ..Desired::default() };
-        let odd = password_warnings(&desired, &[("logins".to_owned(), known)].into());
-        assert_eq!(odd.len(), 1, "{odd:?}");
+        let warnings = password_warnings(&desired, &[("logins".to_owned(), known)].into());
+        assert_eq!(warnings.len(), 1, "{warnings:?}");
         assert!(
-            odd.first().unwrap().message.contains("for app in key a of Secret logins ends with a newline")
+            warnings
+                .first()
+                .unwrap()
+                .message
+                .contains("for app in key a of Secret logins ends with a newline")
         );
     }
 
     #[test]
-    fn a_missing_key_is_named() {
+    fn error_names_missing_key() {
         let known = UserSecret { version: None, passwords: BTreeMap::from([("a".into(), Ok(plain(b"1")))]) };
         let keys = ["a".to_owned(), "b".to_owned()];
         let error = password_digests("app", "c-users", &keys, &known).unwrap_err();

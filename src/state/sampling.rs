@@ -160,7 +160,7 @@ impl ReportSampler {
                 None => drop(unconfirmed.insert(uid.clone())),
             }
         }
-        let restless: BTreeSet<Shard> = unconfirmed.iter().filter_map(|uid| shards.of(uid)).collect();
+        let unsettled_shards: BTreeSet<Shard> = unconfirmed.iter().filter_map(|uid| shards.of(uid)).collect();
         let is_summary = |uid: &&PodUid| matches!(answers.get(*uid), Some(ProbeResult::Summary(_)));
         let mut whole: BTreeSet<PodUid> = answers
             .keys()
@@ -168,7 +168,7 @@ impl ReportSampler {
             .filter(|uid| {
                 let shard = shards.of(uid);
                 unconfirmed.contains(*uid)
-                    || shard.is_some_and(|s| restless.contains(&s) || shards.is_unsettled(s))
+                    || shard.is_some_and(|s| unsettled_shards.contains(&s) || shards.is_unsettled(s))
             })
             .cloned()
             .collect();
@@ -322,7 +322,7 @@ fn lists_as_alive(lines: &PeerEntries, address: Option<&IpAddr>) -> bool {
 pub struct ShardMembership {
     of: BTreeMap<PodUid, Shard>,
     addresses: BTreeMap<PodUid, std::net::IpAddr>,
-    restless: BTreeSet<Shard>,
+    unsettled_shards: BTreeSet<Shard>,
 }
 
 impl ShardMembership {
@@ -335,10 +335,10 @@ impl ShardMembership {
             shards.addresses.extend(pod.ip.map(|ip| (pod.uid.clone(), ip)));
             *counts.entry(pod.shard).or_default() += 1;
             if pod.terminating || pod.disrupted || pod.phase != Phase::Running {
-                shards.restless.insert(pod.shard);
+                shards.unsettled_shards.insert(pod.shard);
             }
         }
-        shards.restless.extend(counts.into_iter().filter(|(_, n)| *n != copies).map(|(s, _)| s));
+        shards.unsettled_shards.extend(counts.into_iter().filter(|(_, n)| *n != copies).map(|(s, _)| s));
         shards
     }
 
@@ -347,7 +347,7 @@ impl ShardMembership {
     }
 
     fn is_unsettled(&self, shard: Shard) -> bool {
-        self.restless.contains(&shard)
+        self.unsettled_shards.contains(&shard)
     }
 }
 

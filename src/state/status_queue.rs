@@ -39,7 +39,7 @@ impl StatusQueue {
 
     /// Acquires the write lock and takes the queued status. Other writers wait until the guard is
     /// dropped.
-    pub async fn take_turn(&self) -> (MutexGuard<'_, ()>, Option<QueuedStatus>) {
+    pub async fn lock_and_take(&self) -> (MutexGuard<'_, ()>, Option<QueuedStatus>) {
         let guard = self.writing.lock().await;
         (guard, lock(&self.next).take())
     }

@@ -9,12 +9,12 @@ use crate::model::acl::Digest;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct UserSecret {
     pub(crate) version: Option<String>,
-    pub(crate) passwords: BTreeMap<String, Result<Kept, &'static str>>,
+    pub(crate) passwords: BTreeMap<String, Result<HashedPassword, &'static str>>,
 }
 
 /// A password hashed the way Valkey stores it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Kept {
+pub(crate) struct HashedPassword {
     /// Digest of the password as written.
     pub(crate) digest: Digest,
     /// Digest of the password without its trailing newline, if it has one.

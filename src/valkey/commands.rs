@@ -112,14 +112,14 @@ pub async fn switch_tls_mode(node: &dyn Connection, to: TlsMode) -> Result<(), V
     let settings = to.settings();
     let set =
         ["CONFIG", "SET"].into_iter().chain(settings.iter().flat_map(|(key, value)| [*key, value.as_str()]));
-    let mut burst = match to {
+    let mut pipeline = match to {
         TlsMode::Plain => Vec::new(),
         TlsMode::Tls => {
             vec![vec!["CLIENT", "KILL", "TYPE", "normal"], vec!["CLIENT", "KILL", "TYPE", "pubsub"]]
         }
     };
-    burst.push(set.collect());
-    let mut answers = node.call_many(&burst).await;
+    pipeline.push(set.collect());
+    let mut answers = node.call_many(&pipeline).await;
     answers.pop().unwrap_or(Err(ValkeyError::Reset))?.ok()?;
     answers.into_iter().try_for_each(|killed| killed?.int().map(|_| ()))
 }
@@ -252,11 +252,11 @@ pub async fn disconnect_replicas(
         |line| client_field(line, "addr=")?.parse().ok().map(|addr: SocketAddr| addr.ip().to_canonical());
     let chosen =
         list.lines().filter(|line| is_chosen(address(line))).filter_map(|line| client_field(line, "id="));
-    let burst: Vec<Vec<&str>> = chosen.map(|id| vec!["CLIENT", "KILL", "ID", id]).collect();
-    if burst.is_empty() {
+    let pipeline: Vec<Vec<&str>> = chosen.map(|id| vec!["CLIENT", "KILL", "ID", id]).collect();
+    if pipeline.is_empty() {
         return Ok(());
     }
-    node.call_many(&burst).await.into_iter().try_for_each(|killed| killed.map(|_| ()))
+    node.call_many(&pipeline).await.into_iter().try_for_each(|killed| killed.map(|_| ()))
 }
 
 /// Closes these users' connections, except replication connections.
@@ -265,8 +265,8 @@ pub async fn disconnect_users<'a>(
     users: impl Iterator<Item = &'a str>,
 ) -> Result<(), ValkeyError> {
     let kill = |user| ["normal", "pubsub"].map(|kind| vec!["CLIENT", "KILL", "USER", user, "TYPE", kind]);
-    let burst: Vec<Vec<&str>> = users.flat_map(kill).collect();
-    node.call_many(&burst).await.into_iter().try_for_each(|killed| killed.map(|_| ()))
+    let pipeline: Vec<Vec<&str>> = users.flat_map(kill).collect();
+    node.call_many(&pipeline).await.into_iter().try_for_each(|killed| killed.map(|_| ()))
 }
 
 /// `CLIENT LIST`, filtered to application connections.
@@ -276,8 +276,8 @@ pub async fn applications(node: &dyn Connection) -> Result<Vec<Application>, Val
 
 /// Pipelines `CLIENT KILL ID` for each ID.
 pub async fn disconnect_ids(node: &dyn Connection, ids: &[String]) -> Result<(), ValkeyError> {
-    let burst: Vec<Vec<&str>> = ids.iter().map(|id| vec!["CLIENT", "KILL", "ID", id]).collect();
-    node.call_many(&burst).await.into_iter().try_for_each(|killed| killed.map(|_| ()))
+    let pipeline: Vec<Vec<&str>> = ids.iter().map(|id| vec!["CLIENT", "KILL", "ID", id]).collect();
+    node.call_many(&pipeline).await.into_iter().try_for_each(|killed| killed.map(|_| ()))
 }
 
 /// The slot state to set with `CLUSTER SETSLOT`.
@@ -308,8 +308,8 @@ pub async fn set_slots(
     };
     let slots: Vec<String> = slots.iter().map(u16::to_string).collect();
     let words = |slot| ["CLUSTER", "SETSLOT", slot, word].into_iter().chain(id.map(NodeId::as_str));
-    let burst: Vec<Vec<&str>> = slots.iter().map(|slot| words(slot.as_str()).collect()).collect();
-    node.call_many(&burst).await.into_iter().try_for_each(|answer| answer?.ok())
+    let pipeline: Vec<Vec<&str>> = slots.iter().map(|slot| words(slot.as_str()).collect()).collect();
+    node.call_many(&pipeline).await.into_iter().try_for_each(|answer| answer?.ok())
 }
 
 /// A key name, which may contain arbitrary bytes.
@@ -326,9 +326,9 @@ async fn in_database(
     }
     let number = database.to_string();
     let select = |number| vec![&b"SELECT"[..], number];
-    let burst: Vec<Vec<&[u8]>> =
+    let pipeline: Vec<Vec<&[u8]>> =
         [select(number.as_bytes())].into_iter().chain(commands).chain([select(&b"0"[..])]).collect();
-    let mut answers = node.call_many_bytes(&burst).await.into_iter();
+    let mut answers = node.call_many_bytes(&pipeline).await.into_iter();
     for selected in [answers.next(), answers.next_back()] {
         selected.unwrap_or(Err(ValkeyError::Reset))?.ok()?;
     }
@@ -355,12 +355,12 @@ pub async fn keys_in_slots(
 ) -> Result<Listed, ValkeyError> {
     let count = count.to_string();
     let slots: Vec<String> = slots.iter().map(u16::to_string).collect();
-    let mut burst: Vec<Vec<&[u8]>> = Vec::with_capacity(slots.len() + 2);
+    let mut pipeline: Vec<Vec<&[u8]>> = Vec::with_capacity(slots.len() + 2);
     for slot in &slots {
-        burst.push(["CLUSTER", "GETKEYSINSLOT", slot, &count].map(str::as_bytes).to_vec());
+        pipeline.push(["CLUSTER", "GETKEYSINSLOT", slot, &count].map(str::as_bytes).to_vec());
     }
-    burst.extend([vec![&b"INFO"[..], &b"keyspace"[..]], vec![&b"ROLE"[..]]]);
-    let mut answers = in_database(node, database, burst).await?;
+    pipeline.extend([vec![&b"INFO"[..], &b"keyspace"[..]], vec![&b"ROLE"[..]]]);
+    let mut answers = in_database(node, database, pipeline).await?;
     let mut last = || answers.pop().unwrap_or(Err(ValkeyError::Reset));
     let leads = match last()? {
         Reply::List(role) => matches!(role.first(), Some(Reply::Text(t)) if t == "master"),
@@ -392,8 +392,9 @@ pub async fn keys_in_all_databases(
 /// Pipelines `CLUSTER COUNTKEYSINSLOT` for each slot. Only counts keys in database 0.
 pub async fn count_keys_in_slots(node: &dyn Connection, slots: &[u16]) -> Result<Vec<u64>, ValkeyError> {
     let slots: Vec<String> = slots.iter().map(u16::to_string).collect();
-    let burst: Vec<Vec<&str>> = slots.iter().map(|slot| vec!["CLUSTER", "COUNTKEYSINSLOT", slot]).collect();
-    node.call_many(&burst).await.into_iter().map(|count| Ok(count?.int()?.unsigned_abs())).collect()
+    let pipeline: Vec<Vec<&str>> =
+        slots.iter().map(|slot| vec!["CLUSTER", "COUNTKEYSINSLOT", slot]).collect();
+    node.call_many(&pipeline).await.into_iter().map(|count| Ok(count?.int()?.unsigned_abs())).collect()
 }
 
 /// Pipelines `MEMORY USAGE` for each key and returns the sizes in bytes. A missing key has size 0,
@@ -403,8 +404,8 @@ pub async fn memory_usage(
     database: u32,
     keys: &[&Key],
 ) -> Result<Vec<u64>, ValkeyError> {
-    let burst: Vec<Vec<&[u8]>> = keys.iter().map(|k| vec![&b"MEMORY"[..], &b"USAGE"[..], k]).collect();
-    let answers = in_database(node, database, burst).await?;
+    let pipeline: Vec<Vec<&[u8]>> = keys.iter().map(|k| vec![&b"MEMORY"[..], &b"USAGE"[..], k]).collect();
+    let answers = in_database(node, database, pipeline).await?;
     let bytes = |answer| match answer {
         Ok(Reply::Nil) => Ok(0),
         Err(ValkeyError::Server(text)) if text.starts_with("ASK ") => Ok(0),
@@ -430,8 +431,8 @@ pub async fn migrate_keys(
     let words = ["MIGRATE", host, port, "", &number, &timeout, "REPLACE", "AUTH2", user, password, "KEYS"];
     let lines =
         slots.iter().map(|keys| words.iter().map(|w| w.as_bytes()).chain(keys.iter().map(Vec::as_slice)));
-    let burst: Vec<Vec<&[u8]>> = lines.map(Iterator::collect).collect();
-    in_database(node, database, burst).await?.into_iter().try_for_each(|answer| match answer?.text()? {
+    let pipeline: Vec<Vec<&[u8]>> = lines.map(Iterator::collect).collect();
+    in_database(node, database, pipeline).await?.into_iter().try_for_each(|answer| match answer?.text()? {
         "OK" | "NOKEY" => Ok(()),
         other => Err(ValkeyError::Protocol(format!("MIGRATE returned {other:?}"))),
     })
@@ -440,12 +441,12 @@ pub async fn migrate_keys(
 /// `FLUSHALL ASYNC`. The permission is granted only for this call, so the operator's user cannot drop
 /// keys at any other time.
 pub async fn flush_all(node: &dyn Connection, user: &str) -> Result<(), ValkeyError> {
-    let burst = [
+    let pipeline = [
         vec!["ACL", "SETUSER", user, "+flushall"],
         vec!["FLUSHALL", "ASYNC"],
         vec!["ACL", "SETUSER", user, "-flushall"],
     ];
-    node.call_many(&burst).await.into_iter().try_for_each(|answer| answer?.ok())
+    node.call_many(&pipeline).await.into_iter().try_for_each(|answer| answer?.ok())
 }
 
 /// Shuts the node down immediately. The permission is granted only for this call.

@@ -109,15 +109,15 @@ impl ConnectOptions {
 
     /// Returns the options for this address, and the addresses to try, in this order.
     pub fn towards(&self, addr: SocketAddr) -> (Self, Vec<SocketAddr>) {
-        let aside = SocketAddr::new(addr.ip(), SEPARATE_TLS_PORT);
-        let at = match self.exceptions.separate_port_first.get(&addr.ip()) {
-            Some(true) => vec![aside, addr],
-            Some(false) => vec![addr, aside],
+        let separate_tls_addr = SocketAddr::new(addr.ip(), SEPARATE_TLS_PORT);
+        let candidates = match self.exceptions.separate_port_first.get(&addr.ip()) {
+            Some(true) => vec![separate_tls_addr, addr],
+            Some(false) => vec![addr, separate_tls_addr],
             None => vec![addr],
         };
         let tls = self.tls.clone().filter(|_| !self.exceptions.plain_text.contains(&addr.ip()));
-        let at = if tls.is_some() { at } else { vec![addr] };
-        (Self { tls, exceptions: TransportExceptions::default(), ..self.clone() }, at)
+        let candidates = if tls.is_some() { candidates } else { vec![addr] };
+        (Self { tls, exceptions: TransportExceptions::default(), ..self.clone() }, candidates)
     }
 }
 
@@ -154,7 +154,7 @@ impl Default for CommandTimeouts {
 }
 
 /// `CLUSTER` subcommands that make a node rewrite `nodes.conf`.
-const CHANGES: [&str; 12] = [
+const TOPOLOGY_COMMANDS: [&str; 12] = [
     "ADDSLOTS",
     "ADDSLOTSRANGE",
     "BUMPEPOCH",
@@ -182,14 +182,14 @@ impl CommandTimeouts {
     pub fn of(&self, argv: &[&str]) -> Duration {
         let word = |i: usize| argv.get(i).copied().unwrap_or_default().to_ascii_uppercase();
         match (word(0).as_str(), word(1).as_str()) {
-            ("CLUSTER", change) if CHANGES.contains(&change) => self.long_reply,
+            ("CLUSTER", change) if TOPOLOGY_COMMANDS.contains(&change) => self.long_reply,
             ("CONFIG", "SET" | "REWRITE") | ("WAIT" | "MIGRATE", _) => self.long_reply,
             _ => self.reply,
         }
     }
 
     /// Returns the longest timeout among these commands.
-    pub(super) fn of_burst(&self, commands: &[Vec<&[u8]>]) -> Duration {
+    pub(super) fn for_pipeline(&self, commands: &[Vec<&[u8]>]) -> Duration {
         let limits = commands.iter().map(|argv| {
             let name: Vec<&str> =
                 argv.iter().take(2).map(|word| str::from_utf8(word).unwrap_or_default()).collect();
@@ -212,7 +212,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn commands_that_work_long_get_longer() {
+    fn slow_commands_get_longer_timeout() {
         let limits = CommandTimeouts::default();
         assert_eq!(limits.of(&["cluster", "reset", "hard"]), limits.long_reply);
         assert_eq!(limits.of(&["CLUSTER", "NODES"]), limits.reply);
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn without_tls_there_is_only_one_address_to_try() {
+    fn plaintext_uses_single_address() {
         let addr: SocketAddr = "10.0.0.1:6379".parse().unwrap();
         let exceptions = TransportExceptions {
             plain_text: BTreeSet::new(),
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn a_password_is_never_printed() {
+    fn debug_output_omits_password() {
         let access = ConnectOptions {
             username: Some("u".into()),
             password: Some("secret".into()),

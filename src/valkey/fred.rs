@@ -45,7 +45,7 @@ const SLACK: Duration = Duration::from_millis(250);
 
 /// Pipelines with at least this many commands get a trailing `PING`, because fred sends one packet per
 /// pipelined command unless another command is queued.
-const LONG_BURST: usize = 32;
+const LONG_PIPELINE: usize = 32;
 
 /// The capacity of each of fred's seven event channels. They are allocated for every connection, and only
 /// the first connection event is read.
@@ -86,7 +86,7 @@ struct FredNode {
     /// Resolves to the exit reason when the task ends.
     ended: Shared<BoxFuture<'static, ValkeyError>>,
     /// Whether a command has timed out.
-    given_up: AtomicBool,
+    timed_out: AtomicBool,
 }
 
 impl Drop for FredNode {
@@ -102,8 +102,8 @@ impl Login for FredNode {
         tls: Option<&Arc<ClientConfig>>,
     ) -> Result<Self, ValkeyError> {
         let client = build_client(addr, access, tls.map(Arc::as_ref)).map_err(|e| from_fred(&e))?;
-        let waits = client.clone();
-        let mut open = Box::pin(async move { waits.wait_for_connect().await });
+        let listener = client.clone();
+        let mut open = Box::pin(async move { listener.wait_for_connect().await });
         // Poll once to subscribe to the connect event before it can fire.
         let _ = futures::poll!(&mut open);
         // Take ownership of the task before the first await, so that cancellation frees the socket.
@@ -114,7 +114,7 @@ impl Login for FredNode {
             Ok(Ok(())) | Err(_) => ValkeyError::Reset,
         };
         let ended = running.map(why_ended).boxed().shared();
-        let this = Self { client, limits: access.limits, task, ended, given_up: AtomicBool::new(false) };
+        let this = Self { client, limits: access.limits, task, ended, timed_out: AtomicBool::new(false) };
         // Allow one connect timeout for TCP and another for the handshake.
         with_timeout(access.limits.connect * 2 + SLACK, async {
             tokio::select! {
@@ -129,14 +129,14 @@ impl Login for FredNode {
 
 impl FredNode {
     fn is_closed(&self) -> bool {
-        self.given_up.load(Ordering::Relaxed) || self.task.is_finished()
+        self.timed_out.load(Ordering::Relaxed) || self.task.is_finished()
     }
 
     /// Closes the connection after a timeout, because later replies could no longer be matched to
     /// commands and the timed-out command may or may not have run.
-    fn give_up_if_late<T>(&self, outcome: Result<T, ValkeyError>) -> Result<T, ValkeyError> {
+    fn close_on_timeout<T>(&self, outcome: Result<T, ValkeyError>) -> Result<T, ValkeyError> {
         if matches!(outcome, Err(ValkeyError::Timeout)) {
-            self.given_up.store(true, Ordering::Relaxed);
+            self.timed_out.store(true, Ordering::Relaxed);
             self.task.abort();
         }
         outcome
@@ -160,7 +160,7 @@ impl FredNode {
         if self.is_closed() {
             return Err(ValkeyError::Reset);
         }
-        let limit = self.limits.of_burst(commands);
+        let limit = self.limits.for_pipeline(commands);
         let pipeline = self.client.pipeline();
         let pipeline = pipeline.with_options(&single_attempt());
         for argv in commands {
@@ -169,7 +169,7 @@ impl FredNode {
             pipeline.custom::<Value, _>(name, rest).await.map_err(|e| from_fred(&e))?;
         }
         let trailer = async {
-            if commands.len() >= LONG_BURST {
+            if commands.len() >= LONG_PIPELINE {
                 drop(Box::pin(self.call_one(&["PING"])).await);
             }
         };
@@ -181,7 +181,7 @@ impl FredNode {
 
 impl Connection for FredNode {
     fn call<'a>(&'a self, argv: &'a [&'a str]) -> BoxFuture<'a, Result<Reply, ValkeyError>> {
-        Box::pin(async move { self.give_up_if_late(self.call_one(argv).await) })
+        Box::pin(async move { self.close_on_timeout(self.call_one(argv).await) })
     }
 
     fn call_many_bytes<'a>(
@@ -194,9 +194,9 @@ impl Connection for FredNode {
                 // fred returns a single error if the whole pipeline failed.
                 Ok(answers) => {
                     let why = answers.into_iter().find_map(Result::err).unwrap_or(ValkeyError::Reset);
-                    vec![self.give_up_if_late(Err(why)); commands.len()]
+                    vec![self.close_on_timeout(Err(why)); commands.len()]
                 }
-                Err(why) => vec![self.give_up_if_late(Err(why)); commands.len()],
+                Err(why) => vec![self.close_on_timeout(Err(why)); commands.len()],
             }
         })
     }

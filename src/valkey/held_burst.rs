@@ -88,7 +88,7 @@ impl HeldBurst<'_> {
 /// # Errors
 /// If `meanwhile`, `permit` or a connection fails. No command has run in that case, unless the unblock
 /// was already sent.
-pub async fn run_in_one_go<F: Future<Output = Result<(), ValkeyError>>>(
+pub async fn run_atomically<F: Future<Output = Result<(), ValkeyError>>>(
     carrier: Box<dyn Connection>,
     control: &dyn Connection,
     commands: Vec<Vec<&[u8]>>,
@@ -169,7 +169,7 @@ mod tests {
         let commands = vec![vec![b"PING".as_slice()]; 10_000];
         let callback_ran = ValkeyError::Server("had a turn".to_owned());
         let meanwhile = || err(callback_ran.clone());
-        let outcome = run_in_one_go(Box::new(Cooperative), &Cooperative, commands, meanwhile, ok(())).await;
+        let outcome = run_atomically(Box::new(Cooperative), &Cooperative, commands, meanwhile, ok(())).await;
         assert_eq!(outcome, Err(callback_ran));
     }
 }

@@ -115,7 +115,7 @@ impl Session {
 impl SharedConnection {
     async fn submit(&self, commands: &[Vec<&[u8]>]) -> Result<Vec<Response>, ValkeyError> {
         let (responses, receiver) = oneshot::channel();
-        let limit = self.limits.of_burst(commands);
+        let limit = self.limits.for_pipeline(commands);
         let request = Request { encoded: encode(commands), count: commands.len(), limit, responses };
         self.requests.send(request).map_err(|_| ValkeyError::Reset)?;
         with_timeout(limit, receiver.map_err(|_| ValkeyError::Reset)).await?

@@ -242,7 +242,7 @@ mod tests {
     use super::*;
     use crate::resources::tls::certificates::CertificateStore;
 
-    struct End {
+    struct Identity {
         leaf: CertificateDer<'static>,
         key: PrivateKeyDer<'static>,
         ca: CertificateDer<'static>,
@@ -252,34 +252,34 @@ mod tests {
         certificates::request(name, &[format!("{name}.ns.svc")]).unwrap()
     }
 
-    fn end(ca: &Ca, name: &str) -> End {
+    fn end(ca: &Ca, name: &str) -> Identity {
         issued(ca, &request(name))
     }
 
-    fn issued(ca: &Ca, request: &CertificateParams) -> End {
-        let (issued, mut stock) = (ca.issue(request).unwrap(), CertificateStore::default());
-        let id = stock.add_leaf(&issued.pem, &issued.key).unwrap();
-        let leaf = stock.leaves.remove(&id).unwrap();
-        stock.add_authorities(&ca.pem).unwrap();
-        let ca = stock.authorities.values().next().unwrap().der.clone();
-        End { leaf: leaf.chain.first().unwrap().clone(), key: leaf.key.clone_key(), ca }
+    fn issued(ca: &Ca, request: &CertificateParams) -> Identity {
+        let (issued, mut store) = (ca.issue(request).unwrap(), CertificateStore::default());
+        let id = store.add_leaf(&issued.pem, &issued.key).unwrap();
+        let leaf = store.leaves.remove(&id).unwrap();
+        store.add_authorities(&ca.pem).unwrap();
+        let ca = store.authorities.values().next().unwrap().der.clone();
+        Identity { leaf: leaf.chain.first().unwrap().clone(), key: leaf.key.clone_key(), ca }
     }
 
-    fn operator(own: &End, names: &[&str]) -> Tls {
+    fn operator(own: &Identity, names: &[&str]) -> Tls {
         let names: Vec<String> = names.iter().map(|n| (*n).to_owned()).collect();
         let leaves = [own.leaf.clone()];
         Tls::new(std::slice::from_ref(&own.ca), &leaves, &names, (&leaves, &own.key)).unwrap()
     }
 
     #[test]
-    fn only_its_own_ca_has_issued_a_certificate() {
+    fn recognizes_issuing_ca() {
         let [node, client] = ["nodes", "clients"].map(|name| end(&Ca::new(name).unwrap(), name));
         assert!(is_issued_by(std::slice::from_ref(&node.leaf), &node.ca));
         assert!(!is_issued_by(&[node.leaf], &client.ca));
     }
 
     /// Runs an in-memory handshake and returns its result.
-    fn handshake(tls: &Tls, node: &End) -> Result<(), Error> {
+    fn handshake(tls: &Tls, node: &Identity) -> Result<(), Error> {
         let server = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_safe_default_protocol_versions()?
             .with_no_client_auth()
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn node_is_authenticated_by_its_given_certificate_or_by_ca_and_name() {
+    fn verifies_by_pin_or_ca_and_name() {
         let (ca, foreign_ca) = (Ca::new("ca").unwrap(), Ca::new("stranger").unwrap());
         let own = end(&ca, "valkey-c");
         let tls = operator(&own, &["valkey-c.ns.svc"]);
@@ -318,35 +318,35 @@ mod tests {
         handshake(&tls, &end(&ca, "valkey-other")).expect_err("another cluster of the same CA");
         handshake(&tls, &end(&foreign_ca, "valkey-c")).expect_err("the right name by a foreign CA");
         let leaf = std::slice::from_ref(&own.leaf);
-        let by_itself = Tls::new(&[], leaf, &[], (leaf, &own.key)).unwrap();
-        handshake(&by_itself, &own).unwrap();
-        handshake(&by_itself, &renewed).expect_err("no CA is trusted");
-        let thief = End { leaf: own.leaf.clone(), key: renewed.key, ca: own.ca.clone() };
+        let pinned_only = Tls::new(&[], leaf, &[], (leaf, &own.key)).unwrap();
+        handshake(&pinned_only, &own).unwrap();
+        handshake(&pinned_only, &renewed).expect_err("no CA is trusted");
+        let thief = Identity { leaf: own.leaf.clone(), key: renewed.key, ca: own.ca.clone() };
         assert!(handshake(&tls, &thief).is_err(), "the given certificate without its key");
     }
 
     #[test]
-    fn a_member_without_certificates_alone_is_spoken_to_in_plain_text() {
+    fn plaintext_only_for_members_without_certificates() {
         use crate::valkey::{ConnectOptions, TransportExceptions};
         let ca = Ca::new("ca").unwrap();
         let tls = operator(&end(&ca, "valkey-c"), &["x"]);
-        let [bare, aside, other] = ["10.0.0.1:6379", "10.0.0.2:6379", "10.0.0.3:6379"]
+        let [plain, switching, other] = ["10.0.0.1:6379", "10.0.0.2:6379", "10.0.0.3:6379"]
             .map(|text| text.parse::<std::net::SocketAddr>().unwrap());
         let exceptions = TransportExceptions {
-            plain_text: [bare.ip()].into(),
-            separate_port_first: [(bare.ip(), true), (aside.ip(), true)].into(),
+            plain_text: [plain.ip()].into(),
+            separate_port_first: [(plain.ip(), true), (switching.ip(), true)].into(),
         };
         let access = ConnectOptions { tls: Some(tls.clone()), exceptions, ..ConnectOptions::default() };
-        let (towards, at) = access.towards(bare);
-        assert_eq!((towards.tls, at), (None, vec![bare]));
-        let (towards, at) = access.towards(aside);
-        assert_eq!((towards.tls, at.len(), at.last()), (Some(tls.clone()), 2, Some(&aside)));
+        let (towards, at) = access.towards(plain);
+        assert_eq!((towards.tls, at), (None, vec![plain]));
+        let (towards, at) = access.towards(switching);
+        assert_eq!((towards.tls, at.len(), at.last()), (Some(tls.clone()), 2, Some(&switching)));
         let (towards, at) = access.towards(other);
         assert_eq!((towards.tls, at), (Some(tls), vec![other]));
     }
 
     #[test]
-    fn the_same_material_is_the_same_access() {
+    fn equality_compares_certificates_and_names() {
         let ca = Ca::new("ca").unwrap();
         let (a, b) = (end(&ca, "valkey-c"), end(&ca, "valkey-c"));
         assert_eq!(operator(&a, &["x"]), operator(&a, &["x"]));

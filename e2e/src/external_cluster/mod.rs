@@ -115,7 +115,7 @@ impl ExternalCluster {
     }
 
     /// Returns the kubectl command as a user types it.
-    pub fn kubectl_words(&self) -> String {
+    pub fn kubectl_display(&self) -> String {
         let path = self.options.kubeconfig.as_ref().map(|path| format!(" --kubeconfig {}", path.display()));
         format!("kubectl{} --context {}", path.unwrap_or_default(), self.context)
     }
@@ -175,13 +175,13 @@ mod tests {
     fn images_need_a_cluster_that_is_named() {
         let image = || Some("registry/x:1".to_owned());
         let lost = ClusterOptions { operator_image: image(), ..ClusterOptions::default() };
-        assert!(lost.names_a_cluster().unwrap_err().to_string().contains("--context"));
+        assert!(lost.selects_external_cluster().unwrap_err().to_string().contains("--context"));
         let named = ClusterOptions {
             context: Some("kind-a".to_owned()),
             ledger_image: image(),
             ..ClusterOptions::default()
         };
-        assert!(named.names_a_cluster().unwrap());
-        assert!(!ClusterOptions::default().names_a_cluster().unwrap());
+        assert!(named.selects_external_cluster().unwrap());
+        assert!(!ClusterOptions::default().selects_external_cluster().unwrap());
     }
 }

@@ -373,7 +373,7 @@ impl TestContext {
         let mut out = String::new();
         let mut show = |title: &str, arguments: &[&str]| {
             let text = self.kubernetes.kubectl(arguments).unwrap_or_else(|e| format!("{e:#}"));
-            let (kubectl, shown) = (self.kubernetes.kubectl_words(), arguments.join(" "));
+            let (kubectl, shown) = (self.kubernetes.kubectl_display(), arguments.join(" "));
             out.extend(["--- ", title, " (", &kubectl, " ", &shown, ")\n", &text, "\n"]);
         };
         let namespaces = self.namespaces.lock().map(|n| n.clone()).unwrap_or_default();

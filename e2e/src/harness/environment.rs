@@ -35,7 +35,7 @@ pub trait Environment: Send + Sync {
     /// Returns a kubectl command with administrator permissions. The caller adds the arguments.
     fn kubectl_command(&self) -> Command;
     /// Returns the kubectl command as a user types it.
-    fn kubectl_words(&self) -> String;
+    fn kubectl_display(&self) -> String;
     /// Returns the connection settings for the nodes in a namespace, without credentials.
     fn access(&self, namespace: &str) -> Access;
     /// Starts a write checker against `nodes`, running as close to them as the environment allows.
@@ -80,8 +80,8 @@ impl Environment for Sandbox {
         Self::kubectl_command(self)
     }
 
-    fn kubectl_words(&self) -> String {
-        Self::kubectl_words(self)
+    fn kubectl_display(&self) -> String {
+        Self::kubectl_display(self)
     }
 
     fn access(&self, _: &str) -> Access {
@@ -117,8 +117,8 @@ impl Environment for ExternalCluster {
         Self::kubectl_command(self)
     }
 
-    fn kubectl_words(&self) -> String {
-        Self::kubectl_words(self)
+    fn kubectl_display(&self) -> String {
+        Self::kubectl_display(self)
     }
 
     fn access(&self, namespace: &str) -> Access {

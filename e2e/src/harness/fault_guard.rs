@@ -61,7 +61,7 @@ pub(crate) fn parse_worker(name: &str) -> Result<Worker> {
 /// If there is no such worker.
 pub(crate) fn cut_worker(sandbox: &Sandbox, name: &str) -> Result<FaultGuard> {
     let (at, sandbox) = (parse_worker(name)?, sandbox.clone());
-    sandbox.cut(at)?;
+    sandbox.partition(at)?;
     Ok(FaultGuard::new(format!("the cable of {name}"), move || sandbox.heal(at)))
 }
 
@@ -175,7 +175,7 @@ pub(crate) async fn cordon_worker(context: &TestContext, worker: &str) -> Result
 pub(crate) fn suspend_component(sandbox: &Sandbox, component: &'static str) -> Result<FaultGuard> {
     sandbox.hang(component)?;
     let sandbox = sandbox.clone();
-    Ok(FaultGuard::new(component.to_owned(), move || sandbox.go_on(component)))
+    Ok(FaultGuard::new(component.to_owned(), move || sandbox.resume_component(component)))
 }
 
 /// Suspends a server. Repairing the fault does nothing if the server has since exited.

@@ -41,7 +41,7 @@ impl Executor<'_> {
             // These steps write the status, so an older queued status update must not overwrite it
             // afterwards.
             let queue = lock(&self.memory).published.withdraw_queued_status();
-            drop(queue.take_turn().await);
+            drop(queue.lock_and_take().await);
         }
         let result = match step {
             ApiStep::MarkFormed => self.mark_formed().await,

@@ -13,11 +13,11 @@ fn flags(node: &str) -> ExporterFlags {
 
 async fn metrics(node: &str) -> String {
     let (flags, tls) = (flags(node), None);
-    NodePage { flags, tls, turn: Mutex::new(()) }.metrics().await
+    NodePage { flags, tls, scrape_lock: Mutex::new(()) }.metrics().await
 }
 
 #[tokio::test]
-async fn it_logs_in_and_asks_for_nothing_else() {
+async fn sends_only_auth_and_info() {
     let (info, cluster) =
         (bulk(&recorded("9.1", "everything-replica")), bulk(&recorded("9.1", "cluster-info-formed")));
     let server = TinyServer::start(move |argv| match argv.join(" ").as_str() {
@@ -35,7 +35,7 @@ async fn it_logs_in_and_asks_for_nothing_else() {
 }
 
 #[tokio::test]
-async fn a_refused_login_and_an_absent_node_are_named() {
+async fn reports_auth_and_connection_errors() {
     let server = TinyServer::start(|argv| {
         (argv[0] == "AUTH").then(|| "-WRONGPASS invalid username-password pair\r\n".to_owned())
     })
@@ -54,13 +54,13 @@ async fn a_refused_login_and_an_absent_node_are_named() {
 }
 
 #[tokio::test]
-async fn replies_are_read_whole_or_not_at_all() {
+async fn rejects_truncated_and_malformed_replies() {
     let read = async |text: &str| {
         let stream = std::io::Cursor::new(text.as_bytes().to_vec());
         read_text_reply(&mut Socket::new(stream, LARGEST_REPLY)).await
     };
     assert_eq!(read("$3\r\na\nb\r\n").await.unwrap(), "a\nb");
-    for odd in ["", "$9\r\nshort\r\n", "$99999999999\r\n", "$-1\r\n", "*1\r\n", "é\r\n", "-ERR x\r\n"] {
-        assert!(read(odd).await.is_err(), "{odd:?}");
+    for invalid in ["", "$9\r\nshort\r\n", "$99999999999\r\n", "$-1\r\n", "*1\r\n", "é\r\n", "-ERR x\r\n"] {
+        assert!(read(invalid).await.is_err(), "{invalid:?}");
     }
 }

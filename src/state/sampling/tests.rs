@@ -40,9 +40,9 @@ const UP: ReplicationLink = ReplicationLink { up: true, syncing: false, offset: 
 /// A mock cluster of 60 nodes, two per shard. Each shard's first node is its primary. Tests edit the
 /// fields to change the reports.
 struct Cluster {
-    looks: ReportSampler,
+    sampler: ReportSampler,
     lines: BTreeMap<NodeId, Peer>,
-    numbers: ClusterCounters,
+    cluster_counters: ClusterCounters,
     silent: BTreeSet<u16>,
     /// Per-node overrides of the cluster counters.
     late: BTreeMap<u16, ClusterCounters>,
@@ -64,9 +64,14 @@ impl Cluster {
             endpoint: None,
         };
         Self {
-            looks: ReportSampler::default(),
+            sampler: ReportSampler::default(),
             lines: (0..SHARDS * COPIES).map(|n| (id(n), line(n))).collect(),
-            numbers: ClusterCounters { known_nodes: 60, size: 30, current_epoch: 1, slots_assigned: 16384 },
+            cluster_counters: ClusterCounters {
+                known_nodes: 60,
+                size: 30,
+                current_epoch: 1,
+                slots_assigned: 16384,
+            },
             silent: BTreeSet::new(),
             late: BTreeMap::new(),
         }
@@ -86,15 +91,15 @@ impl Cluster {
     }
 
     fn answer(&self, n: u16, whole: bool) -> ProbeResult {
-        let numbers = self.late.get(&n).copied().unwrap_or(self.numbers);
+        let cluster_counters = self.late.get(&n).copied().unwrap_or(self.cluster_counters);
         if self.silent.contains(&n) {
             ProbeResult::Silent(ProbeFailure::Timeout)
         } else if whole {
-            ProbeResult::Full(Box::new(self.report(n)), numbers)
+            ProbeResult::Full(Box::new(self.report(n)), cluster_counters)
         } else {
             ProbeResult::Summary(Box::new(NodeSummary {
                 id: id(n),
-                counters: numbers,
+                counters: cluster_counters,
                 state_ok: true,
                 epoch: 1,
                 primary_link: primary(n).map(|of| (ip(of), UP)),
@@ -112,40 +117,40 @@ impl Cluster {
     fn shards() -> ShardMembership {
         let of = (0..SHARDS * COPIES).map(|n| (uid(n), Shard(n / COPIES))).collect();
         let addresses = (0..SHARDS * COPIES).map(|n| (uid(n), ip(n))).collect();
-        ShardMembership { of, addresses, restless: BTreeSet::new() }
+        ShardMembership { of, addresses, unsettled_shards: BTreeSet::new() }
     }
 
     /// Runs one observation. Returns the nodes that gave full reports in each of the two rounds, and
     /// all reports.
-    fn look(&mut self, long: bool) -> (BTreeSet<PodUid>, BTreeSet<PodUid>, Vec<NodeReport>) {
-        let first = self.looks.first_round(&all(), SAMPLING, Moment(0)).unwrap();
+    fn observe(&mut self, long: bool) -> (BTreeSet<PodUid>, BTreeSet<PodUid>, Vec<NodeReport>) {
+        let first = self.sampler.first_round(&all(), SAMPLING, Moment(0)).unwrap();
         let numbered = |n: u16| (uid(n), self.answer(n, first.whole.contains(&uid(n))));
         let answers = (0..SHARDS * COPIES).map(numbered).collect();
         let shards = Self::shards();
-        let second = self.looks.second_round(&first, &answers, &shards, |_| long);
+        let second = self.sampler.second_round(&first, &answers, &shards, |_| long);
         let asked = (0..SHARDS * COPIES).filter(|n| second.whole.contains(&uid(*n)));
         let more = asked.map(|n| (uid(n), self.answer(n, true))).collect();
-        let after_all = second.whole.clone();
-        let seen = self.looks.finish(second, answers, more);
+        let second_round_nodes = second.whole.clone();
+        let seen = self.sampler.finish(second, answers, more);
         assert_eq!(seen.len(), usize::from(SHARDS * COPIES));
-        (first.whole, after_all, seen.into_values().filter_map(|s| s.reported().cloned()).collect())
+        (first.whole, second_round_nodes, seen.into_values().filter_map(|s| s.reported().cloned()).collect())
     }
 }
 
 #[test]
-fn all_nodes_of_a_small_cluster_give_full_reports() {
+fn small_cluster_is_not_sampled() {
     let few = (0..50).map(uid).collect();
     assert_eq!(ReportSampler::default().first_round(&few, SAMPLING, Moment(0)), None);
 }
 
 #[test]
-fn unknown_nodes_give_full_reports_and_then_a_few_in_rotation() {
+fn queries_all_nodes_then_rotates() {
     let mut c = Cluster::new();
-    let (first, more, _) = c.look(false);
+    let (first, more, _) = c.observe(false);
     assert_eq!((first, more.len()), (all(), 0));
     let mut whole = BTreeSet::new();
     for _ in 0..60 {
-        let (first, more, seen) = c.look(false);
+        let (first, more, seen) = c.observe(false);
         assert!(first.len() <= 4 && more.is_empty(), "{first:?} {more:?}");
         assert!(seen.iter().all(|n| n.peers.len() == 59), "every list is whole");
         assert_eq!(seen.iter().filter(|n| n.peers.is_inferred()).count(), 60 - first.len());
@@ -155,28 +160,28 @@ fn unknown_nodes_give_full_reports_and_then_a_few_in_rotation() {
 }
 
 #[test]
-fn the_shard_of_an_unreachable_member_gives_full_reports() {
+fn unreachable_member_triggers_full_shard_reports() {
     let mut c = Cluster::new();
-    c.look(false);
+    c.observe(false);
     c.silent.insert(21);
-    let (_, more, seen) = c.look(false);
+    let (_, more, seen) = c.observe(false);
     assert_eq!(more, BTreeSet::from([uid(20)]));
     assert!(seen.iter().any(|n| n.id == id(20) && !n.peers.is_inferred()));
 }
 
 #[test]
-fn unknown_counters_need_a_full_report_recent_ones_do_not() {
+fn only_unknown_counters_need_full_report() {
     let mut c = Cluster::new();
-    c.look(false);
-    let before = c.numbers;
-    c.look(false);
+    c.observe(false);
+    let before = c.cluster_counters;
+    c.observe(false);
     // All nodes except three have forgotten node 59. One of the three has counters that were never
     // seen before.
     c.lines.remove(&id(59));
-    c.numbers.known_nodes = 59;
+    c.cluster_counters.known_nodes = 59;
     c.late = BTreeMap::from([(30, before), (34, before), (38, ClusterCounters { size: 3, ..before })]);
     c.silent.insert(59);
-    let (first, more, seen) = c.look(false);
+    let (first, more, seen) = c.observe(false);
     assert!(!first.contains(&uid(30)) && !first.contains(&uid(38)), "{first:?}");
     assert_eq!(more, BTreeSet::from([uid(38), uid(39), uid(58)]));
     let late = seen.iter().find(|n| n.id == id(30)).unwrap();
@@ -184,29 +189,29 @@ fn unknown_counters_need_a_full_report_recent_ones_do_not() {
 }
 
 #[test]
-fn a_death_is_proven_by_the_own_lists_of_a_majority() {
+fn suspected_death_queries_majority() {
     let mut c = Cluster::new();
-    c.look(false);
+    c.observe(false);
     c.silent.insert(40);
     c.lines.get_mut(&id(40)).unwrap().suspected = true;
-    let (_, _, seen) = c.look(false);
+    let (_, _, seen) = c.observe(false);
     let own = seen.iter().filter(|n| !n.slots().is_empty() && !n.peers.is_inferred());
     assert!(own.count() > 15, "more than half of thirty");
     let inferred = seen.iter().filter(|n| n.peers.is_inferred());
     assert!(inferred.into_iter().all(|n| n.peers.get(&id(40)).is_some_and(|p| !p.suspected)));
     // A failed replica only needs to be proven dead once it has been unreachable for a long time.
     let mut c = Cluster::new();
-    c.look(false);
+    c.observe(false);
     c.silent.insert(41);
     c.lines.get_mut(&id(41)).unwrap().failed = true;
-    assert_eq!(c.look(false).1.len(), 1);
-    assert!(c.look(true).1.len() > 13);
+    assert_eq!(c.observe(false).1.len(), 1);
+    assert!(c.observe(true).1.len() > 13);
 }
 
 #[test]
 fn changed_and_awaited_shards_give_full_reports() {
     let mut c = Cluster::new();
-    c.look(false);
+    c.observe(false);
     let on = |n: u16| Target {
         pod: PodName::new("p"),
         uid: uid(n),
@@ -220,22 +225,22 @@ fn changed_and_awaited_shards_give_full_reports() {
         Step::Node(NodeStep::Configure { on: on(50), settings: BTreeMap::new(), only_empty: false }),
     ];
     let waiting = [Waiting { shard: Some(Shard(0)), stage: Stage::Syncing, message: String::new() }];
-    c.looks.request_full_reports(steps.iter(), &waiting, &Cluster::shards());
-    let (first, ..) = c.look(false);
-    let owed: BTreeSet<PodUid> = [0, 1, 10, 11, 20, 21, 30, 31].into_iter().map(uid).collect();
-    assert!(first.is_superset(&owed) && first.len() <= owed.len() + 4, "{first:?}");
-    assert!(c.look(false).0.len() <= 4, "once");
+    c.sampler.request_full_reports(steps.iter(), &waiting, &Cluster::shards());
+    let (first, ..) = c.observe(false);
+    let expected: BTreeSet<PodUid> = [0, 1, 10, 11, 20, 21, 30, 31].into_iter().map(uid).collect();
+    assert!(first.is_superset(&expected) && first.len() <= expected.len() + 4, "{first:?}");
+    assert!(c.observe(false).0.len() <= 4, "once");
 }
 
 #[test]
-fn shards_with_more_or_fewer_members_than_wanted_are_restless() {
+fn unsettled_shards_give_full_reports() {
     let mut shards = Cluster::shards();
-    shards.restless.insert(Shard(5));
+    shards.unsettled_shards.insert(Shard(5));
     let mut c = Cluster::new();
-    c.look(false);
-    let first = c.looks.first_round(&all(), SAMPLING, Moment(0)).unwrap();
+    c.observe(false);
+    let first = c.sampler.first_round(&all(), SAMPLING, Moment(0)).unwrap();
     let answers: BTreeMap<PodUid, ProbeResult> =
         (0..SHARDS * COPIES).map(|n| (uid(n), c.answer(n, first.whole.contains(&uid(n))))).collect();
-    let second = c.looks.second_round(&first, &answers, &shards, |_| false);
+    let second = c.sampler.second_round(&first, &answers, &shards, |_| false);
     assert_eq!(second.whole, BTreeSet::from([uid(10), uid(11)]));
 }

@@ -37,14 +37,14 @@ pub struct Renewal {
 }
 
 /// Timeout for connecting and authenticating.
-const LOGIN: Duration = Duration::from_secs(2);
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Timeout for confirming a renewal. Even without a reply the node may have armed the fence, so the
 /// connection must stay open until the fence has tripped.
-const CONFIRMATION: Duration = Duration::from_millis(2 * TRIPS_AFTER_MS);
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_millis(2 * TRIPS_AFTER_MS);
 
 /// The age at which a fence may trip before its renewal arrives.
-const LATE: Duration = Duration::from_millis(TRIPS_AFTER_MS - 500);
+const LATE_RENEWAL_AGE: Duration = Duration::from_millis(TRIPS_AFTER_MS - 500);
 
 /// Maximum reply size in bytes. All expected replies are short lines.
 const LONGEST_REPLY: usize = 512;
@@ -77,7 +77,7 @@ impl FenceConnection {
     pub(super) async fn renew(&mut self, renewal: &Renewal) -> anyhow::Result<()> {
         let tls = renewal.access.tls.as_ref().map(|tls| self.resuming_tls(tls));
         let access = ConnectOptions { tls, ..renewal.access.clone() };
-        let mut session = timeout(LOGIN, login::try_all::<Session>(renewal.addr, &access)).await??;
+        let mut session = timeout(LOGIN_TIMEOUT, login::try_all::<Session>(renewal.addr, &access)).await??;
         if !(renewal.permit)() {
             bail!("this process may no longer renew it");
         }
@@ -88,13 +88,13 @@ impl FenceConnection {
         let disarm = fence_commands::disarm(self.armed.as_ref().map(|old| old.client));
         // The old fence may have tripped since the last pass. Reset it now, because the next pass may
         // be seconds away and clients would be blocked until then.
-        let is_late = self.armed.as_ref().is_some_and(|old| old.opened_at.elapsed() >= LATE);
-        let open = if is_late { fence_commands::open(&renewal.fence) } else { Burst::new() };
-        let mut packet = encode(disarm.iter().chain(&open));
+        let is_late = self.armed.as_ref().is_some_and(|old| old.opened_at.elapsed() >= LATE_RENEWAL_AGE);
+        let reset_commands = if is_late { fence_commands::open(&renewal.fence) } else { Burst::new() };
+        let mut packet = encode(disarm.iter().chain(&reset_commands));
         packet.extend(&arm);
         self.commands = Some((renewal.fence, arm));
         session.socket.send(&packet).await?;
-        let confirmation = timeout(CONFIRMATION, session.socket.receive()).await??;
+        let confirmation = timeout(CONFIRMATION_TIMEOUT, session.socket.receive()).await??;
         confirmation?;
         self.armed = Some(session);
         Ok(())

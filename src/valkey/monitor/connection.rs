@@ -71,7 +71,7 @@ impl Default for LinkSettings {
 }
 
 impl LinkSettings {
-    fn pause(&self, attempt: u32, trying: Duration) -> Duration {
+    fn retry_delay(&self, attempt: u32, trying: Duration) -> Duration {
         let longest = if trying < self.soon { self.retry_soon } else { self.retry_late };
         doubled_delay(self.retry_first, attempt, longest)
     }
@@ -109,25 +109,25 @@ pub enum Change {
 struct LatencyWindow {
     /// One bit per reply, with the newest in the lowest bit.
     slow: u16,
-    /// Whether the node counts as slow. Set at `MOST` slow replies and cleared at `FEW`.
+    /// Whether the node counts as slow. Set at `SLOW_THRESHOLD` slow replies and cleared at `RECOVERY_THRESHOLD`.
     is_slow: bool,
 }
 
 impl LatencyWindow {
     /// Number of recent replies to track.
-    const SEEN: u16 = 10;
+    const WINDOW_SIZE: u16 = 10;
     /// A node becomes slow at this many slow replies. One long script or a brief load spike stays below
     /// it.
-    const MOST: u32 = 6;
+    const SLOW_THRESHOLD: u32 = 6;
     /// A slow node recovers once it has no more than this many slow replies.
-    const FEW: u32 = 2;
+    const RECOVERY_THRESHOLD: u32 = 2;
 
     /// Records a reply. Returns the new value of `is_slow` if it changed.
-    fn see(&mut self, slow: bool) -> Option<bool> {
-        self.slow = (self.slow << 1 | u16::from(slow)) & ((1 << Self::SEEN) - 1);
+    fn record(&mut self, slow: bool) -> Option<bool> {
+        self.slow = (self.slow << 1 | u16::from(slow)) & ((1 << Self::WINDOW_SIZE) - 1);
         let before = self.is_slow;
-        let many = self.slow.count_ones();
-        self.is_slow = many >= Self::MOST || before && many > Self::FEW;
+        let slow_count = self.slow.count_ones();
+        self.is_slow = slow_count >= Self::SLOW_THRESHOLD || before && slow_count > Self::RECOVERY_THRESHOLD;
         (self.is_slow != before).then_some(self.is_slow)
     }
 }
@@ -180,12 +180,12 @@ impl HealthMonitor {
         loop {
             // The semaphore is never closed. If it were, connecting without a permit would be
             // correct.
-            let turn = self.opening.acquire().await;
+            let permit = self.opening.acquire().await;
             let outcome = login::try_all(self.addr, &self.access()).await;
-            drop(turn);
+            drop(permit);
             match outcome {
                 Ok(node) => return node,
-                Err(_) => sleep(self.settings.pause(attempt, begun.elapsed())).await,
+                Err(_) => sleep(self.settings.retry_delay(attempt, begun.elapsed())).await,
             }
             attempt += 1;
         }
@@ -215,7 +215,7 @@ impl HealthMonitor {
         node: &mut Session,
         report: &mut impl FnMut(Change),
     ) -> Result<Infallible, ValkeyError> {
-        let mut pace = LatencyWindow::default();
+        let mut latency = LatencyWindow::default();
         let mut previous = None;
         let mut due = Instant::now();
         loop {
@@ -227,7 +227,7 @@ impl HealthMonitor {
             if info.needs_pass(previous.as_ref()) {
                 report(Change::Unsettled);
             }
-            if let Some(slow) = pace.see(due.elapsed() >= self.settings.slow) {
+            if let Some(slow) = latency.record(due.elapsed() >= self.settings.slow) {
                 report(Change::Slow(slow));
             }
             due = next.max(Instant::now());
@@ -253,27 +253,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_double_up_to_a_bound_that_grows_once() {
+    fn reconnect_backoff_has_two_caps() {
         let s = LinkSettings::default();
-        let ms = |attempt, trying_s| s.pause(attempt, Duration::from_secs(trying_s)).as_millis();
+        let ms = |attempt, trying_s| s.retry_delay(attempt, Duration::from_secs(trying_s)).as_millis();
         assert_eq!([ms(0, 0), ms(1, 0), ms(2, 0), ms(3, 0), ms(40, 1)], [20, 40, 80, 100, 100]);
         assert_eq!([ms(5, 20), ms(7, 20), ms(4_000_000_000, 60)], [640, 2000, 2000]);
     }
 
     #[test]
-    fn a_node_is_slow_while_most_of_its_answers_are() {
-        let mut pace = LatencyWindow::default();
-        let mut see = |answers: &str| {
-            let changes = answers.chars().map(|c| match pace.see(c == 's') {
+    fn slow_detection_has_hysteresis() {
+        let mut latency = LatencyWindow::default();
+        let mut record = |answers: &str| {
+            let changes = answers.chars().map(|c| match latency.record(c == 's') {
                 None => '-',
                 Some(true) => 'S',
                 Some(false) => 'F',
             });
             changes.collect::<String>()
         };
-        assert_eq!(see("sssss.....sssss"), "---------------", "it comes and goes");
-        assert_eq!(see("ss.s.s.s.s."), "S----------", "it is reported once");
-        assert_eq!(see("....."), "----F");
-        assert_eq!(see("ss...ss.."), "---------");
+        assert_eq!(record("sssss.....sssss"), "---------------", "it comes and goes");
+        assert_eq!(record("ss.s.s.s.s."), "S----------", "it is reported once");
+        assert_eq!(record("....."), "----F");
+        assert_eq!(record("ss...ss.."), "---------");
     }
 }

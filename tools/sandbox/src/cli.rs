@@ -31,7 +31,7 @@ impl ClusterOptions {
     ///
     /// # Errors
     /// If an image is given without a cluster.
-    pub fn names_a_cluster(&self) -> Result<bool> {
+    pub fn selects_external_cluster(&self) -> Result<bool> {
         let named = self.context.is_some() || self.kubeconfig.is_some();
         let image = self.operator_image.is_some() || self.ledger_image.is_some();
         ensure!(

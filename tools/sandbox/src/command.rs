@@ -41,7 +41,7 @@ pub fn run_for_stdout(command: &mut Command, limit: Duration) -> Result<String> 
 ///
 /// # Errors
 /// See [`run_for_stdout`].
-pub fn run_shown(command: &mut Command, limit: Duration, step: &Step) -> Result<String> {
+pub fn run_with_progress(command: &mut Command, limit: Duration, step: &Step) -> Result<String> {
     let output = run_for_output(command, limit, Some(step))?;
     stdout_of_success(command, &output)
 }

@@ -23,11 +23,12 @@ pub fn run_on_sandbox(name: &str, progress: &Progress) -> Result<()> {
     let (began, step) = (Instant::now(), progress.step("operator"));
     operator::deploy(&sandbox)?;
     step.done("Ready");
-    let kubectl_words = &sandbox.kubectl_words();
-    let demo = Demo { kubectl: &|arguments| sandbox.kubectl(arguments), kubectl_words, namespace: "default" };
+    let kubectl_display = &sandbox.kubectl_display();
+    let demo =
+        Demo { kubectl: &|arguments| sandbox.kubectl(arguments), kubectl_display, namespace: "default" };
     demo.run(&[up, ("operator installed and Ready", began.elapsed())], progress)?;
     println!("                KUBECONFIG={} kubectl get pods -A", sandbox.kubeconfig().display());
-    println!("Remove it all:  {}", kubectl_words.replace("kubectl", "down"));
+    println!("Remove it all:  {}", kubectl_display.replace("kubectl", "down"));
     Ok(())
 }
 
@@ -36,7 +37,7 @@ pub struct Demo<'a> {
     /// Runs kubectl and returns its output.
     pub kubectl: &'a dyn Fn(&[&str]) -> Result<String>,
     /// The equivalent kubectl command line, for hints shown to the user.
-    pub kubectl_words: &'a str,
+    pub kubectl_display: &'a str,
     /// An existing namespace for the sample cluster.
     pub namespace: &'a str,
 }
@@ -47,7 +48,7 @@ impl Demo<'_> {
     /// # Errors
     /// If the cluster does not become Ready, or does not return the key.
     pub fn run(&self, setup: &[(&str, Duration)], progress: &Progress) -> Result<()> {
-        let Self { kubectl_words: kubectl, namespace, .. } = self;
+        let Self { kubectl_display: kubectl, namespace, .. } = self;
         let (began, step) = (Instant::now(), progress.step("the sample cluster"));
         self.kubectl(&["apply", "-f", &root().join(SAMPLE_FILE).to_string_lossy()])?;
         self.kubectl(&["wait", "--for=condition=Ready", "--timeout=4m", "vkc", SAMPLE]).with_context(

@@ -16,7 +16,7 @@ impl Sandbox {
     ///
     /// # Errors
     /// If there is no such worker.
-    pub fn cut(&self, worker: Worker) -> Result<()> {
+    pub fn partition(&self, worker: Worker) -> Result<()> {
         network::set_link_up(&self.instance, self.known(worker)?, false)
     }
 
@@ -86,7 +86,7 @@ impl Sandbox {
     ///
     /// # Errors
     /// If the component is not running.
-    pub fn go_on(&self, component: &str) -> Result<()> {
+    pub fn resume_component(&self, component: &str) -> Result<()> {
         fault::set_suspended(&self.instance, component, false)
     }
 

@@ -161,7 +161,7 @@ impl Sandbox {
     }
 
     /// Returns the command line that a user would type to run kubectl against this sandbox.
-    pub fn kubectl_words(&self) -> String {
+    pub fn kubectl_display(&self) -> String {
         match self.instance.name() {
             DEFAULT_NAME => "cargo sandbox kubectl".to_owned(),
             name => format!("cargo sandbox --name {name} kubectl"),
@@ -212,8 +212,8 @@ impl Sandbox {
     ///
     /// # Errors
     /// If the state of the worker's address allocator cannot be written.
-    pub fn give_next(&self, worker: Worker, address: IpAddr) -> Result<()> {
-        fault::give_next(&self.instance, worker, address)
+    pub fn set_next_pod_ip(&self, worker: Worker, address: IpAddr) -> Result<()> {
+        fault::set_next_pod_ip(&self.instance, worker, address)
     }
 
     /// Builds the operator and the write checker, and imports missing images into every running

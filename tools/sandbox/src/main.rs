@@ -150,12 +150,12 @@ fn run_action(arguments: Arguments) -> Result<ExitCode> {
         Action::Images { refresh } => show_images(refresh, &progress)?,
         Action::Demo { cluster } => {
             ensure!(
-                !cluster.names_a_cluster()?,
+                !cluster.selects_external_cluster()?,
                 "use `cargo sandbox demo` to run the demo on another cluster"
             );
             demo::run_on_sandbox(&arguments.name, &progress)?;
         }
-        Action::Cut { worker } => open()?.cut(worker)?,
+        Action::Cut { worker } => open()?.partition(worker)?,
         Action::Heal { worker } => open()?.heal(worker)?,
         Action::Imitate { platform } => open()?.imitate(platform, &progress)?,
         Action::Kill { worker } => open()?.kill(worker)?,

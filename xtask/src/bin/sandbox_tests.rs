@@ -136,7 +136,11 @@ fn run_action(arguments: Arguments) -> Result<ExitCode> {
 
 /// Returns the selected cluster, or the sandbox if none is selected.
 fn selected_target(name: &str, cluster: ClusterOptions) -> Result<Target> {
-    Ok(if cluster.names_a_cluster()? { Target::External(cluster) } else { Target::Sandbox(name.to_owned()) })
+    Ok(if cluster.selects_external_cluster()? {
+        Target::External(cluster)
+    } else {
+        Target::Sandbox(name.to_owned())
+    })
 }
 
 fn new_runtime() -> Result<tokio::runtime::Runtime> {

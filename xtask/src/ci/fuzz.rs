@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result};
 use e2e::scenarios::Count;
 use sandbox::background::Background;
 use sandbox::build_cache::Cache;
-use sandbox::command::{cargo_command, last_lines, run_for_output, run_shown, succeeds_within};
+use sandbox::command::{cargo_command, last_lines, run_for_output, run_with_progress, succeeds_within};
 use sandbox::images::executable_path;
 use sandbox::progress::Progress;
 use testkit::targets::{TARGETS, Target};
@@ -82,7 +82,8 @@ fn build_fuzzer(background: &Background, progress: &Progress) -> Result<PathBuf>
     cargo
         .env("CARGO_TARGET_DIR", target_folder().join("fuzz"))
         .env("RUSTC_WORKSPACE_WRAPPER", crate::root().join("fuzz/rustc"));
-    let program = executable_path(&run_shown(&mut background.command(cargo), BUILD_TIMEOUT, &step)?, "fuzz")?;
+    let program =
+        executable_path(&run_with_progress(&mut background.command(cargo), BUILD_TIMEOUT, &step)?, "fuzz")?;
     step.done("");
     Ok(program)
 }

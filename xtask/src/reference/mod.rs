@@ -32,7 +32,7 @@ pub fn pages() -> Result<Vec<(String, String)>> {
         command_line::plugin_page()?,
         chart_values::chart_values_page()?,
     ];
-    let links = Links::to_names_of(&pages);
+    let links = Links::for_pages(&pages);
     Ok(pages.iter().map(|page| (format!("docs/reference/{}", page.file), page.render(&links))).collect())
 }
 

@@ -129,7 +129,7 @@ fn table_row(cells: &[String]) -> String {
 pub(super) struct Links<'a>(BTreeMap<&'a str, (&'a str, &'a str)>);
 
 impl<'a> Links<'a> {
-    pub(super) fn to_names_of(pages: &'a [Page]) -> Self {
+    pub(super) fn for_pages(pages: &'a [Page]) -> Self {
         let names = pages.iter().flat_map(|page| {
             page.sections.iter().map(|(name, heading)| (name.as_str(), (page.file, heading.as_str())))
         });
@@ -212,7 +212,7 @@ mod tests {
         let mut other = Page::new("b.md", "B", "a test");
         other.list(["Set `spec.users[].name`.".to_owned()]);
         let pages = [fields, other];
-        let links = Links::to_names_of(&pages);
+        let links = Links::for_pages(&pages);
         let [fields, other] = pages.each_ref().map(|page| page.render(&links));
         assert!(fields.contains("See [`spec.users[].name`](#specusersname), not `name`."), "{fields}");
         assert!(fields.ends_with("## `spec.users[].name`\n\nSet `spec.users[].name`.\n"), "{fields}");
@@ -223,7 +223,7 @@ mod tests {
     fn table_drops_empty_columns_and_newlines() {
         let mut page = Page::new("a.md", "A", "a test");
         page.table(["A", "B", "C"], [["`a|b`", "", "c\nd"].map(str::to_owned)]);
-        let text = page.render(&Links::to_names_of(&[]));
+        let text = page.render(&Links::for_pages(&[]));
         assert!(text.ends_with("| A | C |\n| --- | --- |\n| `a\\|b` | c d |\n"), "{text}");
     }
 

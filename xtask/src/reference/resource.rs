@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     fn shared_objects_are_described_once() {
-        let text = spec_page(&root_field().unwrap()).unwrap().render(&Links::to_names_of(&[]));
+        let text = spec_page(&root_field().unwrap()).unwrap().render(&Links::for_pages(&[]));
         assert_eq!(text.matches("| `addressingStyle` |").count(), 1);
         assert_eq!(text.matches("storage`](#specbackupstorage) |").count(), 3);
     }

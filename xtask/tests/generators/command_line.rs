@@ -32,17 +32,17 @@ fn printed_by(arguments: &[&str]) -> String {
 }
 
 #[test]
-fn commands_print_the_files_of_the_repository() {
+fn output_matches_checked_in_files() {
     let crd = "crds/valkeyclusters.valkey.io.yaml";
     assert!(printed_by(&[]) == fs::read_to_string(root().join(crd)).unwrap());
     for command in ["install", "namespaced", "deletion-protection", "uninstall"] {
-        let kept = fs::read_to_string(root().join(format!("manifests/{command}.yaml"))).unwrap();
-        assert!(printed_by(&[command]) == kept, "{command}");
+        let checked_in = fs::read_to_string(root().join(format!("manifests/{command}.yaml"))).unwrap();
+        assert!(printed_by(&[command]) == checked_in, "{command}");
     }
 }
 
 #[test]
-fn options_select_the_image_and_the_namespaces() {
+fn options_set_image_and_namespaces() {
     let printed = printed_by(&["--image", "example.com/operator", "install", "--namespaces", "b,a"]);
     assert!(printed.contains("image: example.com/operator\n") && printed.contains("a,b"));
     assert!(!run_crdgen(&["install", "--namespaces", "a;b"]).status.success());
@@ -50,7 +50,7 @@ fn options_select_the_image_and_the_namespaces() {
 }
 
 #[test]
-fn a_released_chart_has_the_image_of_the_release() {
+fn released_chart_uses_release_image() {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("charts");
     printed_by(&["chart", folder.to_str().unwrap(), "--image", "example.com/team/operator@sha256:01"]);
     let values = read_yaml(&folder.join("valkey-cluster-operator/values.yaml"));
@@ -61,7 +61,7 @@ fn a_released_chart_has_the_image_of_the_release() {
 }
 
 #[test]
-fn both_charts_have_the_version_of_the_code() {
+fn chart_versions_match_crate() {
     for chart in CHARTS {
         let metadata = read_yaml(&root().join(xtask::chart::FOLDER).join(chart).join("Chart.yaml"));
         assert_eq!([&metadata["version"], &metadata["appVersion"]], [VERSION, VERSION], "{chart}");
@@ -69,7 +69,7 @@ fn both_charts_have_the_version_of_the_code() {
 }
 
 #[test]
-fn the_links_of_released_charts_lead_into_the_repository() {
+fn released_charts_link_to_repository() {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("linked-charts");
     printed_by(&["chart", folder.to_str().unwrap(), "--repository", &format!("{REPOSITORY}.git")]);
     for chart in CHARTS {
@@ -97,7 +97,7 @@ fn released_alerts_link_to_their_runbooks() {
 }
 
 #[test]
-fn a_repository_is_a_web_address() {
+fn rejects_invalid_repository_url() {
     for wrong in ["me/operator", "git@example.org:me/operator", "https://", "https://example.org/a b"] {
         let output = run_crdgen(&["chart", env!("CARGO_TARGET_TMPDIR"), "--repository", wrong]);
         assert!(String::from_utf8_lossy(&output.stderr).contains("write the web address"), "{wrong}");

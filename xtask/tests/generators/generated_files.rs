@@ -10,8 +10,12 @@ use xtask::{chart, monitoring, root};
 
 fn assert_current(files: &[File]) {
     for file in files {
-        let kept = fs::read_to_string(root().join(&file.path)).unwrap_or_default();
-        assert!(kept == file.text, "{} is out of date: run `cargo xtask generate`", file.path.display());
+        let checked_in = fs::read_to_string(root().join(&file.path)).unwrap_or_default();
+        assert!(
+            checked_in == file.text,
+            "{} is out of date: run `cargo xtask generate`",
+            file.path.display()
+        );
     }
 }
 
@@ -27,7 +31,7 @@ fn manifests_match_chart() {
 }
 
 #[test]
-fn no_file_is_left_over_or_missing_from_a_released_chart() {
+fn output_directories_have_no_stray_files() {
     let generated = generated_files(IMAGE).unwrap();
     for folder in [chart::FOLDER, monitoring::FOLDER] {
         for file in read_files(&root().join(folder)).unwrap() {

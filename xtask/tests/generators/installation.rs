@@ -46,12 +46,12 @@ fn of_kind<'a>(all: &'a [Value], kind: &str) -> Vec<&'a Value> {
 }
 
 #[test]
-fn for_some_namespaces_the_operator_has_permissions_in_these_alone() {
+fn limits_permissions_to_watched_namespaces() {
     let everywhere = installed_objects(&[]);
     let some = installed_objects(&["a".into(), "b".into()]);
     let mut all = permissions_of(of_kind(&everywhere, "ClusterRole")[0]);
     // Only a cluster-wide installation watches Namespaces.
-    all.retain(|right| !right.ends_with("/namespaces"));
+    all.retain(|permission| !permission.ends_with("/namespaces"));
     let global = permissions_of(of_kind(&some, "ClusterRole")[0]);
     let workers: BTreeSet<String> = ["list", "watch"].map(|v| format!("{v} /nodes")).into();
     assert_eq!(global, workers, "for the whole cluster it looks at workers and nothing else");
@@ -72,14 +72,14 @@ fn for_some_namespaces_the_operator_has_permissions_in_these_alone() {
 }
 
 #[test]
-fn no_permission_reaches_further_than_its_words() {
+fn grants_no_wildcard_or_escalating_permissions() {
     for all in [installed_objects(&[]), installed_objects(&["a".into()])] {
         for role in of_kind(&all, "ClusterRole").into_iter().chain(of_kind(&all, "Role")) {
-            for right in permissions_of(role) {
-                for reach in
+            for permission in permissions_of(role) {
+                for forbidden in
                     ["*", "escalate", "bind", "impersonate", "pods/exec", "deletecollection", "roles"]
                 {
-                    assert!(!right.contains(reach), "{right}");
+                    assert!(!permission.contains(forbidden), "{permission}");
                 }
             }
         }
@@ -87,7 +87,7 @@ fn no_permission_reaches_further_than_its_words() {
 }
 
 #[test]
-fn kustomize_replaces_the_image_by_its_name() {
+fn kustomization_matches_default_image() {
     let kustomization = include_str!("../../../manifests/kustomization.yaml");
     let (name, tag) = IMAGE.rsplit_once(':').unwrap();
     assert!(kustomization.contains(&format!("name: {name}\n")), "{name}");
@@ -96,7 +96,7 @@ fn kustomize_replaces_the_image_by_its_name() {
 
 /// Kubernetes 1.29 would reject an installation that contains the policy.
 #[test]
-fn the_protection_against_deletion_is_a_manifest_of_its_own() {
+fn deletion_protection_is_separate_manifest() {
     let objects = parse(DELETION_PROTECTION);
     let (policy, binding) = (&objects[0], &objects[1]);
     assert_eq!(binding["metadata"]["name"], DELETION_POLICY);
@@ -110,7 +110,7 @@ fn the_protection_against_deletion_is_a_manifest_of_its_own() {
 }
 
 #[test]
-fn the_operator_runs_on_linux_workers_only() {
+fn operator_requires_linux_workers() {
     let objects = installed_objects(&[]);
     let pod = &of_kind(&objects, "Deployment")[0]["spec"]["template"]["spec"];
     assert_eq!(pod["nodeSelector"]["kubernetes.io/os"], "linux");

@@ -27,7 +27,7 @@ const NODE_FAMILIES: &str = "
     redis_cluster_slots_pfail redis_cluster_slots_fail";
 
 /// `PromQL` keywords that need not be followed by parentheses.
-const WORDS: [&str; 9] = ["and", "or", "unless", "by", "on", "offset", "sum", "max", "min"];
+const KEYWORDS: [&str; 9] = ["and", "or", "unless", "by", "on", "offset", "sum", "max", "min"];
 /// Keywords that are followed by a parenthesized label list.
 const BEFORE_LABELS: [&str; 3] = ["by", "on", "group_right"];
 
@@ -56,7 +56,7 @@ fn metrics_in(expression: &str) -> BTreeSet<String> {
             _ if BEFORE_LABELS.contains(&word) => next.split_once(')').unwrap().1,
             _ => after,
         };
-        let is_name = first.is_ascii_alphabetic() && !next.starts_with('(') && !WORDS.contains(&word);
+        let is_name = first.is_ascii_alphabetic() && !next.starts_with('(') && !KEYWORDS.contains(&word);
         if is_name && word != "Inf" {
             found.insert(word.to_owned());
         }
@@ -85,7 +85,7 @@ fn metrics_are_found_in_expressions() {
 }
 
 #[test]
-fn every_metric_of_an_alert_or_dashboard_exists() {
+fn referenced_metrics_exist() {
     let mut known = interface_section("metrics");
     known.retain(|name| !name.starts_with("redis_"));
     known.extend(NODE_FAMILIES.split_whitespace().chain(["up", "ALERTS"]).map(str::to_owned));
@@ -116,7 +116,7 @@ fn every_metric_of_an_alert_or_dashboard_exists() {
 }
 
 #[test]
-fn every_alert_has_a_runbook_and_every_runbook_an_alert() {
+fn alerts_match_runbooks() {
     let folder = root().join("docs/runbooks");
     let mut pages: BTreeSet<String> = fs::read_dir(&folder)
         .unwrap()
@@ -165,7 +165,7 @@ fn queries_of(panel: &Value) -> Vec<String> {
 }
 
 #[test]
-fn texts_and_labels_of_alerts_use_labels_that_the_expression_keeps() {
+fn alert_templates_use_grouping_labels() {
     for rule in all_rules() {
         let kept: Vec<&str> = grouping_labels(rule["expr"].as_str().unwrap()).collect();
         for used in rule.to_string().split("$labels.").skip(1) {
@@ -176,9 +176,9 @@ fn texts_and_labels_of_alerts_use_labels_that_the_expression_keeps() {
 }
 
 #[test]
-fn no_expression_relies_on_a_label_that_thanos_or_openshift_overwrites() {
-    let of_rules = all_rules().into_iter().map(|rule| rule["expr"].as_str().unwrap().to_owned());
-    for expression in of_rules.chain(all_panels().iter().flat_map(queries_of)) {
+fn avoids_labels_overwritten_by_thanos_or_openshift() {
+    let rule_expressions = all_rules().into_iter().map(|rule| rule["expr"].as_str().unwrap().to_owned());
+    for expression in rule_expressions.chain(all_panels().iter().flat_map(queries_of)) {
         let words: BTreeSet<&str> = expression.split(|c: char| !c.is_alphanumeric() && c != '_').collect();
         assert!(!words.contains("cluster") && !words.contains("namespace"), "{expression}");
         // `pod` is only safe on operator metrics, where it really is the scraped Pod.
@@ -187,7 +187,7 @@ fn no_expression_relies_on_a_label_that_thanos_or_openshift_overwrites() {
 }
 
 #[test]
-fn numbers_are_present_values_and_series_of_clusters_link_to_their_dashboard() {
+fn panels_have_instant_stats_and_cluster_links() {
     for panel in all_panels() {
         for target in panel["targets"].as_array().unwrap() {
             assert_eq!(target["instant"], panel["type"] == "stat", "{}", panel["title"]);
@@ -200,7 +200,7 @@ fn numbers_are_present_values_and_series_of_clusters_link_to_their_dashboard() {
 }
 
 #[test]
-fn commands_of_runbooks_log_in() {
+fn runbook_commands_authenticate() {
     for alert in all_alerts() {
         let text = fs::read_to_string(root().join(format!("docs/runbooks/{}.md", alert.name))).unwrap();
         for command in text.lines().filter(|line| line.starts_with("kubectl ")) {
@@ -211,7 +211,7 @@ fn commands_of_runbooks_log_in() {
 }
 
 #[test]
-fn codes_in_expressions_are_reasons_of_the_operator() {
+fn referenced_reason_codes_exist() {
     let reasons = interface_section("status reasons");
     let mut seen = 0;
     for alert in all_alerts() {
@@ -229,7 +229,7 @@ fn codes_in_expressions_are_reasons_of_the_operator() {
 /// The sandbox's `alerts` scenario also runs these cases, and always has `promtool` available.
 #[test]
 #[ignore = "needs promtool, on the PATH or in PROMTOOL"]
-fn alerts_fire_and_end_as_the_cases_say() {
+fn alerts_match_promtool_cases() {
     let cases = fs::read_dir(root().join("tests/alerts")).unwrap().map(|entry| {
         let entry = entry.unwrap();
         (entry.file_name().into_string().unwrap(), fs::read_to_string(entry.path()).unwrap())
@@ -239,7 +239,7 @@ fn alerts_fire_and_end_as_the_cases_say() {
 
 #[test]
 #[ignore = "needs promtool, on the PATH or in PROMTOOL"]
-fn panels_show_what_is_reported_and_nothing_else() {
+fn panels_show_only_reported_data() {
     let own = r#"valkey_namespace="a", valkey_cluster="b""#;
     let node = |name: &str, more: &str, values: &str| json!({ "series": format!(r#"{name}{{{own}, shard="0", {more}}}"#), "values": values });
     let shown = |title: &str, labels: &str, value: f64| {
@@ -291,6 +291,6 @@ fn run_promtool(folder: &str, files: impl Iterator<Item = (String, String)>) {
         command.arg(name);
     }
     let output = command.output().unwrap_or_else(|error| panic!("{program}: {error}"));
-    let said = [output.stdout, output.stderr].concat();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&said));
+    let combined_output = [output.stdout, output.stderr].concat();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&combined_output));
 }

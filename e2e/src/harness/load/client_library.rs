@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use sandbox::build_cache::{Cache, content_key};
-use sandbox::command::{run_shown, succeeds_within};
+use sandbox::command::{run_with_progress, succeeds_within};
 use sandbox::progress::Progress;
 use tokio::io::{AsyncBufReadExt as _, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout};
@@ -110,7 +110,7 @@ impl Library {
             for (name, text) in self.files {
                 fs::write(dir.join(name), text)?;
             }
-            run_shown(shell(self.build).current_dir(dir), BUILD_TIMEOUT, &step)?;
+            run_with_progress(shell(self.build).current_dir(dir), BUILD_TIMEOUT, &step)?;
             step.done("");
             Ok(())
         });

@@ -133,7 +133,7 @@ async fn wait_until_available(external: &ExternalCluster, api: &Api<Deployment>)
             PULLED.as_secs(),
             status.available_replicas.unwrap_or(0),
             wanted.unwrap_or(1),
-            external.kubectl_words()
+            external.kubectl_display()
         );
         tokio::time::sleep(TICK).await;
     }

@@ -10,7 +10,7 @@ use crate::harness::context::Suite;
 use crate::harness::results::Skipped;
 use sandbox::background::Background;
 use sandbox::build_cache::Cache;
-use sandbox::command::{run_shown, succeeds_within};
+use sandbox::command::{run_with_progress, succeeds_within};
 use sandbox::progress::{Progress, Step};
 
 /// The environment variable that points to a prebuilt binary to use instead.
@@ -141,7 +141,7 @@ fn build(
     if let Some(background) = background {
         compile = background.command(compile);
     }
-    run_shown(&mut compile, BUILD, &step)?;
+    run_with_progress(&mut compile, BUILD, &step)?;
     let profile = if is_release { "release" } else { "debug" };
     let triple = format!("{}-unknown-linux-gnu", std::env::consts::ARCH);
     std::fs::copy(target.join(triple).join(profile).join(NAME), dir.join(NAME)).context("where is it?")?;
@@ -173,7 +173,7 @@ fn copy_compiled_libraries(target: &Path, step: &Step) -> Result<()> {
     std::fs::create_dir_all(target)?;
     let mut copy = Command::new("bash");
     copy.args(["-c", COPY]).arg(target).arg(profile.strip_prefix(own_target)?).current_dir(own_target);
-    run_shown(&mut copy, BUILD, step).map(drop)
+    run_with_progress(&mut copy, BUILD, step).map(drop)
 }
 
 fn git(arguments: &[&str]) -> Command {

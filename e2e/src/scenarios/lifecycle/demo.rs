@@ -24,14 +24,14 @@ pub async fn run_external_demo(options: ClusterOptions, progress: &Progress) -> 
     if external.kubectl(&["get", "namespace", NAMESPACE, "--ignore-not-found"])?.is_empty() {
         external.kubectl(&["create", "namespace", NAMESPACE])?;
     }
-    let kubectl_words = &external.kubectl_words();
+    let kubectl_display = &external.kubectl_display();
     let demo =
-        Demo { kubectl: &|arguments| external.kubectl(arguments), kubectl_words, namespace: NAMESPACE };
+        Demo { kubectl: &|arguments| external.kubectl(arguments), kubectl_display, namespace: NAMESPACE };
     demo.run(&[("operator Ready", began.elapsed())], progress)?;
-    println!("Remove it all:  {kubectl_words} delete namespace {NAMESPACE}");
+    println!("Remove it all:  {kubectl_display} delete namespace {NAMESPACE}");
     if is_new_operator {
         println!(
-            "                {kubectl_words} delete -f manifests/install.yaml    # the operator and its CRD"
+            "                {kubectl_display} delete -f manifests/install.yaml    # the operator and its CRD"
         );
     }
     Ok(())

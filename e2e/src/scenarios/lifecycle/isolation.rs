@@ -158,7 +158,7 @@ async fn check_address_reuse(
 async fn reuse_addresses(sandbox: &Sandbox, from: &Cluster, to: &Cluster) -> Result<usize> {
     let freed = replace_replicas(from).await?;
     for (worker, address) in &freed {
-        sandbox.give_next(worker.parse().map_err(anyhow::Error::msg)?, *address)?;
+        sandbox.set_next_pod_ip(worker.parse().map_err(anyhow::Error::msg)?, *address)?;
     }
     replace_replicas(to).await?;
     let now: BTreeSet<IpAddr> = to.addresses().await?.values().map(SocketAddr::ip).collect();

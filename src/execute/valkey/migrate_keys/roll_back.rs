@@ -16,7 +16,7 @@ use crate::model::Slots;
 use crate::model::valkey_config::MAXMEMORY;
 use crate::valkey::commands::{self, Key, SlotState};
 use crate::valkey::connection::{Connection, words};
-use crate::valkey::held_burst::run_in_one_go;
+use crate::valkey::held_burst::run_atomically;
 use crate::valkey::pause;
 use crate::valkey::protocol::client_list::client_field;
 use crate::valkey::protocol::error::ValkeyError;
@@ -168,7 +168,7 @@ async fn return_keys(
     pipeline.extend([words(&["CONFIG", "SET", MAXMEMORY, maxmemory]), close]);
     let keep_paused = || pause::pause_writes(target, PAUSE_MS);
     let closing = close_target(path, slot, &readers, &keys);
-    let mut replies = run_in_one_go(writer, source, pipeline, keep_paused, closing).await?;
+    let mut replies = run_atomically(writer, source, pipeline, keep_paused, closing).await?;
     // Ignore the last `SETSLOT` reply: the source has all keys even if a replica timed out.
     replies.pop();
     for reply in replies {
@@ -274,7 +274,7 @@ async fn delete_copies(
         pipeline.extend([words(&["SELECT", database]), words(&["ASKING"]), vec![b"UNLINK", name]]);
     }
     pipeline.push(words(&["CLUSTER", "SETSLOT", &number, "STABLE"]));
-    let replies = run_in_one_go(writer, to.node.as_ref(), pipeline, || ok(()), ok(())).await?;
+    let replies = run_atomically(writer, to.node.as_ref(), pipeline, || ok(()), ok(())).await?;
     replies.into_iter().try_for_each(|reply| reply.map(drop))
 }
 

@@ -64,7 +64,7 @@ pub(crate) fn power_on(instance: &Instance, worker: Worker, family: IpFamily, st
 ///
 /// # Errors
 /// If the allocator's state file cannot be written.
-pub(crate) fn give_next(instance: &Instance, worker: Worker, address: IpAddr) -> Result<()> {
+pub(crate) fn set_next_pod_ip(instance: &Instance, worker: Worker, address: IpAddr) -> Result<()> {
     let before: IpAddr = match address {
         IpAddr::V4(ip) => Ipv4Addr::from(u32::from(ip).saturating_sub(1)).into(),
         IpAddr::V6(ip) => Ipv6Addr::from(u128::from(ip).saturating_sub(1)).into(),

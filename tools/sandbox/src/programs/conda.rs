@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::Result;
 
 use crate::build_cache::{Cache, content_key};
-use crate::command::run_shown;
+use crate::command::run_with_progress;
 use crate::progress::Progress;
 
 /// Long enough to download the index and 150 MB of packages over a slow connection.
@@ -69,7 +69,7 @@ pub(crate) fn install_packages(
         create.arg("--relocate-prefix").arg(dir.with_file_name(&id).join(PREFIX));
         // Leave the user's own package cache untouched.
         create.env("MAMBA_ROOT_PREFIX", &root).env("CONDA_PKGS_DIRS", root.join("pkgs"));
-        run_shown(&mut create, DOWNLOAD_TIMEOUT, &step)?;
+        run_with_progress(&mut create, DOWNLOAD_TIMEOUT, &step)?;
         fs::remove_dir_all(&root)?;
         step.done("");
         Ok(())

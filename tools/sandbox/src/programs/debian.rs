@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 
-use crate::command::{run_for_stdout, run_shown};
+use crate::command::{run_for_stdout, run_with_progress};
 use crate::progress::Step;
 
 /// Debian's archive signing keys. Ubuntu also ships them in `debian-archive-keyring`.
@@ -121,12 +121,16 @@ pub(super) fn unpack_packages(
         Dependencies::None => download.arg("download").current_dir(&archives),
     };
     download.arg("-qq").args(packages).args(suites.last().into_iter().flat_map(|suite| ["-t", suite]));
-    run_shown(&mut download, DOWNLOAD_TIMEOUT, step)?;
+    run_with_progress(&mut download, DOWNLOAD_TIMEOUT, step)?;
     fs::create_dir(&root)?;
     for entry in fs::read_dir(archives)? {
         let path = entry?.path();
         if path.extension().is_some_and(|extension| extension == "deb") {
-            run_shown(Command::new("dpkg-deb").arg("-x").arg(&path).arg(&root), UNPACK_TIMEOUT, step)?;
+            run_with_progress(
+                Command::new("dpkg-deb").arg("-x").arg(&path).arg(&root),
+                UNPACK_TIMEOUT,
+                step,
+            )?;
         }
     }
     fs::remove_dir_all(&apt)?;
@@ -147,7 +151,7 @@ fn read_package_lists(apt: &Path, suites: &[&str], step: &Step) -> Result<()> {
     let source = |suite: &&str| format!("deb [signed-by={KEYRING}] {site} {suite} main\n");
     fs::write(apt.join("etc/apt/sources.list"), suites.iter().map(source).collect::<String>())?;
     step.note("reading the package lists");
-    run_shown(apt_get(apt).args(["update", "-qq"]), DOWNLOAD_TIMEOUT, step)
+    run_with_progress(apt_get(apt).args(["update", "-qq"]), DOWNLOAD_TIMEOUT, step)
         .with_context(|| format!("cannot read {site}: set {MIRROR} to a Debian mirror"))?;
     Ok(())
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 
 use crate::build_cache::{Cache, content_key};
-use crate::command::{run_for_stdout, run_shown};
+use crate::command::{run_for_stdout, run_with_progress};
 use crate::progress::Progress;
 
 /// Build timeout. Kubernetes compiles in under five minutes on two slow CPUs, plus download time.
@@ -177,7 +177,7 @@ fn compile(program: &GoProgram, dir: &Path, step: &crate::progress::Step) -> Res
         fs::write(source.join(name), content)?;
     }
     if let Some(slim) = program.slim {
-        run_shown(
+        run_with_progress(
             Command::new("go").args(["mod", "vendor", "-e"]).current_dir(&source),
             BUILD_TIMEOUT,
             step,
@@ -192,7 +192,7 @@ fn compile(program: &GoProgram, dir: &Path, step: &crate::progress::Step) -> Res
         .arg(program.package)
         .current_dir(&source)
         .envs(GO_ENVIRONMENT);
-    run_shown(&mut build, BUILD_TIMEOUT, step)?;
+    run_with_progress(&mut build, BUILD_TIMEOUT, step)?;
     fs::remove_dir_all(&source)?;
     Ok(())
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use nix::unistd::geteuid;
 
-use crate::command::run_shown;
+use crate::command::run_with_progress;
 use crate::host::machine::search_path;
 use crate::programs::debian::KEYRING;
 use crate::progress::Progress;
@@ -92,7 +92,7 @@ pub(crate) fn install(missing: &[&str], progress: &Progress) -> Result<()> {
         let mut command = Command::new("apt-get");
         command.args(arguments).args(packages);
         command.env("DEBIAN_FRONTEND", "noninteractive");
-        run_shown(&mut command, APT_TIMEOUT, &step)
+        run_with_progress(&mut command, APT_TIMEOUT, &step)
     };
     apt(&["update", "-qq"], &[])?;
     apt(&["install", "-y", "-qq", "--no-install-recommends"], missing)
