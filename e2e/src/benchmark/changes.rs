@@ -139,7 +139,7 @@ async fn time_change_under_load(
             kill_server(context, cluster, &cluster.primary_of(0).await?).await?;
             began = Instant::now();
             cluster
-                .says("the crash", LIMIT, |cr| {
+                .wait_for_status("the crash", LIMIT, |cr| {
                     cr.status.as_ref().is_some_and(|status| status.ready_shards < 3)
                 })
                 .await?;

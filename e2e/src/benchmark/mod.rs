@@ -122,7 +122,7 @@ pub async fn run_benchmark(
                 context.begin(measurement);
                 let result = within_limit(run(context, table)).await;
                 if result.is_err() {
-                    progress.line(context.what_happened());
+                    progress.line(context.diagnostics());
                 }
                 result.and(context.clean().await)
             }

@@ -211,7 +211,7 @@ async fn migrate_there_and_back(context: &TestContext, cluster: &Cluster) -> Res
             .wait_until(|nodes| nodes.iter().any(|n| n.id.as_str() == to && slots.is_subset(&n.slots)))
             .await?;
         took += began.elapsed();
-        cluster.whole(3, 1, LIMIT).await?;
+        cluster.wait_healthy(3, 1, LIMIT).await?;
     }
     Ok((took / 2, longest_gap(context, load, "plain migrations").await?))
 }
@@ -291,7 +291,7 @@ async fn query(node: &mut Connection, command: &[&str]) -> Result<String> {
 /// Pauses reconciliation so that the operator does not move the slots back.
 async fn pause(cluster: &Cluster, shards: usize) -> Result<()> {
     // Wait until removed nodes are forgotten, which would not happen while paused.
-    cluster.whole(shards, 1, LIMIT).await?;
+    cluster.wait_healthy(shards, 1, LIMIT).await?;
     let paused = Patch::Merge(json!({ "spec": { "paused": true } }));
     cluster.api().patch(&cluster.name, &PatchParams::default(), &paused).await?;
     Ok(())

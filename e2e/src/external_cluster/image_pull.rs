@@ -4,7 +4,7 @@ use k8s_openapi::api::core::v1::Pod;
 
 /// A failed image pull that keeps a Pod from starting.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Pull {
+pub struct PullFailure {
     image: String,
     /// The kubelet's reason, such as `ErrImagePull`.
     reason: String,
@@ -12,7 +12,7 @@ pub struct Pull {
     message: String,
 }
 
-impl Pull {
+impl PullFailure {
     /// Returns the Pod's first failed image pull, if any.
     pub fn of(pod: &Pod) -> Option<Self> {
         let containers = pod.status.as_ref()?.container_statuses.as_ref()?;
@@ -28,7 +28,7 @@ impl Pull {
 
     /// Describes the problem and its fix, tailored to kind or k3d if the `context` name indicates
     /// either. `option` is the command-line option that selects another image.
-    pub fn sentence(&self, context: &str, option: &str) -> String {
+    pub fn advice(&self, context: &str, option: &str) -> String {
         let Self { image, reason, message } = self;
         let local = image.starts_with("localhost/");
         let archive = if local {
@@ -64,14 +64,14 @@ mod tests {
 
     #[test]
     fn advice_includes_image_load_command() {
-        let pull = Pull::of(&pod("ErrImagePull")).unwrap();
-        let kind = pull.sentence("kind-try", "--ledger-image");
+        let pull = PullFailure::of(&pod("ErrImagePull")).unwrap();
+        let kind = pull.advice("kind-try", "--ledger-image");
         assert!(
             kind.contains("kind load image-archive ARCHIVE --name try") && !kind.contains("k3d"),
             "{kind}"
         );
-        let other = pull.sentence("prod", "--ledger-image");
+        let other = pull.advice("prod", "--ledger-image");
         assert!(other.contains("k3d image import") && other.contains("--ledger-image"), "{other}");
-        assert_eq!(Pull::of(&pod("ContainerCreating")), None);
+        assert_eq!(PullFailure::of(&pod("ContainerCreating")), None);
     }
 }

@@ -18,7 +18,7 @@ use kube::{Client, Config};
 
 use kubectl_valkey::port_forward;
 
-pub use crate::external_cluster::image_pull::Pull;
+pub use crate::external_cluster::image_pull::PullFailure;
 pub use crate::external_cluster::write_checker_pod::WriteCheckerPod;
 use ledger::resp::Access;
 use sandbox::build_cache::Cache;
@@ -28,14 +28,14 @@ use sandbox::images;
 use sandbox::progress::Progress;
 
 /// Timeout for connecting to the API server, which may be on another continent.
-const CONNECT: Duration = Duration::from_secs(15);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Extra latency allowed for port forwarding through the API server: a TLS handshake, two protocol
 /// upgrades, and an extra hop.
 const SLACK: Duration = Duration::from_secs(3);
 /// The oldest Kubernetes 1.x minor version that the operator supports.
-const MINOR: u32 = 29;
+const MIN_MINOR_VERSION: u32 = 29;
 /// Timeout for `kubectl version --client`.
-const SHORT: Duration = Duration::from_secs(20);
+const VERSION_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// An existing Kubernetes cluster that is not the sandbox.
 #[derive(Clone)]
@@ -63,17 +63,17 @@ impl ExternalCluster {
         let context = selected_context(&kubeconfig, options.context.as_deref())?;
         let choice = KubeConfigOptions { context: Some(context.clone()), ..KubeConfigOptions::default() };
         let mut config = Config::from_custom_kubeconfig(kubeconfig, &choice).await?;
-        config.connect_timeout = Some(CONNECT);
+        config.connect_timeout = Some(CONNECT_TIMEOUT);
         let client = Client::try_from(config)?;
-        let answer = tokio::time::timeout(CONNECT, client.apiserver_version()).await;
+        let answer = tokio::time::timeout(CONNECT_TIMEOUT, client.apiserver_version()).await;
         let version = answer
-            .with_context(|| format!("no answer within {} s", CONNECT.as_secs()))
+            .with_context(|| format!("no answer within {} s", CONNECT_TIMEOUT.as_secs()))
             .and_then(|reply| Ok(reply?))
             .with_context(|| format!("the API server of the context {context} cannot be reached"))?;
         let minor = version.minor.trim_end_matches(|c: char| !c.is_ascii_digit()).parse().unwrap_or(0);
         ensure!(
-            version.major != "1" || minor >= MINOR,
-            "the context {context} is Kubernetes {}: the operator needs 1.{MINOR} or newer",
+            version.major != "1" || minor >= MIN_MINOR_VERSION,
+            "the context {context} is Kubernetes {}: the operator needs 1.{MIN_MINOR_VERSION} or newer",
             version.git_version
         );
         progress
@@ -127,9 +127,10 @@ impl ExternalCluster {
 }
 
 /// Returns the selected context, or an error if the kubeconfig does not have it.
-fn selected_context(kubeconfig: &Kubeconfig, asked: Option<&str>) -> Result<String> {
+fn selected_context(kubeconfig: &Kubeconfig, requested: Option<&str>) -> Result<String> {
     let known: Vec<&str> = kubeconfig.contexts.iter().map(|context| context.name.as_str()).collect();
-    let Some(name) = asked.or(kubeconfig.current_context.as_deref()).filter(|name| !name.is_empty()) else {
+    let Some(name) = requested.or(kubeconfig.current_context.as_deref()).filter(|name| !name.is_empty())
+    else {
         bail!("the kubeconfig has no current context: name one with --context, of {}", known.join(", "));
     };
     ensure!(
@@ -142,7 +143,7 @@ fn selected_context(kubeconfig: &Kubeconfig, asked: Option<&str>) -> Result<Stri
 
 /// Returns the installed kubectl, falling back to the sandbox's copy.
 fn kubectl_program(progress: &Progress) -> Result<Vec<PathBuf>> {
-    if succeeds_within(Command::new("kubectl").args(["version", "--client"]), SHORT) {
+    if succeeds_within(Command::new("kubectl").args(["version", "--client"]), VERSION_TIMEOUT) {
         return Ok(vec!["kubectl".into()]);
     }
     sandbox::kubectl_program(&Cache::open()?, progress)
@@ -162,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn the_context_that_is_meant_must_be_there() {
+    fn selected_context_must_exist() {
         assert_eq!(selected_context(&config("b"), None).unwrap(), "b");
         assert_eq!(selected_context(&config("b"), Some("kind-a")).unwrap(), "kind-a");
         assert!(selected_context(&config(""), None).unwrap_err().to_string().contains("of kind-a, b"));
@@ -172,10 +173,10 @@ mod tests {
     }
 
     #[test]
-    fn images_need_a_cluster_that_is_named() {
+    fn image_options_require_external_cluster() {
         let image = || Some("registry/x:1".to_owned());
-        let lost = ClusterOptions { operator_image: image(), ..ClusterOptions::default() };
-        assert!(lost.selects_external_cluster().unwrap_err().to_string().contains("--context"));
+        let without_cluster = ClusterOptions { operator_image: image(), ..ClusterOptions::default() };
+        assert!(without_cluster.selects_external_cluster().unwrap_err().to_string().contains("--context"));
         let named = ClusterOptions {
             context: Some("kind-a".to_owned()),
             ledger_image: image(),

@@ -17,7 +17,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, AsyncWriteExt as _,
 use tokio::sync::{Mutex, mpsc};
 use tokio::time::{sleep, timeout};
 
-use super::{ExternalCluster, Pull};
+use super::{ExternalCluster, PullFailure};
 use ledger::{WriteReport, client_lanes};
 use sandbox::command::last_lines;
 
@@ -93,8 +93,8 @@ impl WriteCheckerPod {
         let began = Instant::now();
         loop {
             let pod = self.pods.get(&self.name).await?;
-            if let Some(pull) = Pull::of(&pod) {
-                bail!(pull.sentence(external.context(), "--ledger-image"));
+            if let Some(pull) = PullFailure::of(&pod) {
+                bail!(pull.advice(external.context(), "--ledger-image"));
             }
             let status = pod.status.unwrap_or_default();
             match status.phase.as_deref() {

@@ -150,7 +150,7 @@ impl Pki {
     ///
     /// # Errors
     /// If the certificate cannot be created.
-    pub(crate) fn clients_show(&self, ca: &Ca) -> Result<()> {
+    pub(crate) fn issue_client_certificate(&self, ca: &Ca) -> Result<()> {
         let mut request = request("application", &[])?;
         request.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         let issued = ca.issue(&request)?;
@@ -164,7 +164,7 @@ impl Pki {
     ///
     /// # Errors
     /// Only if another scenario panicked while it held the lock.
-    pub(crate) fn clients_show_none(&self) -> Result<()> {
+    pub(crate) fn clear_client_certificate(&self) -> Result<()> {
         self.set_client_certificate(None)
     }
 
@@ -221,7 +221,7 @@ impl Pki {
     ///
     /// # Errors
     /// If it presents another certificate, or none.
-    pub(crate) async fn is_shown(&self, over: &Connector, addr: std::net::SocketAddr) -> Result<()> {
+    pub(crate) async fn ensure_presented(&self, over: &Connector, addr: std::net::SocketAddr) -> Result<()> {
         let presented =
             ledger::resp::presented_certificate(over, Arc::clone(&self.config), self.name.clone(), addr)
                 .await?;

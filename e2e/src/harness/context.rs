@@ -99,7 +99,7 @@ impl TestContext {
     ///
     /// # Errors
     /// [`Skipped`], if the operator also manages `ValkeyCluster`s that do not belong to a scenario.
-    pub async fn own_operator(&self, why: &str) -> Result<()> {
+    pub async fn require_dedicated_operator(&self, why: &str) -> Result<()> {
         if self.kubernetes.sandbox().is_some() {
             return Ok(());
         }
@@ -117,7 +117,7 @@ impl TestContext {
     }
 
     /// Records part of a scenario as skipped because it cannot run in this environment.
-    pub fn leave_out(&self, what: &str, why: &anyhow::Error) {
+    pub fn skip_part(&self, what: &str, why: &anyhow::Error) {
         self.say(format_args!("left out: {what}: {why:#}"));
         if let Ok(mut skipped_parts) = self.skipped_parts.lock() {
             skipped_parts.push(format!("{what}: {why:#}"));
@@ -128,7 +128,7 @@ impl TestContext {
     pub(crate) fn unless_skipped<T>(&self, what: &str, prerequisite: Result<T>) -> Result<Option<T>> {
         match prerequisite {
             Err(why) if why.is::<Skipped>() => {
-                self.leave_out(what, &why);
+                self.skip_part(what, &why);
                 Ok(None)
             }
             other => other.map(Some),
@@ -136,7 +136,7 @@ impl TestContext {
     }
 
     /// Returns the parts skipped since the last call.
-    pub fn take_left_out(&self) -> Vec<String> {
+    pub fn take_skipped_parts(&self) -> Vec<String> {
         self.skipped_parts
             .lock()
             .map(|mut skipped_parts| std::mem::take(&mut *skipped_parts))
@@ -197,7 +197,7 @@ impl TestContext {
     ///
     /// # Errors
     /// Only if another scenario panicked while holding the lock.
-    pub fn gone(&self, namespace: &str) -> Result<()> {
+    pub fn forget_namespace(&self, namespace: &str) -> Result<()> {
         self.namespaces.lock().map_err(|_| anyhow::anyhow!("poisoned"))?.retain(|n| n != namespace);
         Ok(())
     }
@@ -278,7 +278,7 @@ impl TestContext {
     async fn create(&self, namespace: &str, name: &str, spec: Value, tls: bool) -> Result<Cluster> {
         let mut cluster = Cluster::existing(&self.kubernetes, &self.client, namespace, name);
         if tls {
-            cluster.certify().await?;
+            cluster.enable_tls().await?;
         }
         cluster.change(spec).await?;
         self.note(&cluster);
@@ -326,7 +326,7 @@ impl TestContext {
     ///
     /// # Errors
     /// If a namespace cannot be deleted, or Pods remain after two minutes.
-    pub async fn sweep(&self) -> Result<()> {
+    pub async fn remove_stale_namespaces(&self) -> Result<()> {
         if self.kubernetes.sandbox().is_none() {
             return Ok(());
         }
@@ -369,7 +369,7 @@ impl TestContext {
 
     /// Returns diagnostics for a failed scenario: its clusters, Pods and events, and the tail of the
     /// operator logs.
-    pub fn what_happened(&self) -> String {
+    pub fn diagnostics(&self) -> String {
         let mut out = String::new();
         let mut show = |title: &str, arguments: &[&str]| {
             let text = self.kubernetes.kubectl(arguments).unwrap_or_else(|e| format!("{e:#}"));

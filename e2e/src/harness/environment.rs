@@ -18,7 +18,7 @@ use sandbox::command::{run_for_output, stdout_of_success};
 use sandbox::{Sandbox, Worker};
 
 /// Timeout for a kubectl command.
-const KUBECTL: Duration = Duration::from_mins(5);
+const KUBECTL_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// How an application connects to a Valkey cluster.
 pub struct Application {
@@ -59,7 +59,7 @@ pub trait Environment: Send + Sync {
     fn kubectl(&self, arguments: &[&str]) -> Result<String> {
         let mut command = self.kubectl_command();
         command.args(arguments);
-        let output = run_for_output(&mut command, KUBECTL, None)?;
+        let output = run_for_output(&mut command, KUBECTL_TIMEOUT, None)?;
         stdout_of_success(&command, &output)
     }
 }

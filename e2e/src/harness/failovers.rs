@@ -53,7 +53,7 @@ pub(crate) struct Failovers<'a> {
 
 impl<'a> Failovers<'a> {
     /// Reads the roles and counters of all nodes that have joined the cluster.
-    pub(crate) async fn so_far(cluster: &'a Cluster) -> Result<Self> {
+    pub(crate) async fn snapshot(cluster: &'a Cluster) -> Result<Self> {
         let (check, pods) = (cluster.check_with_primaries().await?, cluster.pods().await?);
         let mut nodes = BTreeMap::new();
         for (name, address) in cluster.addresses().await? {
@@ -88,7 +88,7 @@ impl<'a> Failovers<'a> {
     /// Checks that at least one primary has changed, and that every change was a planned failover.
     pub(crate) async fn ensure_planned(&self, context: &TestContext) -> Result<()> {
         let mut moved = 0;
-        for (name, node) in Self::so_far(self.cluster).await?.nodes {
+        for (name, node) in Self::snapshot(self.cluster).await?.nodes {
             let earlier = self.nodes.get(&name).filter(|earlier| earlier.uid == node.uid);
             let (before, now) = (earlier.map(|earlier| earlier.requests).unwrap_or_default(), node.requests);
             ensure!(now.forced <= before.forced, "a failover to {name} was forced: {now:?}");

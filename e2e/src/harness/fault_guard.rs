@@ -59,7 +59,7 @@ pub(crate) fn parse_worker(name: &str) -> Result<Worker> {
 ///
 /// # Errors
 /// If there is no such worker.
-pub(crate) fn cut_worker(sandbox: &Sandbox, name: &str) -> Result<FaultGuard> {
+pub(crate) fn partition_worker(sandbox: &Sandbox, name: &str) -> Result<FaultGuard> {
     let (at, sandbox) = (parse_worker(name)?, sandbox.clone());
     sandbox.partition(at)?;
     Ok(FaultGuard::new(format!("the cable of {name}"), move || sandbox.heal(at)))
@@ -127,8 +127,8 @@ pub(crate) fn power_off(sandbox: &Sandbox, name: &str) -> Result<FaultGuard> {
 pub(crate) enum WorkerLoss {
     /// See [`power_off`].
     Power,
-    /// See [`cut_worker`].
-    Cable,
+    /// See [`partition_worker`].
+    Network,
 }
 
 impl WorkerLoss {
@@ -136,7 +136,7 @@ impl WorkerLoss {
     pub(crate) fn cause(self, sandbox: &Sandbox, worker: &str) -> Result<FaultGuard> {
         match self {
             Self::Power => power_off(sandbox, worker),
-            Self::Cable => cut_worker(sandbox, worker),
+            Self::Network => partition_worker(sandbox, worker),
         }
     }
 }

@@ -53,7 +53,7 @@ pub async fn prepare_contexts(
             TestContext::new(installation.kubernetes, installation.client, suite, progress.clone())
                 .encrypted(tls);
         context.shares_machine = targets.len() > 1;
-        context.sweep().await?;
+        context.remove_stale_namespaces().await?;
         contexts.push(context);
     }
     for context in &contexts {
@@ -67,7 +67,7 @@ pub(crate) async fn prepare_sandbox(name: &str, progress: &Progress) -> Result<T
     let installation = on_sandbox(name, progress).await?;
     let context =
         TestContext::new(installation.kubernetes, installation.client, Suite::Full, progress.clone());
-    context.sweep().await?;
+    context.remove_stale_namespaces().await?;
     wait_for_services(&context).await?;
     Ok(context)
 }

@@ -30,7 +30,7 @@ use crate::harness::wait::{REPLY, eventually};
 pub(crate) const CLIENT_PORT: u16 = 6379;
 
 /// Connections cached between checks, along with the password and TLS setting used to open them.
-struct KeptConnections {
+struct CachedConnections {
     password: Option<String>,
     encrypted: bool,
     prober: Prober,
@@ -41,7 +41,7 @@ struct KeptConnections {
 pub struct Cluster {
     kubernetes: ClusterAccess,
     client: Client,
-    prober: Arc<Mutex<Option<KeptConnections>>>,
+    prober: Arc<Mutex<Option<CachedConnections>>>,
     /// The application credentials, if the scenario has set any.
     pub(crate) login: Credentials,
     /// The certificates, if the cluster uses TLS.
@@ -61,7 +61,7 @@ impl Cluster {
     ///
     /// # Errors
     /// If the API server rejects the request.
-    pub(crate) async fn certify(&mut self) -> Result<()> {
+    pub(crate) async fn enable_tls(&mut self) -> Result<()> {
         let pki = Pki::new(&self.namespace, &self.name)?;
         pki.issue(&self.client, pki.first()).await?;
         self.pki = Some(Arc::new(pki));
@@ -141,7 +141,7 @@ impl Cluster {
     ///
     /// # Errors
     /// On timeout. The error includes the current status.
-    pub async fn says(
+    pub async fn wait_for_status(
         &self,
         what: &str,
         limit: Duration,
@@ -268,7 +268,7 @@ impl Cluster {
     /// If the Pods cannot be listed or the Secret cannot be read.
     pub async fn check(&self) -> Result<ClusterCheck> {
         let nodes: Vec<SocketAddr> = self.addresses().await?.into_values().collect();
-        self.look(&nodes).await
+        self.check_nodes(&nodes).await
     }
 
     /// Queries the nodes until every known primary has replied, since a single check omits slow nodes.
@@ -290,7 +290,7 @@ impl Cluster {
     ///
     /// # Errors
     /// If the cluster's Secret cannot be read.
-    pub(crate) async fn look_once(&self, nodes: &[SocketAddr]) -> Result<ClusterCheck> {
+    pub(crate) async fn check_nodes_once(&self, nodes: &[SocketAddr]) -> Result<ClusterCheck> {
         Ok(ClusterCheck { seen: Prober::new(self.access().await?, REPLY).ask(nodes).await })
     }
 
@@ -298,16 +298,24 @@ impl Cluster {
     ///
     /// # Errors
     /// If the cluster's Secret cannot be read.
-    pub async fn look(&self, nodes: &[SocketAddr]) -> Result<ClusterCheck> {
+    pub async fn check_nodes(&self, nodes: &[SocketAddr]) -> Result<ClusterCheck> {
         let access = self.access().await?;
-        let mut kept = self.prober.lock().await;
+        let mut cached = self.prober.lock().await;
         let password = access.credentials.password.clone();
-        let mut with = match kept.take() {
-            Some(with) if with.password == password && with.encrypted == self.pki.is_some() => with,
-            _ => KeptConnections { password, encrypted: self.pki.is_some(), prober: Prober::patient(access) },
+        let mut connections = match cached.take() {
+            Some(connections)
+                if connections.password == password && connections.encrypted == self.pki.is_some() =>
+            {
+                connections
+            }
+            _ => CachedConnections {
+                password,
+                encrypted: self.pki.is_some(),
+                prober: Prober::with_default_timeout(access),
+            },
         };
-        let check = ClusterCheck { seen: with.prober.ask(nodes).await };
-        *kept = Some(with);
+        let check = ClusterCheck { seen: connections.prober.ask(nodes).await };
+        *cached = Some(connections);
         Ok(check)
     }
 
@@ -315,7 +323,12 @@ impl Cluster {
     ///
     /// # Errors
     /// On timeout. The error lists the remaining problems.
-    pub async fn whole(&self, shards: usize, replicas: usize, limit: Duration) -> Result<ClusterCheck> {
+    pub async fn wait_healthy(
+        &self,
+        shards: usize,
+        replicas: usize,
+        limit: Duration,
+    ) -> Result<ClusterCheck> {
         eventually("the nodes to be one whole cluster", limit, async || {
             let node_timeout_ms = Some(self.node_timeout_ms(shards, replicas).await?.into());
             let expected = Expected { shards: Some(shards), replicas: Some(replicas), node_timeout_ms };

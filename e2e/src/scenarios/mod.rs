@@ -398,7 +398,7 @@ async fn run_scenario(scenario: &Scenario, context: &TestContext, limit: Duratio
         Outcome::Skipped(why) => progress.line(format_args!("scenario {} skipped: {why}", scenario.name())),
         Outcome::Failed(error) => {
             progress.line(format_args!("scenario {} FAILED ({seconds:.1} s): {error:#}", scenario.name()));
-            progress.line(context.what_happened());
+            progress.line(context.diagnostics());
         }
     }
     let outcome = match (outcome, context.clean().await) {

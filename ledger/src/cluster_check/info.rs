@@ -22,7 +22,7 @@ pub struct Replication {
     /// Whether the node is a primary.
     pub primary: bool,
     /// The host of the node's primary, or `None` on a primary.
-    pub copies_from: Option<String>,
+    pub primary_host: Option<String>,
     /// Whether the link to its primary is up; false on a primary.
     pub link_up: bool,
     /// Whether the node is receiving a full sync.
@@ -50,7 +50,7 @@ impl Replication {
         let offset = if primary { "master_repl_offset" } else { "slave_repl_offset" };
         Self {
             primary,
-            copies_from: lines.get("master_host").map(|host| (*host).to_owned()),
+            primary_host: lines.get("master_host").map(|host| (*host).to_owned()),
             link_up: lines.get("master_link_status") == Some(&"up"),
             syncing: yes("master_sync_in_progress"),
             loading: yes("loading") || yes("async_loading"),
@@ -95,7 +95,7 @@ mod tests {
                     slave_repl_offset:7\r\nmaster_repl_offset:42\r\n# Persistence\r\nloading:0\r\nasync_loading:0\r\n";
         let replication = Replication::read(text);
         assert!(replication.primary && !replication.loading);
-        assert_eq!((replication.offset, &replication.copies_from), (42, &None));
+        assert_eq!((replication.offset, &replication.primary_host), (42, &None));
         let states: Vec<_> = replication.replicas.iter().map(|listed| listed.state.as_str()).collect();
         assert_eq!(states, ["online", "wait_bgsave"]);
     }

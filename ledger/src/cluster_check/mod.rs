@@ -35,7 +35,7 @@ const MAX_LISTED_PROBLEMS: usize = 12;
 impl ClusterCheck {
     /// Queries all nodes once, with a timeout of 500 ms plus [`Access::slack`].
     pub async fn run(access: &Access, nodes: &[SocketAddr]) -> Self {
-        Self { seen: Prober::patient(access.clone()).ask(nodes).await }
+        Self { seen: Prober::with_default_timeout(access.clone()).ask(nodes).await }
     }
 
     /// Repeats the check until the cluster is healthy and matches `expected`. Also returns how long
@@ -50,7 +50,7 @@ impl ClusterCheck {
         limit: Duration,
     ) -> Result<(Self, Duration)> {
         let begun = Instant::now();
-        let mut prober = Prober::patient(access.clone());
+        let mut prober = Prober::with_default_timeout(access.clone());
         loop {
             let check = Self { seen: prober.ask(nodes).await };
             let problems = check.problems_against(expected);

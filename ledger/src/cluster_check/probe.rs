@@ -32,7 +32,7 @@ pub enum Answer {
     /// The node replied to all commands.
     Answered(Box<NodeFacts>),
     /// The query failed for the given reason.
-    Silent(String),
+    Unresponsive(String),
 }
 
 /// Queries nodes repeatedly and keeps the connections open.
@@ -50,7 +50,7 @@ impl Prober {
     }
 
     /// Creates a prober with the default timeout of 500 ms plus [`Access::slack`].
-    pub fn patient(access: Access) -> Self {
+    pub fn with_default_timeout(access: Access) -> Self {
         let limit = super::REPLY_TIMEOUT + access.slack;
         Self::new(access, limit)
     }
@@ -70,7 +70,7 @@ impl Prober {
                     self.connections.insert(addr, connection);
                     Answer::Answered(Box::new(facts))
                 }
-                Err(why) => Answer::Silent(why),
+                Err(why) => Answer::Unresponsive(why),
             };
             seen.insert(addr, answer);
         }

@@ -48,7 +48,7 @@ fn healthy_nodes() -> BTreeMap<usize, NodeFacts> {
 fn check(nodes: &BTreeMap<usize, NodeFacts>) -> ClusterCheck {
     let seen = (1..=4).map(|n| match nodes.get(&n) {
         Some(facts) => (addr(n), Answer::Answered(Box::new(facts.clone()))),
-        None => (addr(n), Answer::Silent("connection refused".to_owned())),
+        None => (addr(n), Answer::Unresponsive("connection refused".to_owned())),
     });
     ClusterCheck { seen: seen.collect() }
 }

@@ -69,7 +69,7 @@ impl ClusterCheck {
     pub fn answered(&self) -> impl Iterator<Item = (SocketAddr, &NodeFacts, &ViewLine)> {
         self.seen.iter().filter_map(|(addr, seen)| match seen {
             Answer::Answered(facts) => facts.view.myself().map(|me| (*addr, facts.as_ref(), me)),
-            Answer::Silent(_) => None,
+            Answer::Unresponsive(_) => None,
         })
     }
 
@@ -97,7 +97,7 @@ impl ClusterCheck {
     fn shard(&self, owner: &ViewLine, id: String, primary_addr: Option<SocketAddr>) -> Shard {
         let listed = primary_addr.and_then(|addr| match self.seen.get(&addr) {
             Some(Answer::Answered(facts)) => Some(&facts.replication),
-            Some(Answer::Silent(_)) | None => None,
+            Some(Answer::Unresponsive(_)) | None => None,
         });
         let followers =
             self.answered().filter(|(_, _, me)| me.replica_of.as_deref() == Some(owner.id.as_str()));
@@ -183,7 +183,7 @@ impl ClusterCheck {
 
     fn unreachable(&self) -> Vec<String> {
         let unreachable = self.seen.iter().filter_map(|(addr, seen)| match seen {
-            Answer::Silent(why) => Some(format!("{addr} is not responding: {why}")),
+            Answer::Unresponsive(why) => Some(format!("{addr} is not responding: {why}")),
             Answer::Answered(_) => None,
         });
         unreachable.collect()

@@ -71,7 +71,7 @@ fn run_scenarios(contexts: &[TestContext], names: &[String], phases: &mut Phases
         phases.add(&format!("scenario {scenario}"), took, count);
         phases.add("removal of what scenarios made", cleaned, Count::default());
     }
-    for why in contexts.iter().flat_map(TestContext::take_left_out) {
+    for why in contexts.iter().flat_map(TestContext::take_skipped_parts) {
         phases.count(Count::skipped(why));
     }
     for capture in contexts.iter().flat_map(TestContext::take_captures) {

@@ -68,7 +68,7 @@ async fn time_as_primary(
     let checker = start_writes(cluster, 1).await?;
     let ((), promoted) =
         tokio::try_join!(keep_busy(context, cluster, &primary, work), promoted_after(&mut replica))?;
-    cluster.whole(SHARDS.into(), 1, LIMIT).await?;
+    cluster.wait_healthy(SHARDS.into(), 1, LIMIT).await?;
     cluster.ready(Instant::now(), LIMIT).await?;
     finish_writes(checker, 0).await?;
     Ok(promoted.map_or(BUSY, |after| after.min(BUSY.saturating_sub(TICK))))

@@ -33,14 +33,14 @@ impl ClusterVariant {
     pub(super) async fn create(self, context: &TestContext) -> Result<Cluster> {
         let cluster = context.cluster(self.spec(false)).await?;
         cluster.ready(cluster.applied, LIMIT).await?;
-        cluster.whole(SHARDS.into(), 1, LIMIT).await?;
+        cluster.wait_healthy(SHARDS.into(), 1, LIMIT).await?;
         cluster.ready(Instant::now(), LIMIT).await?;
         if self.is_paused {
             cluster.change(self.spec(true)).await?;
             let has_seen = |cr: &valkey_cluster_operator::api::ValkeyCluster| {
                 cr.status.as_ref().is_some_and(|status| status.observed_generation == cr.metadata.generation)
             };
-            cluster.says("the operator to notice the pause", LIMIT, has_seen).await?;
+            cluster.wait_for_status("the operator to notice the pause", LIMIT, has_seen).await?;
         }
         Ok(cluster)
     }

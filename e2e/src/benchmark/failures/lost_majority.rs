@@ -38,7 +38,7 @@ const UNEVEN: [Shape; CLUSTERS_PER_ROUND] = [Shape::fast(1, 1), Shape::fast(1, 2
 
 async fn measure(context: &TestContext, table: &Table, with_leader: bool) -> Result<()> {
     let shapes = [&SHAPES[..], &[Shape::safe(1, 1)]].concat();
-    for loss in [WorkerLoss::Power, WorkerLoss::Cable] {
+    for loss in [WorkerLoss::Power, WorkerLoss::Network] {
         let round = Round { loss, with_leader, with_most_primaries: true, is_loaded: true };
         for batch in shapes.chunks(CLUSTERS_PER_ROUND) {
             measure_round(context, table, round, batch).await?;
@@ -49,7 +49,7 @@ async fn measure(context: &TestContext, table: &Table, with_leader: bool) -> Res
 
 async fn measure_other_worker(context: &TestContext, table: &Table) -> Result<()> {
     for with_leader in [false, true] {
-        for loss in [WorkerLoss::Power, WorkerLoss::Cable] {
+        for loss in [WorkerLoss::Power, WorkerLoss::Network] {
             let round = Round { loss, with_leader, with_most_primaries: false, is_loaded: true };
             measure_round(context, table, round, &UNEVEN).await?;
         }
@@ -74,7 +74,7 @@ fn add_rows(table: &Table, round: Round, outcome: &Outcome) -> Result<()> {
         (false, false) => row.with_goal(at_most(GAP)),
         (false, true) => row,
     });
-    if round.loss == WorkerLoss::Cable {
+    if round.loss == WorkerLoss::Network {
         let overlap = Row::new(format!("{shape}, {round}: two nodes accept writes"), findings.overlap);
         table.add(overlap.with_goal(at_most(if shape.is_safe { Duration::ZERO } else { OVERLAP })));
         let lost = Figure::new(f64::from(u32::try_from(findings.lost)?), "writes");

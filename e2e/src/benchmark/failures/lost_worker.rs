@@ -42,7 +42,7 @@ const BASELINE: ClusterVariant = ClusterVariant { node_timeout_ms: Some(SHORT_TI
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 async fn with_operator(context: &TestContext, table: &Table) -> Result<()> {
-    for (loss, what) in [(WorkerLoss::Power, "power"), (WorkerLoss::Cable, "network")] {
+    for (loss, what) in [(WorkerLoss::Power, "power"), (WorkerLoss::Network, "network")] {
         let [ours, baseline] = median_outcomes(context, loss, ClusterVariant::default()).await?;
         table.add(
             Row::new(format!("a worker loses its {what}: longest gap"), ours.gap)
@@ -58,7 +58,7 @@ async fn with_operator(context: &TestContext, table: &Table) -> Result<()> {
 /// Measures the cost of the default node timeout when the operator cannot intervene.
 async fn costs_of_node_timeout(context: &TestContext, table: &Table) -> Result<()> {
     let alone = ClusterVariant { is_paused: true, ..ClusterVariant::default() };
-    let [ours, baseline] = median_outcomes(context, WorkerLoss::Cable, alone).await?;
+    let [ours, baseline] = median_outcomes(context, WorkerLoss::Network, alone).await?;
     for (work, figure, baseline) in [
         ("a worker is lost while no operator acts: longest gap", ours.gap, baseline.gap),
         (
@@ -182,7 +182,8 @@ async fn wait_for_copies_elsewhere(cluster: &Cluster, lost: &str) -> Result<()> 
         let elsewhere =
             addresses.into_iter().filter(|(pod, _)| workers.get(pod).is_some_and(|on| on != lost));
         let nodes: Vec<SocketAddr> = elsewhere.map(|(_, address)| address).collect();
-        let copies: Vec<usize> = cluster.look(&nodes).await?.shards().iter().map(Shard::copies).collect();
+        let copies: Vec<usize> =
+            cluster.check_nodes(&nodes).await?.shards().iter().map(Shard::copies).collect();
         ensure!(copies == [2; SHARDS as usize], "the shards have {copies:?} copies in sync");
         Ok(())
     })

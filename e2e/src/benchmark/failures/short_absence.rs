@@ -11,7 +11,7 @@ use super::contender::{SHARDS, finish_writes, start_writes};
 use crate::benchmark::measurement::{Measurement, Run};
 use crate::benchmark::table::{Figure, Goal, Row, Table};
 use crate::harness::context::TestContext;
-use crate::harness::fault_guard::cut_worker;
+use crate::harness::fault_guard::partition_worker;
 use crate::harness::load::bulk_data::{BulkData, Level, Values};
 use crate::harness::load::outage_report::LIMIT;
 use crate::harness::server::Server;
@@ -41,11 +41,11 @@ async fn run(context: &TestContext, table: &Table) -> Result<()> {
     let [before] = full_syncs().await?;
     let checker = start_writes(&cluster, 1).await?;
 
-    let partition = cut_worker(context.sandbox("takes cables from workers")?, &worker)?;
+    let partition = partition_worker(context.sandbox("takes cables from workers")?, &worker)?;
     tokio::time::sleep(PARTITION_DURATION).await;
     partition.repair()?;
     wait_for_worker(context, &worker).await?;
-    cluster.whole(SHARDS.into(), 1, LIMIT).await?;
+    cluster.wait_healthy(SHARDS.into(), 1, LIMIT).await?;
     cluster.ready(Instant::now(), LIMIT).await?;
 
     let [after] = full_syncs().await?;

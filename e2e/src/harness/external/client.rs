@@ -21,7 +21,7 @@ use crate::harness::external::zone::Zone;
 const PLACEHOLDER_IP: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 200, 0, 1));
 /// Connection and reply timeout for operations that are retried. It allows for a handshake and the
 /// gateway's lookup.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(1);
+pub(crate) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The client. Clones share the known endpoints and the verification failures.
 #[derive(Clone)]
@@ -80,7 +80,7 @@ impl ExternalClient {
             address_map: Some(Arc::new(move |endpoint| client.placeholder_for(endpoint))),
             client_lanes: client_lanes(0),
             rate,
-            timeout: PATIENCE,
+            timeout: ATTEMPT_TIMEOUT,
             counts_start: false,
             ..Options::new(vec![seed.to_string()])
         };

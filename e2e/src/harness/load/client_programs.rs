@@ -50,7 +50,7 @@ pub(crate) const LIBRARIES: [Library; 3] = [
 
 /// An application's statistics for one reporting period.
 #[derive(Clone, Default, Debug, serde::Deserialize)]
-pub(crate) struct ClientFigures {
+pub(crate) struct ClientStats {
     /// Acknowledged writes.
     pub(crate) writes: u64,
     /// Acknowledged writes that a later read did not find.
@@ -61,7 +61,7 @@ pub(crate) struct ClientFigures {
     pub(crate) longest_ms: u64,
 }
 
-impl ClientFigures {
+impl ClientStats {
     /// Merges in the statistics of a later period.
     fn add(&mut self, later: Self) {
         self.writes += later.writes;
@@ -121,7 +121,7 @@ impl Application {
     ///
     /// # Errors
     /// If the program has exited, or does not complete the writes within `limit`.
-    pub(crate) async fn noticed(&mut self, writes: u64, limit: Duration) -> Result<ClientFigures> {
+    pub(crate) async fn stats_after(&mut self, writes: u64, limit: Duration) -> Result<ClientStats> {
         let mut sum = self.request_report().await?;
         let (name, target) = (self.name, sum.writes + writes);
         eventually(&format!("{name} to write {writes} times"), limit, async || {
@@ -137,14 +137,14 @@ impl Application {
     ///
     /// # Errors
     /// If the program has already exited, or cannot read all keys within a minute.
-    pub(crate) async fn end(mut self) -> Result<ClientFigures> {
+    pub(crate) async fn end(mut self) -> Result<ClientStats> {
         drop(self.input.take());
         let last = self.read_report().await?;
         tokio::time::timeout(REPLY_TIMEOUT, self.process.wait()).await??;
         Ok(last)
     }
 
-    async fn request_report(&mut self) -> Result<ClientFigures> {
+    async fn request_report(&mut self) -> Result<ClientStats> {
         if let Some(input) = &mut self.input {
             // If the program has exited, the read below reports the error.
             let _ = input.write_all(b"\n").await;
@@ -152,7 +152,7 @@ impl Application {
         self.read_report().await
     }
 
-    async fn read_report(&mut self) -> Result<ClientFigures> {
+    async fn read_report(&mut self) -> Result<ClientStats> {
         let line = tokio::time::timeout(REPLY_TIMEOUT, self.output.next_line()).await;
         let Ok(Ok(Some(line))) = line else {
             let log = fs::read_to_string(&self.log)?;

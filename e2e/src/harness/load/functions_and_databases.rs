@@ -53,7 +53,7 @@ pub(crate) async fn function_is_everywhere(cluster: &Cluster) -> Result<()> {
 }
 
 /// Writes keys across the slots of the non-default database, and returns the key count.
-pub(crate) async fn write_aside(cluster: &Cluster) -> Result<i64> {
+pub(crate) async fn write_to_other_database(cluster: &Cluster) -> Result<i64> {
     for mut primary in connections(cluster).await? {
         primary.call(&["SELECT", DATABASE], REPLY).await?;
         for slot in (0..valkey_cluster_operator::model::SLOTS).step_by(SLOT_STRIDE) {

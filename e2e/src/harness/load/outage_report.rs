@@ -100,7 +100,7 @@ pub(crate) async fn measure_fault_under(
     let began = Instant::now();
     inject_fault(&load).await?;
     load.follow(cluster).await?;
-    cluster.whole(shards, replicas, LIMIT).await.with_context(|| what.to_owned())?;
+    cluster.wait_healthy(shards, replicas, LIMIT).await.with_context(|| what.to_owned())?;
     let whole = began.elapsed();
     load.follow(cluster).await?;
     load.flowing().await?;

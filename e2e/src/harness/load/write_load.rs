@@ -132,29 +132,34 @@ impl Load {
     ///
     /// # Errors
     /// If a write was lost, the gap was too long, or a shard had too few copies.
-    pub(crate) async fn judged(
+    pub(crate) async fn stop_and_check(
         self,
         context: &TestContext,
         what: &str,
         copies: usize,
         gap: Duration,
     ) -> Result<()> {
-        let report = self.kept(context, what, copies).await?;
+        let report = self.stop_and_check_data(context, what, copies).await?;
         let longest = report.longest_gap();
         ensure!(longest < context.bound(gap), "the longest gap is {longest:?}: {}", report.summary());
         Ok(())
     }
 
-    /// Like [`Load::judged`], but does not check the gap, for callers that do not assert on a single
+    /// Like [`Load::stop_and_check`], but does not check the gap, for callers that do not assert on a single
     /// run's timing.
     ///
     /// # Errors
     /// If a write was lost, or a shard had too few copies.
-    pub(crate) async fn kept(self, context: &TestContext, what: &str, copies: usize) -> Result<WriteReport> {
+    pub(crate) async fn stop_and_check_data(
+        self,
+        context: &TestContext,
+        what: &str,
+        copies: usize,
+    ) -> Result<WriteReport> {
         let (report, history) = self.end(context, what).await?;
         context.say(history.summary());
         ensure!(report.lost() == 0, "acknowledged writes are lost: {}", report.summary());
-        never_below(context, &history, what, copies)?;
+        ensure_redundancy(context, &history, what, copies)?;
         Ok(report)
     }
 
@@ -214,7 +219,12 @@ pub(crate) fn gap_outside(report: &WriteReport, slots: &Slots) -> Duration {
 ///
 /// # Errors
 /// If a shard had too few copies. The error gives the longest such period.
-pub(crate) fn never_below(context: &TestContext, history: &History, what: &str, copies: usize) -> Result<()> {
+pub(crate) fn ensure_redundancy(
+    context: &TestContext,
+    history: &History,
+    what: &str,
+    copies: usize,
+) -> Result<()> {
     let longest = history.longest_below(copies);
     let most = longest.values().max().copied().unwrap_or_default();
     context

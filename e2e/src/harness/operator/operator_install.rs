@@ -20,17 +20,17 @@ use serde_json::json;
 use valkey_cluster_operator::api::{DEFAULT_IMAGE, ValkeyCluster, crd};
 pub(crate) use valkey_cluster_operator::installation::CONTAINER;
 
-use crate::external_cluster::{ExternalCluster, Pull};
+use crate::external_cluster::{ExternalCluster, PullFailure};
 use crate::harness::wait::{TICK, eventually};
 
 /// The name of the leader election Lease.
 pub(crate) const LEASE: &str = "valkey-cluster-operator";
 /// Timeout for applying a manifest, which takes seconds.
-const APPLY: Duration = Duration::from_mins(1);
+const APPLY_TIMEOUT: Duration = Duration::from_mins(1);
 /// Timeout for pulling the image over a slow connection.
-const PULLED: Duration = Duration::from_mins(3);
+const PULL_TIMEOUT: Duration = Duration::from_mins(3);
 /// Timeout for a rollout that needs no image pull, which takes seconds.
-const ROLLOUT: Duration = Duration::from_mins(1);
+const ROLLOUT_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Installs the operator on the sandbox and waits until both Pods are Ready.
 ///
@@ -59,28 +59,32 @@ pub(crate) async fn has_admission_policies(client: &Client) -> Result<bool> {
 pub(crate) async fn install_on(external: &ExternalCluster, progress: &Progress) -> Result<bool> {
     let client = external.client();
     let api: Api<Deployment> = Api::namespaced(client.clone(), NAMESPACE);
-    let asked = external.options().operator_image.as_deref();
-    let there = api.get_opt(DEPLOYMENT).await?;
-    let new = there.is_none();
-    match (asked, there) {
-        (None, Some(there)) => {
-            progress.line(format_args!("the operator that is there is used as it is: {}", image_of(&there)));
+    let requested = external.options().operator_image.as_deref();
+    let existing = api.get_opt(DEPLOYMENT).await?;
+    let new = existing.is_none();
+    match (requested, existing) {
+        (None, Some(existing)) => {
+            progress
+                .line(format_args!("the operator that is there is used as it is: {}", image_of(&existing)));
         }
-        (asked, _) => {
+        (requested, _) => {
             let kinds: Api<CustomResourceDefinition> = Api::all(client.clone());
-            may_own(kinds.get_opt(ValkeyCluster::crd_name()).await?.as_ref(), external.context())?;
+            check_crd_ownership(
+                kinds.get_opt(ValkeyCluster::crd_name()).await?.as_ref(),
+                external.context(),
+            )?;
             let mut manifest = std::fs::read_to_string(crate::root().join(MANIFEST))?;
             if is_sandbox(&client).await {
                 manifest = manifest.replace(DEFAULT_IMAGE, SANDBOX_IMAGE);
             }
             let manifest =
-                asked.map_or_else(|| manifest.clone(), |image| manifest.replace(images::OPERATOR, image));
+                requested.map_or_else(|| manifest.clone(), |image| manifest.replace(images::OPERATOR, image));
             let file =
                 std::env::temp_dir().join(format!("valkey-operator-install-{}.yaml", std::process::id()));
             std::fs::write(&file, manifest)?;
             let mut apply = external.kubectl_command();
             apply.args(["apply", "--server-side", "--force-conflicts", "-f"]).arg(&file);
-            let applied = tokio::task::block_in_place(|| run_for_stdout(&mut apply, APPLY));
+            let applied = tokio::task::block_in_place(|| run_for_stdout(&mut apply, APPLY_TIMEOUT));
             std::fs::remove_file(&file)?;
             applied?;
         }
@@ -101,12 +105,12 @@ async fn is_sandbox(client: &Client) -> bool {
 ///
 /// # Errors
 /// If another operator owns the CRD.
-fn may_own(there: Option<&CustomResourceDefinition>, context: &str) -> Result<()> {
-    let Some(there) = there.filter(|crd| !crd::is_ours(crd)) else { return Ok(()) };
+fn check_crd_ownership(existing: Option<&CustomResourceDefinition>, context: &str) -> Result<()> {
+    let Some(existing) = existing.filter(|crd| !crd::is_ours(crd)) else { return Ok(()) };
     bail!(
         "another operator owns the kind {} on the cluster of the context {context}: the CustomResourceDefinition has no label \
          {}={}. Nothing was installed: it would have taken the kind from that operator, with the clusters that it keeps",
-        there.name_any(),
+        existing.name_any(),
         crd::OPERATOR_LABEL.0,
         crd::OPERATOR_LABEL.1
     )
@@ -117,22 +121,22 @@ async fn wait_until_available(external: &ExternalCluster, api: &Api<Deployment>)
     let began = std::time::Instant::now();
     loop {
         let live = api.get(DEPLOYMENT).await?;
-        let (wanted, status) =
+        let (desired, status) =
             (live.spec.as_ref().and_then(|s| s.replicas), live.status.clone().unwrap_or_default());
         let observed = status.observed_generation == live.metadata.generation;
-        if observed && status.updated_replicas == wanted && status.available_replicas == wanted {
+        if observed && status.updated_replicas == desired && status.available_replicas == desired {
             return Ok(());
         }
         let all = operator_pods(&external.client()).await?;
-        if let Some(pull) = all.iter().find_map(Pull::of) {
-            bail!(pull.sentence(external.context(), "--operator-image"));
+        if let Some(pull) = all.iter().find_map(PullFailure::of) {
+            bail!(pull.advice(external.context(), "--operator-image"));
         }
         ensure!(
-            began.elapsed() < PULLED,
+            began.elapsed() < PULL_TIMEOUT,
             "the operator is not available after {} s ({}/{} Pods): {} logs -n {NAMESPACE} -l {SELECTOR}",
-            PULLED.as_secs(),
+            PULL_TIMEOUT.as_secs(),
             status.available_replicas.unwrap_or(0),
-            wanted.unwrap_or(1),
+            desired.unwrap_or(1),
             external.kubectl_display()
         );
         tokio::time::sleep(TICK).await;
@@ -161,14 +165,14 @@ pub(crate) async fn scale_operator(client: &Client, replicas: i32) -> Result<()>
     let api: Api<Deployment> = Api::namespaced(client.clone(), NAMESPACE);
     let body = json!({ "spec": { "replicas": replicas } });
     api.patch(DEPLOYMENT, &PatchParams::default(), &Patch::Merge(&body)).await?;
-    eventually("the operator's Pods", ROLLOUT, async || {
+    eventually("the operator's Pods", ROLLOUT_TIMEOUT, async || {
         let live = api.get(DEPLOYMENT).await?;
         let ready = live.status.as_ref().and_then(|s| s.ready_replicas).unwrap_or(0);
-        let there = operator_pods(client).await?.len();
+        let existing = operator_pods(client).await?.len();
         let observed = live.status.as_ref().and_then(|s| s.observed_generation) == live.metadata.generation;
         ensure!(
-            observed && ready == replicas && usize::try_from(replicas) == Ok(there),
-            "{ready} of {replicas} Ready, {there} Pods"
+            observed && ready == replicas && usize::try_from(replicas) == Ok(existing),
+            "{ready} of {replicas} Ready, {existing} Pods"
         );
         Ok(())
     })
@@ -218,17 +222,17 @@ mod tests {
     }
 
     #[test]
-    fn the_kind_of_another_operator_is_left_alone() {
+    fn rejects_foreign_crd() {
         let ours = valkey_cluster_operator::api::crd();
         let mut theirs = ours.clone();
         theirs.metadata.labels = None;
-        assert!(may_own(None, "kind-a").is_ok());
-        assert!(may_own(Some(&ours), "kind-a").is_ok());
-        let said = may_own(Some(&theirs), "kind-a").unwrap_err().to_string();
-        assert!(said.starts_with("another operator owns the kind valkeyclusters.valkey.io"), "{said}");
+        assert!(check_crd_ownership(None, "kind-a").is_ok());
+        assert!(check_crd_ownership(Some(&ours), "kind-a").is_ok());
+        let message = check_crd_ownership(Some(&theirs), "kind-a").unwrap_err().to_string();
+        assert!(message.starts_with("another operator owns the kind valkeyclusters.valkey.io"), "{message}");
         assert!(
-            said.contains("kind-a") && said.contains("valkey.io/operator=valkey-cluster-operator"),
-            "{said}"
+            message.contains("kind-a") && message.contains("valkey.io/operator=valkey-cluster-operator"),
+            "{message}"
         );
     }
 }

@@ -70,7 +70,7 @@ impl Failures {
     ///
     /// # Errors
     /// If an operator Pod does not serve its metrics.
-    pub(crate) async fn so_far(context: &TestContext) -> Result<Self> {
+    pub(crate) async fn snapshot(context: &TestContext) -> Result<Self> {
         let mut all = BTreeMap::new();
         for (name, text) in pages_by_pod(context, "/metrics").await? {
             let failed = text.lines().filter_map(failure_series);
@@ -90,7 +90,7 @@ impl Failures {
         what: &str,
         except: Option<&str>,
     ) -> Result<()> {
-        let now = Self::so_far(context).await?.0;
+        let now = Self::snapshot(context).await?.0;
         let before = |series: &String| self.0.get(series).copied().unwrap_or_default();
         let new = now.iter().map(|(series, count)| (series, count.saturating_sub(before(series))));
         let (known, others): (Vec<_>, Vec<_>) = new
@@ -99,8 +99,10 @@ impl Failures {
         let sum = |all: &[(&String, u64)]| all.iter().map(|(_, count)| count).sum::<u64>();
         let known = except.map(|words| format!(", {} of {words}", sum(&known))).unwrap_or_default();
         context.say(format_args!("{what}: {} failed commands of the operator{known}", sum(&others)));
-        if let Err(why) = context.own_operator("counts what fails in all clusters together").await {
-            context.leave_out(&format!("{what}: that no command of the operator fails"), &why);
+        if let Err(why) =
+            context.require_dedicated_operator("counts what fails in all clusters together").await
+        {
+            context.skip_part(&format!("{what}: that no command of the operator fails"), &why);
             return Ok(());
         }
         ensure!(others.is_empty(), "{what}: the operator counts as failed {others:?}");

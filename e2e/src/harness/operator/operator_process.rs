@@ -40,7 +40,7 @@ impl<'a> RestartingOperator<'a> {
     ///
     /// # Errors
     /// If the operator fails to restart.
-    pub(crate) async fn killed(&mut self, times: usize, within: Duration) -> Result<String> {
+    pub(crate) async fn kill_repeatedly(&mut self, times: usize, within: Duration) -> Result<String> {
         let max_delay = u64::try_from(within.as_millis())? / u64::try_from(times.max(1))?;
         let delays: Vec<u64> = (0..times).map(|_| self.random.random_range(0..max_delay.max(1))).collect();
         for delay in &delays {
@@ -57,7 +57,7 @@ impl<'a> RestartingOperator<'a> {
 ///
 /// # Errors
 /// If the scenario fails, or [`crate::harness::results::Skipped`] outside the sandbox.
-pub(crate) async fn with_victim(
+pub(crate) async fn with_killable_operator(
     context: &TestContext,
     why: &str,
     scenario: impl AsyncFnOnce(&mut RestartingOperator<'_>) -> Result<()>,

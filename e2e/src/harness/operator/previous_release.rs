@@ -26,9 +26,9 @@ const LAST_RELEASE: &str = RELEASE_0_3;
 /// The package and binary name.
 const NAME: &str = "valkey-cluster-operator";
 /// Timeout for a clean build on two slow cores.
-const BUILD: Duration = Duration::from_mins(30);
+const BUILD_TIMEOUT: Duration = Duration::from_mins(30);
 /// Timeout for a local git command.
-const GIT: Duration = Duration::from_secs(10);
+const GIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A commit and the profile to build it with.
 pub(crate) struct EarlierBuild {
@@ -48,7 +48,7 @@ pub(crate) const GUARANTEES_BASELINE: EarlierBuild = EarlierBuild { commit: LAST
 pub(crate) const CHANGES_BASELINE: EarlierBuild = EarlierBuild { commit: RELEASE_0_2, is_release: false };
 
 /// Returns the earlier versions from which a suite tests upgrades.
-pub(crate) fn taken_over_in(suite: Suite) -> impl Iterator<Item = EarlierBuild> {
+pub(crate) fn upgrade_sources(suite: Suite) -> impl Iterator<Item = EarlierBuild> {
     let mut commits = vec![LAST_RELEASE];
     if suite == Suite::Full && program_from_environment().is_none() {
         commits.extend([RELEASE_0_2, FIRST_RELEASE, SLOTS_BASELINE.commit]);
@@ -66,7 +66,7 @@ pub fn build_earlier_operators(
     background: Option<&Background>,
     progress: &Progress,
 ) -> Result<()> {
-    taken_over_in(suite).try_for_each(|earlier| match earlier_program(&earlier, background, progress) {
+    upgrade_sources(suite).try_for_each(|earlier| match earlier_program(&earlier, background, progress) {
         Err(error) if !error.is::<Skipped>() => Err(error),
         _ => Ok(()),
     })
@@ -92,7 +92,7 @@ pub(crate) fn earlier_program(
     }
     let commit = earlier.commit;
     let mut known = git(&["cat-file", "-e", commit]);
-    if !succeeds_within(&mut known, GIT) {
+    if !succeeds_within(&mut known, GIT_TIMEOUT) {
         let why = format!(
             "the history of this repository does not go back to {commit}: {PROGRAM} may name a program"
         );
@@ -141,7 +141,7 @@ fn build(
     if let Some(background) = background {
         compile = background.command(compile);
     }
-    run_with_progress(&mut compile, BUILD, &step)?;
+    run_with_progress(&mut compile, BUILD_TIMEOUT, &step)?;
     let profile = if is_release { "release" } else { "debug" };
     let triple = format!("{}-unknown-linux-gnu", std::env::consts::ARCH);
     std::fs::copy(target.join(triple).join(profile).join(NAME), dir.join(NAME)).context("where is it?")?;
@@ -173,7 +173,7 @@ fn copy_compiled_libraries(target: &Path, step: &Step) -> Result<()> {
     std::fs::create_dir_all(target)?;
     let mut copy = Command::new("bash");
     copy.args(["-c", COPY]).arg(target).arg(profile.strip_prefix(own_target)?).current_dir(own_target);
-    run_with_progress(&mut copy, BUILD, step).map(drop)
+    run_with_progress(&mut copy, BUILD_TIMEOUT, step).map(drop)
 }
 
 fn git(arguments: &[&str]) -> Command {

@@ -37,14 +37,14 @@ async fn run(context: &TestContext) -> Result<()> {
         let balance = cr.status.as_ref().and_then(|status| status.balance.as_ref());
         balance.is_some_and(|balance| balance.reached_at.is_some())
     };
-    cluster.says("the tenants to be balanced", LIMIT, is_balanced).await?;
+    cluster.wait_for_status("the tenants to be balanced", LIMIT, is_balanced).await?;
     tenants.fill(&cluster, Level::Bytes(95_000_000)).await?;
     let written = count_keys(&cluster).await?;
 
     patch(&cluster, json!({ "spec": { "balance": null } })).await?;
     let refuses =
         |cr: &ValkeyCluster| cr.status.as_ref().is_some_and(|status| status.reason == "WouldNotFit");
-    cluster.says("the even layout to be refused", LIMIT, refuses).await?;
+    cluster.wait_for_status("the even layout to be refused", LIMIT, refuses).await?;
     context.say(cluster.get().await?.status.unwrap_or_default().message);
 
     patch(&cluster, json!({ "spec": { "resources": { "limits": { "memory": "256Mi" } } } })).await?;

@@ -76,7 +76,10 @@ async fn check_hot_key_reported(balanced: &BalancedCluster<'_>, plugin: &Plugin)
 /// Checks that bursts on the hot tags, lasting a third of each window, do not trigger rebalancing.
 async fn check_bursts_ignored(balanced: &BalancedCluster<'_>, client: &SkewedLoad) -> Result<()> {
     client.set(EVEN);
-    balanced.cluster.says("an even load", LIMIT, |cr| condition(cr, "Unbalanced").is_none()).await?;
+    balanced
+        .cluster
+        .wait_for_status("an even load", LIMIT, |cr| condition(cr, "Unbalanced").is_none())
+        .await?;
     let before = balanced.cluster.get().await?.status;
     for _ in 0..5 {
         client.set(HOT_TAGS);

@@ -59,7 +59,7 @@ impl<'c> BalancedCluster<'c> {
     /// Returns the condition's message.
     pub(super) async fn wait_for_unbalanced(&self, reason: &str) -> Result<String> {
         let has_reason = |cr: &ValkeyCluster| condition(cr, "Unbalanced").is_some_and(|c| c.reason == reason);
-        self.cluster.says(reason, LIMIT, has_reason).await?;
+        self.cluster.wait_for_status(reason, LIMIT, has_reason).await?;
         let cr = self.cluster.get().await?;
         let record = cr.status.as_ref().and_then(|status| status.balance.as_ref());
         ensure!(record.is_none(), "slots have moved in spite of {reason}: {record:?}");
@@ -98,8 +98,8 @@ impl<'c> BalancedCluster<'c> {
                 .and_then(|status| status.balance.as_ref())
                 .is_some_and(|b| b.reached_at.is_some())
         };
-        let took = self.cluster.says("the end of the round", LIMIT, is_reached).await?;
-        Ok((took, load.kept(self.context, "round", 2).await?.longest_gap()))
+        let took = self.cluster.wait_for_status("the end of the round", LIMIT, is_reached).await?;
+        Ok((took, load.stop_and_check_data(self.context, "round", 2).await?.longest_gap()))
     }
 
     /// Watches the cluster, and returns the reason and the message once it is not Ready.
@@ -133,7 +133,9 @@ impl<'c> BalancedCluster<'c> {
     /// suite waits long enough for a second round to start.
     pub(super) async fn check_settled(&self) -> Result<()> {
         // The fork guard stays active for a while after the last fork ends.
-        self.cluster.says("writers to be free", LIMIT, |cr| condition(cr, "WritesSlowed").is_none()).await?;
+        self.cluster
+            .wait_for_status("writers to be free", LIMIT, |cr| condition(cr, "WritesSlowed").is_none())
+            .await?;
         let before = self.cluster.get().await?;
         ensure!(condition(&before, "Unbalanced").is_none(), "the cluster is still unbalanced");
         let watched = WINDOW * if self.context.suite == Suite::Full { 13 } else { 1 };

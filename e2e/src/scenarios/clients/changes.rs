@@ -107,7 +107,7 @@ pub(crate) async fn settled(cluster: &Cluster) -> Result<()> {
         Ok(())
     })
     .await?;
-    cluster.whole(shards, replicas, LIMIT).await?;
+    cluster.wait_healthy(shards, replicas, LIMIT).await?;
     cluster.ready(Instant::now(), LIMIT).await.map(drop)
 }
 

@@ -37,7 +37,7 @@ async fn run(context: &TestContext) -> Result<()> {
     for (platform, since) in PLATFORMS.into_iter().take(context.times(1, PLATFORMS.len())) {
         let name = format!("{platform:?}");
         if let Some(why) = platform.obstacle().or((minor < since).then_some("Kubernetes is too old")) {
-            context.leave_out(&name, &anyhow!(why));
+            context.skip_part(&name, &anyhow!(why));
             continue;
         }
         let imitation = imitate(sandbox, platform)?;

@@ -40,7 +40,7 @@ async fn run(context: &TestContext) -> Result<()> {
         settled(&cluster).await?;
         ensure_announces(&cluster, &hosts, &format!("after a {}", change.name())).await?;
     }
-    load.judged(context, "planned changes", 2, GAP).await?;
+    load.stop_and_check(context, "planned changes", 2, GAP).await?;
 
     delete_services(context, &cluster, &hosts).await.context("deleted Services")?;
     lose_primary_without_operator(context, &cluster, &hosts).await.context("without an operator")?;
@@ -79,7 +79,7 @@ async fn delete_services(context: &TestContext, cluster: &Cluster, hosts: &BTree
     // A cluster IP stays allocated for as long as its `IPAddress` object exists.
     let held = context.set_finalizers(&["ipaddress", &late], json!(["valkey.io/e2e"])).await;
     if let Err(why) = &held {
-        context.leave_out("an address that is released late (needs Kubernetes 1.33)", why);
+        context.skip_part("an address that is released late (needs Kubernetes 1.33)", why);
     }
     let deleted = async {
         let selector = "--selector=app.kubernetes.io/component=node-service";

@@ -44,7 +44,7 @@ async fn with_addresses(context: &TestContext) -> Result<()> {
     let mentions_field = |cr: &ValkeyCluster| {
         cr.status.as_ref().is_some_and(|status| status.message.contains("spec.networking.addresses"))
     };
-    cluster.says("the status to name the way out", LIMIT, mentions_field).await?;
+    cluster.wait_for_status("the status to name the way out", LIMIT, mentions_field).await?;
     ensure_announces(&cluster, &pods, "without Services").await?;
 
     quota::remove_limit(context, &cluster.namespace).await?;
@@ -54,7 +54,7 @@ async fn with_addresses(context: &TestContext) -> Result<()> {
     switch(&cluster, "Pod").await?;
     ensure_announces(&cluster, &pods, "after the switch back").await?;
     ensure!(cluster.uids().await? == uids, "Pods were replaced");
-    load.judged(context, "there and back", 2, GAP).await
+    load.stop_and_check(context, "there and back", 2, GAP).await
 }
 
 /// Switches with hostnames. The Pods start with their own hostnames and lose them in the restart after
@@ -77,7 +77,7 @@ async fn with_host_names(context: &TestContext) -> Result<()> {
     let uids = cluster.uids().await?;
     switch(&cluster, "Pod").await?;
     ensure!(cluster.uids().await? == uids, "Pods were replaced");
-    load.judged(context, "with host names", 2, GAP).await
+    load.stop_and_check(context, "with host names", 2, GAP).await
 }
 
 async fn switch(cluster: &Cluster, addresses: &str) -> Result<()> {
@@ -88,6 +88,6 @@ async fn switch(cluster: &Cluster, addresses: &str) -> Result<()> {
             is_current && json!(status.addresses) == addresses && status.reason == "ClusterHealthy"
         })
     };
-    cluster.says("the switch to end", LIMIT, has_switched).await?;
+    cluster.wait_for_status("the switch to end", LIMIT, has_switched).await?;
     settled(cluster).await
 }

@@ -140,7 +140,7 @@ async fn check_suspended_replica(context: &TestContext, cluster: &Cluster) -> Re
     let sandbox = match context.sandbox("it suspends a server") {
         Ok(sandbox) => sandbox,
         Err(why) => {
-            context.leave_out("metrics of a server that does not respond", &why);
+            context.skip_part("metrics of a server that does not respond", &why);
             return Ok(());
         }
     };
@@ -194,7 +194,7 @@ async fn check_unpullable_image(context: &TestContext, cluster: &Cluster) -> Res
     let before = cluster.pods().await?;
     cluster.change(spec(&exporter("registry.invalid/no/exporter:1"))).await?;
     let reported_after = cluster
-        .says("the status to name the exporter's image", LIMIT, |cr| {
+        .wait_for_status("the status to name the exporter's image", LIMIT, |cr| {
             let conditions = cr.status.clone().unwrap_or_default().conditions;
             conditions
                 .iter()
@@ -206,7 +206,7 @@ async fn check_unpullable_image(context: &TestContext, cluster: &Cluster) -> Res
     ensure!(before.keys().all(|name| pods.contains_key(name)), "servers were given up: {:?}", pods.keys());
     cluster.change(spec(&json!({ "enabled": false }))).await?;
     cluster.ready(corrected, LIMIT * 2).await?;
-    load.judged(context, "exporter corrected", 1, GAP).await?;
+    load.stop_and_check(context, "exporter corrected", 1, GAP).await?;
     context.say(format_args!(
         "an image that does not exist is named after {:.1} s; corrected, all are replaced after {:.1} s",
         reported_after.as_secs_f64(),

@@ -157,7 +157,7 @@ async fn check_correction_heals(context: &TestContext, spec: Value, words: &[&st
     };
     let (known, took) = tokio::try_join!(
         time_to_pod_outcome(&cluster),
-        cluster.says("the status to name the reason", LIMIT, is_reported)
+        cluster.wait_for_status("the status to name the reason", LIMIT, is_reported)
     )?;
     let (status, after) =
         (cluster.get().await?.status.unwrap_or_default(), took.saturating_sub(known).as_secs_f64());
@@ -171,7 +171,7 @@ async fn check_correction_heals(context: &TestContext, spec: Value, words: &[&st
     let corrected = Instant::now();
     cluster.change(json!({ "shards": 1 })).await?;
     let healed = cluster.ready(corrected, LIMIT).await?;
-    cluster.whole(1, 0, LIMIT).await?;
+    cluster.wait_healthy(1, 0, LIMIT).await?;
     context.say(format_args!("healed {:.1} s after the correction", healed.as_secs_f64()));
     Ok(())
 }

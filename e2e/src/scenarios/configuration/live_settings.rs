@@ -100,7 +100,7 @@ async fn check_refused_settings(context: &TestContext, cluster: &Cluster) -> Res
     cluster.change(json!({ "shards": 3, "replicas": 1, "config": config })).await?;
     let words = ["must be one of the following", "use 100mb", "hz \"abc\"", "no setting \"no-such-thing\""];
     let took = cluster
-        .says("all refused settings in the status", context.bound(REPORT_TIMEOUT), |cr| {
+        .wait_for_status("all refused settings in the status", context.bound(REPORT_TIMEOUT), |cr| {
             let status = cr.status.clone().unwrap_or_default();
             let ready = status.conditions.iter().any(|c| c.type_ == "Ready" && c.status == "True");
             ready && status.reason == "SettingRefused" && words.iter().all(|w| status.message.contains(w))
@@ -142,7 +142,7 @@ async fn overfill(context: &TestContext, namespace: &str) -> Result<()> {
         let named = |s: &ValkeyClusterStatus| s.reason == "MemoryFull" && s.message.contains("(41.5 MiB)");
         cr.status.as_ref().is_some_and(named)
     };
-    cluster.says("the status to say that memory is full", LIMIT, full).await?;
+    cluster.wait_for_status("the status to say that memory is full", LIMIT, full).await?;
     context.say(format_args!("64 MiB of a LimitRange: maxmemory {share}, writes refused and reported"));
     Ok(())
 }

@@ -72,7 +72,7 @@ impl Reader<'_> {
             count += self.follow_page(page).await?;
             self.cluster.ready(Instant::now(), LIMIT).await.with_context(|| page.display().to_string())?;
         }
-        self.cluster.whole(3, 1, LIMIT).await?;
+        self.cluster.wait_healthy(3, 1, LIMIT).await?;
         count += self.follow_page(&uninstall).await?;
         self.context.say(format_args!("{count} blocks of commands"));
         Ok(())

@@ -41,7 +41,7 @@ async fn run(context: &TestContext) -> Result<()> {
     stranger.create(json!({})).await?;
     let cluster = context.cluster(json!({ "shards": 1, "replicas": 1 })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
-    cluster.whole(1, 1, LIMIT).await?;
+    cluster.wait_healthy(1, 1, LIMIT).await?;
     wait_for_policies(context, &cluster).await.context("everybody is a client")?;
     // Without enforcement every connection works, which shows that the checks can tell the two
     // cases apart.
@@ -57,7 +57,7 @@ async fn run(context: &TestContext) -> Result<()> {
     wait_for_reachability(&stranger, &cluster, CLIENT_PORT, open).await?;
     wait_for_reachability(&friend, &cluster, CLIENT_PORT, true).await?;
     wait_for_reachability(&friend, &cluster, BUS_PORT, open).await?;
-    cluster.whole(1, 1, LIMIT).await?;
+    cluster.wait_healthy(1, 1, LIMIT).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     cluster.change(json!({ "shards": 1, "replicas": 1 })).await?;
     wait_for_policies(context, &cluster).await.context("without rules again")?;
@@ -120,7 +120,7 @@ async fn is_enforced(context: &TestContext, closed: &Outsider<'_>, from: &Outsid
     });
     if let Err(error) = blocked.await {
         let why = Skipped(format!("this network enforces no policies: {error:#}")).into();
-        context.leave_out("which Pods can connect", &why);
+        context.skip_part("which Pods can connect", &why);
         return Ok(false);
     }
     Ok(true)

@@ -42,7 +42,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let load = Load::start_as(context, &cluster, cluster.open_access()).await?;
     let links = sync_counts(&cluster).await?;
     let mut seen = vec![credentials(&cluster).await?];
-    let failures = Failures::so_far(context).await?;
+    let failures = Failures::snapshot(context).await?;
     let rounds = context.times(2, 5);
     for round in 0..rounds {
         load.mark("rotation");
@@ -63,7 +63,7 @@ async fn run(context: &TestContext) -> Result<()> {
     check_reconnection(&cluster).await?;
     ensure!(cluster.uids().await? == uids, "Pods were replaced");
     cluster.ready(cluster.applied, LIMIT).await?;
-    load.judged(context, "rotation under load", 1, GAP).await?;
+    load.stop_and_check(context, "rotation under load", 1, GAP).await?;
     let all = seen
         .into_iter()
         .flat_map(|credentials| [credentials.operator, credentials.replication, credentials.exporter]);
@@ -182,7 +182,7 @@ async fn check_reconnection(cluster: &Cluster) -> Result<()> {
         let killed = node.call(&["CLIENT", "KILL", "TYPE", "REPLICA"], REPLY).await?;
         ensure!(matches!(killed, Reply::Integer(_)), "CLIENT KILL answers {killed:?}");
     }
-    cluster.whole(3, 1, LIMIT).await?;
+    cluster.wait_healthy(3, 1, LIMIT).await?;
     ensure!(full(&sync_counts(cluster).await?) == before, "a link came back by a full sync");
     Ok(())
 }

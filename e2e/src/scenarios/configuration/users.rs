@@ -58,7 +58,7 @@ async fn under_load(context: &TestContext) -> Result<()> {
     let cluster = context.cluster(spec(&json!([]))).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     let load = Load::start(context, &cluster).await?;
-    let failures = Failures::so_far(context).await?;
+    let failures = Failures::snapshot(context).await?;
     write_passwords(context, &cluster, &[("first", ONE)]).await?;
     let mut times = Vec::new();
 
@@ -82,7 +82,7 @@ async fn under_load(context: &TestContext) -> Result<()> {
         let named = |text: &str| text.contains("key second of Secret logins ends with a newline");
         conditions.into_iter().any(|c| c.type_ == "UsersReady" && c.status == "True" && named(&c.message))
     };
-    cluster.says("the status to name the newline", context.bound(APPLY_TIMEOUT), named).await?;
+    cluster.wait_for_status("the status to name the newline", context.bound(APPLY_TIMEOUT), named).await?;
 
     failures.none_since(context, "users and their passwords", None).await?;
     check_databases(&cluster, spec(&app(&["@read"], &["second"]))).await?;
@@ -91,7 +91,7 @@ async fn under_load(context: &TestContext) -> Result<()> {
     cluster.change(spec(&json!([]))).await?;
     times.push(("user gone", wait_for_password(context, &cluster, THREE, false).await?));
     cluster.ready(corrected, LIMIT).await?;
-    load.judged(context, "users under load", 1, GAP).await?;
+    load.stop_and_check(context, "users under load", 1, GAP).await?;
     let texts: Vec<String> =
         times.iter().map(|(what, took)| format!("{what} {:.2} s", took.as_secs_f64())).collect();
     context.say(format_args!("on six nodes: {}", texts.join(", ")));
@@ -130,7 +130,7 @@ async fn check_databases(cluster: &Cluster, before: Value) -> Result<()> {
 async fn check_invalid_users(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let wait_for_error = async |word: &str| {
         cluster
-            .says("the status to name the user", context.bound(APPLY_TIMEOUT), |cr| {
+            .wait_for_status("the status to name the user", context.bound(APPLY_TIMEOUT), |cr| {
                 let status = cr.status.clone().unwrap_or_default();
                 let condition = status.conditions.iter().find(|c| c.type_ == "UsersReady");
                 condition.is_some_and(|c| c.reason == "UsersACLError" && c.message.contains(word))
@@ -152,7 +152,7 @@ async fn check_invalid_users(context: &TestContext, cluster: &Cluster) -> Result
     let corrected = Instant::now();
     let primary = cluster.primary_of(0).await?;
     cluster.delete_pod(&cluster.replica_of(0, &primary).await?).await?;
-    cluster.whole(3, 1, LIMIT).await?;
+    cluster.wait_healthy(3, 1, LIMIT).await?;
     wait_for_password(context, cluster, THREE, true).await?;
     cluster.change(spec(&app(&["@read"], &["second"]))).await?;
     cluster.ready(corrected, LIMIT).await?;
@@ -176,11 +176,11 @@ async fn no_anonymous_access(context: &TestContext) -> Result<()> {
     fill(&cluster).await?;
     let began = Instant::now();
     cluster.change(with(2)).await?;
-    cluster.whole(2, 1, LIMIT).await?;
+    cluster.wait_healthy(2, 1, LIMIT).await?;
     cluster.ready(began, LIMIT).await?;
     cluster.delete_pod(&cluster.primary_of(0).await?).await?;
     tokio::time::sleep(Duration::from_secs(1)).await;
-    cluster.whole(2, 1, LIMIT).await?;
+    cluster.wait_healthy(2, 1, LIMIT).await?;
     cluster.ready(began, LIMIT).await?;
     let keys: i64 = count(&cluster).await?;
     ensure!(keys == 2 * KEYS, "{keys} keys instead of {} are left", 2 * KEYS);

@@ -73,12 +73,12 @@ async fn run(context: &TestContext) -> Result<()> {
 
     let cluster = Cluster::existing(context.kubernetes(), &context.client, &namespace, "theirs");
     let ready = cluster.ready(cluster.applied, LIMIT).await?;
-    cluster.whole(1, 1, LIMIT).await?;
+    cluster.wait_healthy(1, 1, LIMIT).await?;
     let has_users = |c: &valkey_cluster_operator::api::ValkeyCluster| {
         let conditions = c.status.iter().flat_map(|s| &s.conditions);
         conditions.into_iter().any(|c| c.type_ == "UsersReady" && c.status == "True")
     };
-    cluster.says("all nodes to have the users", LIMIT, has_users).await?;
+    cluster.wait_for_status("all nodes to have the users", LIMIT, has_users).await?;
     let accounts = cluster.pods().await?.into_values().map(|pod| pod.spec?.service_account_name);
     ensure!(accounts.flatten().all(|name| name == "valkey-sa"), "a Pod has another ServiceAccount");
     context.say(format_args!("Ready after {:.1} s; {samples} samples applied twice", ready.as_secs_f64()));

@@ -19,7 +19,7 @@ use super::sample::{DOMAIN, NAME, sample_spec};
 use crate::harness::backup_storage::write_secret;
 use crate::harness::certificates::Pki;
 use crate::harness::context::TestContext;
-use crate::harness::external::client::{ExternalClient, PATIENCE};
+use crate::harness::external::client::{ATTEMPT_TIMEOUT, ExternalClient};
 use crate::harness::external::zone::Zone;
 use crate::harness::results::Skipped;
 use crate::harness::server::Server;
@@ -94,7 +94,7 @@ impl<'a> ExposedCluster<'a> {
     pub(super) async fn settled(&self) -> Result<()> {
         self.cluster.ready(Instant::now(), LIMIT).await?;
         let shards = self.spec.get("shards").and_then(Value::as_u64).context("the spec has no shards")?;
-        self.cluster.whole(shards.try_into()?, 1, LIMIT).await.map(drop)
+        self.cluster.wait_healthy(shards.try_into()?, 1, LIMIT).await.map(drop)
     }
 
     pub(super) async fn status(&self) -> Result<ValkeyClusterStatus> {
@@ -134,7 +134,7 @@ impl<'a> ExposedCluster<'a> {
         let (pods, first) = (self.cluster.addresses().await?, self.seed_endpoint().await?);
         // `CLUSTER SLOTS` omits a replica until gossip reports a nonzero replication offset for it.
         let listed = eventually("the first contact to list every member", REPLY_TIMEOUT, async || {
-            let mut node = self.client.open(&first, self.cluster.login.clone(), PATIENCE).await?;
+            let mut node = self.client.open(&first, self.cluster.login.clone(), ATTEMPT_TIMEOUT).await?;
             let slots = node.call(&["CLUSTER", "SLOTS"], REPLY_TIMEOUT).await?;
             let listed = endpoints_in(&SlotMap::read(&slots, "").map_err(anyhow::Error::msg)?);
             ensure!(listed.len() == pods.len(), "{first} lists {listed:?}, and there are {:?}", pods.keys());

@@ -71,7 +71,7 @@ async fn ensure_authentication_required(context: &TestContext, namespace: &str) 
         "it is refused with {refusal:#}"
     );
 
-    open.certify().await?;
+    open.enable_tls().await?;
     let pki = open.pki.clone().context("it has no certificate")?;
     pki.issue_also_for(&context.client, &format!("*.{DOMAIN}")).await?;
     networking.extend(pki.networking().as_object().cloned().unwrap_or_default());
@@ -86,7 +86,7 @@ async fn ensure_authentication_required(context: &TestContext, namespace: &str) 
 
 /// Waits until the status reports the rejection, and checks that no external endpoint is announced.
 async fn ensure_refused(cluster: &Cluster, reason: &str, words: &str) -> Result<()> {
-    let reported = cluster.says(reason, LIMIT, |cr| {
+    let reported = cluster.wait_for_status(reason, LIMIT, |cr| {
         cr.status.as_ref().is_some_and(|status| status.reason == reason && status.message.contains(words))
     });
     reported.await?;
@@ -100,7 +100,7 @@ async fn switch_on(exposed: &mut ExposedCluster<'_>) -> Result<()> {
     ensure_refused(&exposed.cluster, "CertificateRefused", &format!("*.{DOMAIN}")).await?;
     exposed.certify_domain().await?;
     let endpoints = [format!("valkey-{NAME}.{DOMAIN}:{CLIENT_PORT}")];
-    let given = exposed.cluster.says("status.endpoints", LIMIT, |cr| {
+    let given = exposed.cluster.wait_for_status("status.endpoints", LIMIT, |cr| {
         cr.status.as_ref().is_some_and(|status| status.endpoints == endpoints)
     });
     let took = given.await?.as_secs_f64();

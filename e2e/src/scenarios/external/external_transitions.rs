@@ -105,7 +105,7 @@ async fn remove_access_and_password(exposed: &mut ExposedCluster<'_>) -> Result<
     ensure_internal_only(&exposed.cluster).await?;
     // A Pod that starts now must also require a login.
     exposed.apply(json!({ "replicas": 2 })).await?;
-    exposed.cluster.whole(1, 2, LIMIT).await?;
+    exposed.cluster.wait_healthy(1, 2, LIMIT).await?;
     ensure_open_nodes(&exposed.cluster, 0).await?;
 
     exposed.context.set_finalizers(&service, Value::Null).await?;
@@ -120,7 +120,7 @@ async fn kubectl(exposed: &ExposedCluster<'_>, words: &[&str]) -> Result<String>
 }
 
 async fn wait_for_reason(cluster: &Cluster, reason: &str, words: &str) -> Result<()> {
-    let reported = cluster.says(reason, LIMIT, |cr| {
+    let reported = cluster.wait_for_status(reason, LIMIT, |cr| {
         cr.status.as_ref().is_some_and(|status| status.reason == reason && status.message.contains(words))
     });
     reported.await.map(drop)

@@ -105,7 +105,7 @@ impl InternalLoad {
     /// Stops the load, and checks that no write was lost, no Pod was replaced, and every announced
     /// endpoint was valid.
     pub(super) async fn verify(self, exposed: &ExposedCluster<'_>, what: &str) -> Result<()> {
-        let report = self.load.kept(exposed.context, &format!("inside, {what}"), 2).await?;
+        let report = self.load.stop_and_check_data(exposed.context, &format!("inside, {what}"), 2).await?;
         ensure!(report.longest_gap() < MAX_GAP, "{what}: a gap is too long: {}", report.summary());
         ensure!(unmoved_pods(exposed).await?.is_subset(&self.pods), "{what}: Pods were replaced");
         let mixed = lock(&self.mixed);

@@ -39,7 +39,7 @@ async fn run(context: &TestContext) -> Result<()> {
         limit_to_one_seat(&context.client).await?;
         let cluster = context.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
         let took = cluster.ready(cluster.applied, LIMIT).await?;
-        cluster.whole(3, 1, LIMIT).await?;
+        cluster.wait_healthy(3, 1, LIMIT).await?;
         let refused = rejected_requests(context).await?;
         context.say(format_args!("Ready after {:.1} s, {refused} requests refused", took.as_secs_f64()));
         ensure!(refused > 0, "the API server has refused nothing");

@@ -43,7 +43,7 @@ async fn wait_for_reason(cluster: &Cluster, reason: &str, words: &str) -> Result
     let is_reported = |cr: &valkey_cluster_operator::api::ValkeyCluster| {
         cr.status.as_ref().is_some_and(|status| status.reason == reason && status.message.contains(words))
     };
-    cluster.says(reason, DETECTION_TIMEOUT, is_reported).await.map(drop)
+    cluster.wait_for_status(reason, DETECTION_TIMEOUT, is_reported).await.map(drop)
 }
 
 async fn healthy(cluster: &Cluster) -> Result<()> {
@@ -98,7 +98,7 @@ async fn slots(context: &TestContext, cluster: &Cluster) -> Result<()> {
     healthy(cluster).await?;
     second.call(&["CLUSTER", "RESET"]).await?;
     eventually("the node to serve again", LIMIT, async || second.call(&["SET", &new, "1"]).await).await?;
-    cluster.whole(2, 0, LIMIT).await?;
+    cluster.wait_healthy(2, 0, LIMIT).await?;
     healthy(cluster).await
 }
 
@@ -116,7 +116,7 @@ async fn loss(cluster: &Cluster) -> Result<()> {
         let healthy = cr.status.as_ref().filter(|status| status.reason == "ClusterHealthy");
         healthy.and_then(|status| status.last_loss.as_ref()).is_some_and(|loss| loss.slots == "8192-16383")
     };
-    cluster.says("a healthy status with the loss", LIMIT, records_loss).await.map(drop)
+    cluster.wait_for_status("a healthy status with the loss", LIMIT, records_loss).await.map(drop)
 }
 
 /// Replaces all members while the `default` user's password Secret is missing.

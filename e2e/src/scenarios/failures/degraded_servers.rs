@@ -65,7 +65,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let mut helper = disable_operator(&cluster, &locked).await?;
     let words =
         [(&slow, "slow responses"), (&busy, "busy with a script"), (&locked, "failed to authenticate")];
-    let reported = cluster.says("all three to be named", LIMIT, |cr| {
+    let reported = cluster.wait_for_status("all three to be named", LIMIT, |cr| {
         words.iter().all(|(pod, what)| is_reported_degraded(cr, pod, what))
     });
     let took = tokio::select! {
@@ -80,7 +80,7 @@ async fn run(context: &TestContext) -> Result<()> {
     open(&cluster, &busy).await?.call(&["SCRIPT", "KILL"], REPLY_TIMEOUT).await?;
     drop(script);
     let took = took?;
-    cluster.whole(3, 1, LIMIT).await.context("they are well again")?;
+    cluster.wait_healthy(3, 1, LIMIT).await.context("they are well again")?;
     cluster.ready(recovered_at, LIMIT).await?;
     context.say(format_args!(
         "named after {:.1} s ({}: {}), Ready {:.1} s after they were well",
@@ -119,8 +119,8 @@ async fn check_loading_replicas(context: &TestContext, cluster: &Cluster) -> Res
     cluster.change(json!({ "shards": 3, "replicas": 2, "config": slowly })).await?;
     let began = Instant::now();
     let new = |cr: &ValkeyCluster| is_reported_degraded(cr, "-2", "loading data");
-    let took = cluster.says("the status to name those that load", LIMIT, new).await?;
-    cluster.whole(3, 2, LIMIT).await.context("they have loaded")?;
+    let took = cluster.wait_for_status("the status to name those that load", LIMIT, new).await?;
+    cluster.wait_healthy(3, 2, LIMIT).await.context("they have loaded")?;
     cluster.ready(began, LIMIT).await?;
     context.say(format_args!(
         "new replicas that answer LOADING were named after {:.1} s, Ready after {:.1} s",
@@ -133,7 +133,7 @@ async fn check_loading_replicas(context: &TestContext, cluster: &Cluster) -> Res
         after.len() == before.len() + 3,
         "more than the new replicas were made: {before:?}, now {after:?}"
     );
-    load.judged(context, "replicas that load", 2, GAP).await
+    load.stop_and_check(context, "replicas that load", 2, GAP).await
 }
 
 /// Tests a replica that has lost the cluster bus. It rejects client commands but keeps replicating.
@@ -142,10 +142,11 @@ async fn without_bus(context: &TestContext, sandbox: &Sandbox, cluster: &Cluster
     let worker = cluster.workers().await?.remove(&pod).with_context(|| format!("{pod} is on no worker"))?;
     let filtered = block_port(sandbox, &worker, cluster.address(&pod).await?.ip(), BUS_PORT)?;
     let reported = |cr: &ValkeyCluster| is_reported_degraded(cr, &pod, "CLUSTERDOWN");
-    let took = cluster.says("the status to say that it turns clients away", LIMIT, reported).await?;
+    let took =
+        cluster.wait_for_status("the status to say that it turns clients away", LIMIT, reported).await?;
     let recovered_at = Instant::now();
     filtered.repair()?;
-    cluster.whole(3, 1, LIMIT).await?;
+    cluster.wait_healthy(3, 1, LIMIT).await?;
     cluster.ready(recovered_at, LIMIT).await?;
     context.say(format_args!(
         "{pod} was named after {:.1} s without the bus, Ready {:.1} s after it was back",

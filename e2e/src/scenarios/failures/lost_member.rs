@@ -43,14 +43,14 @@ async fn run(context: &TestContext) -> Result<()> {
     for loss in [Loss::ReplicaDeleted, Loss::PrimaryDeleted, Loss::ReplicaKilled, Loss::PrimaryKilled] {
         if let (Loss::ReplicaKilled | Loss::PrimaryKilled, Err(why)) = (loss, context.sandbox(SANDBOX_REASON))
         {
-            context.leave_out(&format!("heal {loss:?}"), &why);
+            context.skip_part(&format!("heal {loss:?}"), &why);
             continue;
         }
         // Continue after a failure: all failures are reported at the end.
         if let Err(error) = lose(context, &cluster, loss).await {
             broken.push(format!("{loss:?}: {error:#}"));
         }
-        cluster.whole(3, 1, LIMIT).await.with_context(|| format!("after {loss:?}"))?;
+        cluster.wait_healthy(3, 1, LIMIT).await.with_context(|| format!("after {loss:?}"))?;
     }
     ensure!(broken.is_empty(), "{}", broken.join("; "));
     Ok(())

@@ -162,7 +162,7 @@ async fn crash(
 ) -> Result<OutageReport> {
     let cluster = &shape.cluster;
     let name = cluster.primary_of(shard).await?;
-    let failovers = Failovers::so_far(cluster).await?;
+    let failovers = Failovers::snapshot(cluster).await?;
     outage_report::measure_fault_under(
         context,
         cluster,
@@ -275,7 +275,7 @@ async fn kill_all_pods(context: &TestContext, shape: &TestCluster) -> Result<()>
     let names: Vec<String> = cluster.pods().await?.into_keys().collect();
     let began = Instant::now();
     kill_all(context, cluster, &names).await?;
-    cluster.whole(3, shape.replicas, LIMIT).await?;
+    cluster.wait_healthy(3, shape.replicas, LIMIT).await?;
     context.say(format_args!("all Pods: whole again after {:.1} s", began.elapsed().as_secs_f64()));
     cluster.ready(began, LIMIT).await.map(drop)
 }

@@ -18,7 +18,7 @@ use valkey_cluster_operator::resources::labels;
 use crate::harness::context::Suite;
 use crate::harness::context::TestContext;
 use crate::harness::failovers::Failovers;
-use crate::harness::fault_guard::{FaultGuard, WorkerLoss, cut_worker};
+use crate::harness::fault_guard::{FaultGuard, WorkerLoss, partition_worker};
 use crate::harness::load::bulk_data::fill_one_shard;
 use crate::harness::load::outage_report::{self, LIMIT, wait_for_new_primary};
 use crate::harness::load::write_load;
@@ -72,7 +72,7 @@ async fn run(context: &TestContext) -> Result<()> {
         // Each failure takes most of a minute.
         partition_majority(context, sandbox).await?;
         for replicas in [1, 2] {
-            for loss in [WorkerLoss::Cable, WorkerLoss::Power] {
+            for loss in [WorkerLoss::Network, WorkerLoss::Power] {
                 check_loss(context, sandbox, replicas, loss).await?;
             }
         }
@@ -117,7 +117,7 @@ async fn lose_worker(
     // An operator only promotes a replica that it has seen in sync, and the standby observes less
     // often.
     wait_until_observed(context, &cluster).await?;
-    let failovers = Failovers::so_far(&cluster).await?;
+    let failovers = Failovers::snapshot(&cluster).await?;
     let mut fault = None;
     let after = outage_report::measure_fault(context, &cluster, (3, replicas), &what, async |_| {
         fault = Some(loss.cause(sandbox, &worker)?);
@@ -130,7 +130,7 @@ async fn lose_worker(
     fault.context("it was never broken")?.repair()?;
     wait_for_worker(context, &worker).await?;
     tokio::time::sleep(WATCH_DURATION).await;
-    cluster.whole(3, replicas, LIMIT).await.context("after its return")?;
+    cluster.wait_healthy(3, replicas, LIMIT).await.context("after its return")?;
     let changed = unexplained_changes(&before, &active_pods(&cluster).await?);
     ensure!(
         changed.is_empty(),
@@ -149,7 +149,7 @@ async fn cluster_with_late_election(context: &TestContext, replicas: usize) -> R
     let config = json!({ "cluster-node-timeout": timeout_ms.to_string() });
     let cluster = context.cluster(json!({ "shards": 3, "replicas": replicas, "config": config })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
-    cluster.whole(3, replicas, LIMIT).await?;
+    cluster.wait_healthy(3, replicas, LIMIT).await?;
     Ok(cluster)
 }
 
@@ -166,7 +166,7 @@ async fn partition_majority(context: &TestContext, sandbox: &Sandbox) -> Result<
     let before = active_pods(&cluster).await?;
     outage_report::measure_fault(context, &cluster, (3, 1), what, async |_| {
         let partitions: Vec<FaultGuard> =
-            others.iter().take(2).map(|w| cut_worker(sandbox, w)).collect::<Result<_>>()?;
+            others.iter().take(2).map(|w| partition_worker(sandbox, w)).collect::<Result<_>>()?;
         tokio::time::sleep(MAJORITY_OUTAGE).await;
         let changed = unexplained_changes(&before, &active_pods(&cluster).await?);
         ensure!(changed.is_empty(), "{what}: Pods were replaced: {}", changed.join(", "));
@@ -183,7 +183,7 @@ async fn partition_briefly(context: &TestContext, sandbox: &Sandbox) -> Result<(
     let cluster = formed_cluster(context, 1).await?;
     let worker = workers_without_leader(context).await?.pop().context("there is one worker alone")?;
     let after = outage_report::measure_fault(context, &cluster, (3, 1), what, async |load| {
-        let partition = cut_worker(sandbox, &worker)?;
+        let partition = partition_worker(sandbox, &worker)?;
         tokio::time::sleep(BRIEF_OUTAGE).await;
         partition.repair()?;
         load.mark(returns::RETURN_MARK);

@@ -15,7 +15,7 @@ use crate::harness::wait::eventually;
 pub(super) async fn formed_cluster(context: &TestContext, replicas: usize) -> Result<Cluster> {
     let cluster = context.cluster(json!({ "shards": 3, "replicas": replicas })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
-    cluster.whole(3, replicas, LIMIT).await?;
+    cluster.wait_healthy(3, replicas, LIMIT).await?;
     Ok(cluster)
 }
 

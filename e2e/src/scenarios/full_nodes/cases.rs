@@ -99,12 +99,12 @@ async fn run_and_report(context: &TestContext, case: &impl Case) -> Result<()> {
     match &result {
         Ok(()) => context.say(format_args!("{name} ok: {}", trial.measurements())),
         Err(why) if why.is::<Skipped>() => {
-            context.leave_out(&name, why);
+            context.skip_part(&name, why);
             result = Ok(());
         }
         Err(error) => {
             context.say(format_args!("{name} FAILED: {}: {error:#}", trial.measurements()));
-            context.progress.line(context.what_happened());
+            context.progress.line(context.diagnostics());
         }
     }
     result.and(context.clean().await)

@@ -13,7 +13,7 @@ use super::rows::{Change, HUGE, PAIRWISE, QUICK, Row, Usage};
 use super::trial::{Trial, spec_with_memory_limit, with_field, with_policy};
 use crate::harness::context::TestContext;
 use crate::harness::environment::RunningChecker;
-use crate::harness::fault_guard::{cordon_worker, cut_worker, kill_server};
+use crate::harness::fault_guard::{cordon_worker, kill_server, partition_worker};
 use crate::harness::load::bulk_data::{BulkData, Level};
 use crate::harness::load::outage_report::wait_for_new_primary;
 use crate::harness::load::overwrites::Overwrites;
@@ -203,7 +203,7 @@ async fn drain(trial: &Trial<'_>, worker: &str) -> Result<()> {
 
 /// Partitions a worker until every shard has two copies on the other workers.
 async fn partition_until_replaced(trial: &Trial<'_>, cluster: &Cluster, target: &Target) -> Result<()> {
-    let partition = cut_worker(trial.context.sandbox("it cuts a worker off")?, &target.worker)?;
+    let partition = partition_worker(trial.context.sandbox("it cuts a worker off")?, &target.worker)?;
     wait_for_new_primary(cluster, target.shard, &target.pod).await?;
     eventually("copies on the other workers", trial.limit, async || {
         let copies: Vec<usize> = cluster.check().await?.shards().iter().map(Shard::copies).collect();

@@ -10,7 +10,7 @@ use nix::sys::signal::Signal;
 use serde_json::json;
 
 use super::trial::{Trial, spec_with_memory_limit, with_field};
-use crate::harness::fault_guard::{cut_worker, running_server};
+use crate::harness::fault_guard::{partition_worker, running_server};
 use crate::harness::load::bulk_data::{BulkData, Level, Values, fill_one_shard};
 use crate::harness::load::test_data::count_keys;
 use crate::harness::server::Server;
@@ -125,7 +125,7 @@ pub(super) async fn long_partition(trial: &Trial<'_>) -> Result<()> {
     let (before, workers) = (count_keys(&cluster).await?, cluster.workers().await?);
     let pods = workers.iter().filter(|(_, on)| **on == worker);
     let servers = try_join_all(pods.map(|(pod, _)| running_server(context, &cluster, pod))).await?;
-    let partition = cut_worker(sandbox, &worker)?;
+    let partition = partition_worker(sandbox, &worker)?;
     tokio::time::sleep(LONG_PARTITION).await;
     partition.repair()?;
     let back = Instant::now();

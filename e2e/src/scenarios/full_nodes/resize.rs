@@ -20,7 +20,7 @@ use crate::harness::context::Suite::{Ci, Full};
 use crate::harness::load::bulk_data::{BulkData, Level, Values};
 use crate::harness::load::overwrites::Overwrites;
 use crate::harness::load::test_data::count_keys;
-use crate::harness::operator::operator_process::with_victim;
+use crate::harness::operator::operator_process::with_killable_operator;
 use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
@@ -61,11 +61,17 @@ async fn as_planned(trial: &Trial<'_>) -> Result<()> {
 }
 
 async fn operator_killed(trial: &Trial<'_>) -> Result<()> {
-    with_victim(trial.context, "kills an operator that runs beside the cluster", async |operator| {
-        let (cluster, data) = full_cache(trial).await?;
-        let kill = async || operator.killed(3, Duration::from_secs(2)).await.map(|when| trial.note(when));
-        grow(trial, &cluster, &data, 0, kill).await
-    })
+    with_killable_operator(
+        trial.context,
+        "kills an operator that runs beside the cluster",
+        async |operator| {
+            let (cluster, data) = full_cache(trial).await?;
+            let kill = async || {
+                operator.kill_repeatedly(3, Duration::from_secs(2)).await.map(|when| trial.note(when))
+            };
+            grow(trial, &cluster, &data, 0, kill).await
+        },
+    )
     .await
 }
 

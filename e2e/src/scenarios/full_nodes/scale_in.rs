@@ -33,7 +33,7 @@ pub(super) async fn uneven_targets(trial: &Trial<'_>) -> Result<()> {
     cluster.change(with_field(&spec, "shards", 2)).await?;
     let is_decided =
         |cr: &ValkeyCluster| would_not_fit(cr) || cr.status.as_ref().is_some_and(|s| s.shards == 2);
-    cluster.says("the scale-in to be refused or done", trial.limit, is_decided).await?;
+    cluster.wait_for_status("the scale-in to be refused or done", trial.limit, is_decided).await?;
     if would_not_fit(&cluster.get().await?) {
         trial.note("refused");
         cluster.change(spec).await?;

@@ -66,7 +66,7 @@ impl<'a> Trial<'a> {
 
     /// Waits until the status reports that the data would not fit in fewer shards.
     pub(super) async fn wait_for_refusal(&self, cluster: &Cluster) -> Result<()> {
-        cluster.says("the reason WouldNotFit", REJECTION_TIMEOUT, would_not_fit).await.map(drop)
+        cluster.wait_for_status("the reason WouldNotFit", REJECTION_TIMEOUT, would_not_fit).await.map(drop)
     }
 
     /// Checks that the cluster fully recovers, with identical copies and exactly `expected` keys.

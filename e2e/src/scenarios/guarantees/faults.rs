@@ -16,7 +16,7 @@ use valkey_cluster_operator::resources::labels;
 use crate::harness::backup_storage::BackupStorage;
 use crate::harness::context::TestContext;
 use crate::harness::fault_guard::{
-    FaultGuard, cut_worker, reject_valkey_ports, running_server, suspend_bucket, suspend_component,
+    FaultGuard, partition_worker, reject_valkey_ports, running_server, suspend_bucket, suspend_component,
     suspend_server,
 };
 use crate::harness::operator::operator_install::{CONTAINER, NAMESPACE, leader_pod};
@@ -82,7 +82,7 @@ pub(super) struct Targets<'a> {
     journals: Vec<Running>,
     leader_pod: String,
     leader: Running,
-    cut_worker: String,
+    partition_worker: String,
     rejecting_worker: String,
     path_suffix: u32,
 }
@@ -120,7 +120,7 @@ impl<'a> Targets<'a> {
             journals,
             leader_pod,
             leader,
-            cut_worker: any_worker()?,
+            partition_worker: any_worker()?,
             rejecting_worker: any_worker()?,
             path_suffix: random.random(),
         })
@@ -129,7 +129,7 @@ impl<'a> Targets<'a> {
     /// Returns the name of a fault, with its worker if it has one.
     pub(super) fn description(&self, fault: Fault) -> String {
         match fault {
-            Fault::DroppingPartition => format!("{fault:?} of {}", self.cut_worker),
+            Fault::DroppingPartition => format!("{fault:?} of {}", self.partition_worker),
             Fault::RejectingFirewall => format!("{fault:?} on {}", self.rejecting_worker),
             _ => format!("{fault:?}"),
         }
@@ -150,7 +150,7 @@ impl<'a> Targets<'a> {
             Fault::FrozenLeader => {
                 guards.extend(self.ignore_if_exited(suspend_server(sandbox, self.leader.clone())));
             }
-            Fault::DroppingPartition => guards.push(cut_worker(sandbox, &self.cut_worker)?),
+            Fault::DroppingPartition => guards.push(partition_worker(sandbox, &self.partition_worker)?),
             Fault::RejectingFirewall => guards.push(reject_valkey_ports(sandbox, &self.rejecting_worker)?),
             Fault::ApiOutage => guards.push(suspend_component(sandbox, "kube-apiserver")?),
             Fault::BucketOutage => guards.push(suspend_bucket(self.bucket)?),

@@ -92,7 +92,7 @@ impl Subject {
             for (shard, writers) in self.writers.iter().enumerate() {
                 ensure!(writers.has_confirmation_since(began), "shard {shard} confirms no writes");
             }
-            self.cluster.whole(self.shards.len(), self.replicas.into(), Duration::ZERO).await.map(drop)
+            self.cluster.wait_healthy(self.shards.len(), self.replicas.into(), Duration::ZERO).await.map(drop)
         })
         .await
     }

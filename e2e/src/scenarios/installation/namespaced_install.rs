@@ -68,7 +68,7 @@ async fn check_lifecycle(context: &TestContext, here: &str, elsewhere: &str) -> 
     let ignored = context.apply(elsewhere, "demo", spec()).await?;
     let cluster = context.apply(here, "demo", spec()).await?;
     let ready = cluster.ready(cluster.applied, LIMIT).await?;
-    cluster.whole(1, 1, LIMIT).await?;
+    cluster.wait_healthy(1, 1, LIMIT).await?;
     context.say(format_args!("Ready after {:.2} s", ready.as_secs_f64()));
     ensure!(
         ignored.get().await?.status.is_none_or(|s| s.observed_generation == Some(-1)),

@@ -92,7 +92,7 @@ async fn create_over_restored_service(context: &TestContext, namespace: &str) ->
     let spec = json!({ "shards": 2, "replicas": 1, "scheduling": apart });
     let cluster = context.apply(namespace, "demo", spec).await?;
     let took = cluster.ready(cluster.applied, LIMIT).await?;
-    cluster.whole(2, 1, LIMIT).await?;
+    cluster.wait_healthy(2, 1, LIMIT).await?;
     let uid = cluster.get().await?.uid();
     let adopted = services.get("valkey-demo").await?;
     ensure!(adopted.owner_references().iter().any(|o| Some(&o.uid) == uid.as_ref()), "it has no owner");
@@ -114,7 +114,7 @@ async fn check_drain(context: &TestContext, cluster: &Cluster, worker: &str) -> 
     let emptied = emptied.await;
     context.kubectl(&["uncordon", worker]).await?;
     emptied?;
-    cluster.whole(2, 1, LIMIT).await?;
+    cluster.wait_healthy(2, 1, LIMIT).await?;
     context.say(format_args!("{worker} was emptied after {:.1} s", began.elapsed().as_secs_f64()));
     check_compatibility(cluster).await.context("after a drain")
 }

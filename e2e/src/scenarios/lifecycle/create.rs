@@ -98,7 +98,7 @@ pub(crate) async fn create_and_check(
         tokio::try_join!(watch(&cluster, shards, replicas), kubectl_wait(context, &cluster))?;
     // `kubectl wait` has returned, so check once without retrying.
     let nodes: Vec<_> = cluster.addresses().await?.into_values().collect();
-    let check = cluster.look_once(&nodes).await?;
+    let check = cluster.check_nodes_once(&nodes).await?;
     let problems = check.problems_against(&expected(shards, replicas));
     ensure!(problems.is_empty(), "kubectl wait returned, and: {}", problems.join("; "));
     ensure!(check.covered() == usize::from(ledger::resp::SLOTS), "{} slots are covered", check.covered());
@@ -146,7 +146,7 @@ async fn watch(cluster: &Cluster, shards: usize, replicas: usize) -> Result<Form
     while cluster.applied.elapsed() < LIMIT {
         let addresses: Vec<SocketAddr> = cluster.addresses().await?.into_values().collect();
         // Nodes cannot be queried until the Secret exists.
-        if let Ok(check) = cluster.look(&addresses).await {
+        if let Ok(check) = cluster.check_nodes(&addresses).await {
             answered.extend(check.answered().map(|(addr, _, _)| addr));
             let mut timeouts = check.answered().filter_map(|(_, facts, _)| facts.node_timeout_ms);
             had_low_timeout |= timeouts.any(|ms| ms < u64::from(NODE_TIMEOUT_MS));
@@ -291,7 +291,7 @@ async fn check_spread(context: &TestContext, cluster: &Cluster, check: &ClusterC
     let copies = check.shards().iter().map(|s| 1 + s.replicas.len()).max().unwrap_or(0);
     if all.iter().filter(|node| is_schedulable(node)).count() < copies {
         let why = Skipped(format!("needs {copies} schedulable workers"));
-        context.leave_out("the spread of a shard", &why.into());
+        context.skip_part("the spread of a shard", &why.into());
         return Ok(());
     }
     let shard = |pod: &Pod| pod.labels().get(labels::SHARD_INDEX).cloned();

@@ -53,8 +53,8 @@ async fn run(context: &TestContext) -> Result<()> {
         return Ok(());
     }
     check_hung_server(context).await.context("the namespace, with a server that hangs")?;
-    if let Err(why) = context.own_operator("stops the operator").await {
-        context.leave_out("delete without an operator", &why);
+    if let Err(why) = context.require_dedicated_operator("stops the operator").await {
+        context.skip_part("delete without an operator", &why);
         return Ok(());
     }
     let alone = without_operator(context).await.context("without an operator");
@@ -134,7 +134,7 @@ async fn check_same_name_again(context: &TestContext) -> Result<()> {
     delete(&cluster, PropagationPolicy::Background).await?;
     let next = context.apply(&cluster.namespace, &cluster.name, spec(context)).await?;
     let took = next.ready(next.applied, LIMIT).await?;
-    next.whole(shards(context), 1, LIMIT).await?;
+    next.wait_healthy(shards(context), 1, LIMIT).await?;
     let after = ids(&next).await?;
     ensure!(after.iter().all(|id| !before.contains(id)), "a node of the old cluster is in the new one");
     context.say(format_args!("deleted and applied again: Ready after {:.1} s", took.as_secs_f64()));
@@ -187,7 +187,7 @@ async fn check_orphaned_pods(context: &TestContext) -> Result<()> {
     let next = context.apply(&cluster.namespace, &cluster.name, spec(context)).await?;
     next.ready(next.applied, LIMIT).await?;
     let mine = owned_pod_addresses(&next).await?;
-    let check = next.look_once(&mine).await?;
+    let check = next.check_nodes_once(&mine).await?;
     ensure!(check.problems().is_empty(), "the new cluster: {}", check.problems().join("; "));
     let known = check.answered().flat_map(|(_, f, _)| f.view.lines.iter().map(|l| l.id.clone()));
     let met: Vec<String> = known.filter(|id| before.contains(id)).collect();
@@ -240,7 +240,7 @@ async fn delete_namespace(context: &TestContext, name: &str) -> Result<Duration>
         Ok(())
     })
     .await?;
-    context.gone(name)?;
+    context.forget_namespace(name)?;
     Ok(began.elapsed())
 }
 
@@ -249,7 +249,7 @@ async fn check_hung_server(context: &TestContext) -> Result<()> {
     let sandbox = match context.sandbox("stops a server where it stands") {
         Ok(sandbox) => sandbox,
         Err(why) => {
-            context.leave_out("the end of a namespace with a server that hangs", &why);
+            context.skip_part("the end of a namespace with a server that hangs", &why);
             return Ok(());
         }
     };

@@ -49,8 +49,11 @@ async fn run(context: &TestContext) -> Result<()> {
         apply(context, &there, "one")
     )?;
     // In a healthy cluster, each node lists exactly that cluster's nodes, at their correct addresses.
-    let checks =
-        tokio::try_join!(one.whole(3, 1, LIMIT), two.whole(3, 1, LIMIT), namesake.whole(3, 1, LIMIT))?;
+    let checks = tokio::try_join!(
+        one.wait_healthy(3, 1, LIMIT),
+        two.wait_healthy(3, 1, LIMIT),
+        namesake.wait_healthy(3, 1, LIMIT)
+    )?;
     let known: Vec<BTreeSet<String>> = [&checks.0, &checks.1, &checks.2].into_iter().map(ids).collect();
     for (i, mine) in known.iter().enumerate() {
         ensure!(mine.len() == 6, "cluster {i} lists {} ids", mine.len());
@@ -77,7 +80,7 @@ async fn run(context: &TestContext) -> Result<()> {
     match context.sandbox("says which address a Pod gets") {
         Ok(sandbox) => check_address_reuse(context, sandbox, &one, &namesake).await,
         Err(why) => {
-            context.leave_out("isolation with used addresses", &why);
+            context.skip_part("isolation with used addresses", &why);
             Ok(())
         }
     }
@@ -185,7 +188,7 @@ async fn replace_replicas(cluster: &Cluster) -> Result<Vec<(String, IpAddr)>> {
         Ok(())
     })
     .await?;
-    cluster.whole(3, 1, LIMIT).await?;
+    cluster.wait_healthy(3, 1, LIMIT).await?;
     Ok(freed)
 }
 
@@ -206,7 +209,7 @@ async fn check_replication(cluster: &Cluster, check: &ClusterCheck, other: &Clus
     let contains_ip = |all: &BTreeMap<String, SocketAddr>, ip: IpAddr| all.values().any(|at| at.ip() == ip);
     let owner = &cluster.namespace;
     for (at, facts, _) in check.answered() {
-        let from = facts.replication.copies_from.as_ref().and_then(|host| host.parse::<IpAddr>().ok());
+        let from = facts.replication.primary_host.as_ref().and_then(|host| host.parse::<IpAddr>().ok());
         let foreign_source = from.filter(|ip| !contains_ip(&here, *ip));
         ensure!(
             foreign_source.is_none(),

@@ -123,7 +123,7 @@ async fn ensure_search_port(subject: &Subject<'_>) -> Result<()> {
 /// Checks that a planned failover waits until the target replica has finished building its indexes.
 async fn check_failover_waits_for_indexes(subject: &Subject<'_>) -> Result<()> {
     let (cluster, limit) = (&subject.cluster, subject.trial.limit);
-    cluster.whole(2, 1, limit).await?;
+    cluster.wait_healthy(2, 1, limit).await?;
     let primary = cluster.primary_of(0).await?;
     let replica = cluster.replica_of(0, &primary).await?;
     let mut server = Server::of_pod(cluster, &replica).await?;
@@ -137,7 +137,7 @@ async fn check_failover_waits_for_indexes(subject: &Subject<'_>) -> Result<()> {
             .flat_map(|status| &status.waiting)
             .any(|step| step.message.ends_with("to build its search indexes"))
     };
-    cluster.says("the hand-over to wait for the indexes", limit, waits).await?;
+    cluster.wait_for_status("the hand-over to wait for the indexes", limit, waits).await?;
     ensure!(cluster.primary_of(0).await? == primary, "{replica} leads with incomplete indexes");
     server.call(&["FT.BACKFILL"]).await?;
     wait_for_new_primary(cluster, 0, &primary).await?;
@@ -156,7 +156,7 @@ async fn scale_out(subject: &mut Subject<'_>) -> Result<()> {
         cluster.change(spec).await?;
         let primary = eventually("the new shard to have a copy", limit, async || new_primary(cluster).await);
         let mut primary = primary.await?;
-        cluster.says("the status to name the indexes", limit, waits_for_indexes).await?;
+        cluster.wait_for_status("the status to name the indexes", limit, waits_for_indexes).await?;
         let began = Instant::now();
         while began.elapsed() < WATCH_DURATION {
             let owners = cluster.check().await?.shards().iter().filter(|shard| shard.slots > 0).count();
@@ -199,7 +199,9 @@ async fn back_up_and_restore(subject: &Subject<'_>, volume: &BackupStorage) -> R
     let is_refused = |cr: &ValkeyCluster| {
         cr.status.as_ref().is_some_and(|s| s.reason == "RestoreFailed" && s.message.contains("module note"))
     };
-    restored.says("the restore to be refused with the name of the module", *limit, is_refused).await?;
+    restored
+        .wait_for_status("the restore to be refused with the name of the module", *limit, is_refused)
+        .await?;
     restored.change(Modules::Both.in_spec(&spec)).await?;
     subject.trial.wait_until_whole(&restored).await.context("the restore with the module")?;
     subject.notes.ensure_kept(&restored).await.context("the restore")?;

@@ -66,7 +66,7 @@ pub(super) async fn without_keys(trial: &Trial<'_>, version: &str) -> Result<()>
     let load = Load::start(trial.context, &cluster).await?;
     cluster.change(Modules::None.in_spec(&spec)).await?;
     trial.wait_until_whole(&cluster).await?;
-    load.kept(trial.context, "removing an unused module", 2).await?;
+    load.stop_and_check_data(trial.context, "removing an unused module", 2).await?;
     for (pod, address) in cluster.addresses().await? {
         let mut server = Server::at(&cluster, address).await?;
         ensure!(!has_module(&mut server).await?, "{pod} still has the module");

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use crate::external_cluster::{ExternalCluster, WriteCheckerPod};
 use crate::harness::context::TestContext;
-use crate::harness::load::write_load::{Load, never_below};
+use crate::harness::load::write_load::{Load, ensure_redundancy};
 use crate::harness::wait::eventually;
 use crate::scenarios::lifecycle::create;
 use crate::scenarios::scenario::Scenario;
@@ -72,14 +72,14 @@ async fn check_replica_replacement(external_context: &TestContext) -> Result<()>
     })
     .await?;
     load.follow(&cluster).await?;
-    cluster.whole(3, 1, LIMIT).await?;
+    cluster.wait_healthy(3, 1, LIMIT).await?;
     load.flowing().await?;
     let (report, history) = load.end(external_context, "a replica replaced, write checker as a Pod").await?;
     ensure!(report.judged.acked > 0, "the write checker's Pod wrote nothing");
     ensure!(report.mark_ms("loss").is_some(), "the write checker's Pod did not hear of the loss");
     ensure!(report.lost() == 0, "acknowledged writes are lost: {}", report.summary());
     ensure!(!history.by_second().is_empty(), "the nodes were never sampled");
-    never_below(external_context, &history, "the Pod was to serve until it was replaced", 2)?;
+    ensure_redundancy(external_context, &history, "the Pod was to serve until it was replaced", 2)?;
     external_context.say(history.summary());
     Ok(())
 }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::harness::context::TestContext;
 use crate::harness::load::write_load::{GAP, Load};
-use crate::harness::operator::operator_process::{RestartingOperator, with_victim};
+use crate::harness::operator::operator_process::{RestartingOperator, with_killable_operator};
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 use crate::scenarios::scenario::Scenario;
@@ -31,7 +31,7 @@ const IMAGE_ALIAS: &str = "docker.io/valkey/valkey:9.1";
 
 async fn run(context: &TestContext) -> Result<()> {
     let why = "kills an operator that runs beside the cluster, in its network";
-    with_victim(context, why, async |victim| changes(context, victim).await).await
+    with_killable_operator(context, why, async |victim| changes(context, victim).await).await
 }
 
 async fn changes(context: &TestContext, victim: &mut RestartingOperator<'_>) -> Result<()> {
@@ -47,10 +47,10 @@ async fn changes(context: &TestContext, victim: &mut RestartingOperator<'_>) -> 
         let drained = drain(context, &cluster, worker, victim).await;
         context.kubectl(&["uncordon", worker]).await?;
         let killed = drained.with_context(|| format!("drain {round} of {worker}"))?;
-        cluster.whole(3, 1, LIMIT).await?;
+        cluster.wait_healthy(3, 1, LIMIT).await?;
         context.say(format_args!("round {round}: drained {worker}, {killed}"));
     }
-    load.judged(context, "the operator killed in upgrades and drains", 2, GAP).await
+    load.stop_and_check(context, "the operator killed in upgrades and drains", 2, GAP).await
 }
 
 fn spec(image: &str) -> Value {
@@ -60,10 +60,10 @@ fn spec(image: &str) -> Value {
 async fn upgrade(cluster: &Cluster, image: &str, victim: &mut RestartingOperator<'_>) -> Result<String> {
     let began = Instant::now();
     cluster.change(spec(image)).await?;
-    let killed = victim.killed(KILLS, KILL_WINDOW).await?;
+    let killed = victim.kill_repeatedly(KILLS, KILL_WINDOW).await?;
     let result = async {
         cluster.ready(began, LIMIT).await?;
-        cluster.whole(3, 1, LIMIT).await?;
+        cluster.wait_healthy(3, 1, LIMIT).await?;
         let old = cluster.pods().await?.into_iter().find(|(_, pod)| {
             let server = pod.spec.as_ref().and_then(|s| s.containers.first());
             let other = server.is_none_or(|c| c.image.as_deref() != Some(image));
@@ -82,11 +82,12 @@ async fn drain(
     victim: &mut RestartingOperator<'_>,
 ) -> Result<String> {
     let arguments = ["drain", worker, "--ignore-daemonsets", "--timeout=170s"];
-    let (drained, killed) = tokio::join!(context.kubectl(&arguments), victim.killed(KILLS, KILL_WINDOW));
+    let (drained, killed) =
+        tokio::join!(context.kubectl(&arguments), victim.kill_repeatedly(KILLS, KILL_WINDOW));
     let killed = killed?;
     let result = async {
         drained?;
-        cluster.whole(3, 1, LIMIT).await?;
+        cluster.wait_healthy(3, 1, LIMIT).await?;
         eventually("the worker to be empty", LIMIT, async || {
             let left = cluster.workers().await?.into_values().filter(|w| w == worker).count();
             ensure!(left == 0, "{left} Pods are still on {worker}");

@@ -8,7 +8,7 @@ use futures::FutureExt;
 use serde_json::json;
 
 use crate::harness::context::TestContext;
-use crate::harness::operator::operator_process::{RestartingOperator, with_victim};
+use crate::harness::operator::operator_process::{RestartingOperator, with_killable_operator};
 use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
@@ -25,15 +25,15 @@ const LIMIT: Duration = Duration::from_mins(2);
 
 async fn run(context: &TestContext) -> Result<()> {
     let why = "kills an operator that runs beside the cluster, in its network";
-    with_victim(context, why, async |victim| create_clusters(context, victim).await).await
+    with_killable_operator(context, why, async |victim| create_clusters(context, victim).await).await
 }
 
 async fn create_clusters(context: &TestContext, victim: &mut RestartingOperator<'_>) -> Result<()> {
     for round in 0..context.times(1, 20) {
         let cluster = context.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
-        let killed = victim.killed(KILLS, KILL_WINDOW).await?;
+        let killed = victim.kill_repeatedly(KILLS, KILL_WINDOW).await?;
         let ready = cluster.ready(cluster.applied, LIMIT).await.with_context(|| killed.clone())?;
-        cluster.whole(3, 1, LIMIT).await.with_context(|| killed.clone())?;
+        cluster.wait_healthy(3, 1, LIMIT).await.with_context(|| killed.clone())?;
         let pods = cluster.pods().await?.len();
         ensure!(pods == 6, "{pods} Pods, {killed}");
         context.say(format_args!("round {round}: {killed}, Ready after {:.1} s", ready.as_secs_f64()));

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::harness::context::TestContext;
 use crate::harness::load::test_data::{count_keys, write_keys};
 use crate::harness::load::write_load::Load;
-use crate::harness::operator::operator_process::{RestartingOperator, with_victim};
+use crate::harness::operator::operator_process::{RestartingOperator, with_killable_operator};
 use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::scaling::migration_interrupted;
 use crate::scenarios::scaling::migration_interrupted::End;
@@ -35,7 +35,7 @@ const IN_FLIGHT: u64 = 12;
 
 async fn run(context: &TestContext) -> Result<()> {
     let why = "kills an operator that runs beside the cluster, and processes on workers";
-    with_victim(context, why, async |victim| changes(context, victim).await).await
+    with_killable_operator(context, why, async |victim| changes(context, victim).await).await
 }
 
 async fn changes(context: &TestContext, victim: &mut RestartingOperator<'_>) -> Result<()> {
@@ -45,7 +45,7 @@ async fn changes(context: &TestContext, victim: &mut RestartingOperator<'_>) -> 
         let shards = if round % 2 == 0 { 4 } else { 3 };
         let load = Load::start(context, &filled.cluster).await?;
         kubectl_scale(context, &filled.cluster, shards).await?;
-        let killed = victim.killed(1, KILL_WINDOW).await?;
+        let killed = victim.kill_repeatedly(1, KILL_WINDOW).await?;
         filled
             .verify_scaled(context, load, shards, (&format!("to {shards} shards, the operator {killed}"), 0))
             .await?;
@@ -82,7 +82,7 @@ impl FilledCluster {
         for (end, what) in [(End::Source, "a source killed"), (End::Target, "the target killed")] {
             // Start from three shards, whatever the previous rounds have left.
             kubectl_scale(context, cluster, 3).await?;
-            cluster.whole(3, 1, LIMIT).await?;
+            cluster.wait_healthy(3, 1, LIMIT).await?;
             cluster.ready(Instant::now(), LIMIT).await?;
             let load = Load::start(context, cluster).await?;
             kubectl_scale(context, cluster, 4).await?;
@@ -103,7 +103,7 @@ impl FilledCluster {
         (what, may_lose): (&str, u64),
     ) -> Result<()> {
         let (cluster, began) = (&self.cluster, Instant::now());
-        cluster.whole(usize::from(shards), 1, LIMIT).await.with_context(|| what.to_owned())?;
+        cluster.wait_healthy(usize::from(shards), 1, LIMIT).await.with_context(|| what.to_owned())?;
         load.follow(cluster).await?;
         load.flowing().await?;
         cluster.ready(began, LIMIT).await.with_context(|| what.to_owned())?;

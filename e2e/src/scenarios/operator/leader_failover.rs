@@ -26,7 +26,7 @@ const MAX_TAKEOVER_TIME: Duration = Duration::from_secs(20);
 const LIMIT: Duration = Duration::from_mins(2);
 
 async fn run(context: &TestContext) -> Result<()> {
-    context.own_operator("removes the leading operator").await?;
+    context.require_dedicated_operator("removes the leading operator").await?;
     let leader = operator_install::leader_pod(&context.client).await?;
     let cluster = context.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
     eventually("the first Pod", LIMIT, async || {
@@ -39,7 +39,7 @@ async fn run(context: &TestContext) -> Result<()> {
     pods.delete(&leader, &DeleteParams::default().grace_period(0)).await?;
     let initial_pods = cluster.uids().await?;
     let ready = cluster.ready(lost, LIMIT).await?;
-    cluster.whole(3, 1, LIMIT).await?;
+    cluster.wait_healthy(3, 1, LIMIT).await?;
     let now = cluster.uids().await?;
     ensure!(now.len() == 6, "there are {} Pods", now.len());
     ensure!(initial_pods.is_subset(&now), "Pods of the first operator were replaced by the second");

@@ -30,7 +30,7 @@ const NODE_TIMEOUT: &str = "2000";
 const ELECTION_GAP: Duration = Duration::from_secs(5);
 
 async fn run(context: &TestContext) -> Result<()> {
-    context.own_operator("stops the operator").await?;
+    context.require_dedicated_operator("stops the operator").await?;
     evict_primary(context, "docker.io/valkey/valkey:9.1.2", 1).await?;
     if context.suite == Suite::Full {
         evict_primary(context, "docker.io/valkey/valkey:8.1.1", 3).await?;
@@ -60,7 +60,7 @@ async fn evict_primary(context: &TestContext, image: &str, shards: usize) -> Res
     load.flowing().await?;
     operator_install::scale_operator(&context.client, 2).await?;
     let gone = result?;
-    cluster.whole(shards, 1, LIMIT).await?;
+    cluster.wait_healthy(shards, 1, LIMIT).await?;
     let what = format!("{image} without an operator, gone after {:.1} s", gone.as_secs_f64());
     let (report, _) = load.end(context, &what).await?;
     let gap = report.longest_gap();

@@ -48,7 +48,7 @@ const NEW_PERMISSION: &str = "client|kill";
 async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.sandbox("replaces the operator, with whatever else it looks after")?;
     upgrade_from_simulated_release(context, sandbox).await.context("what an earlier build may have left")?;
-    for earlier in previous_release::taken_over_in(context.suite) {
+    for earlier in previous_release::upgrade_sources(context.suite) {
         let what = format!("the upgrade from {:.8}", earlier.commit);
         let program = previous_release::earlier_program(&earlier, None, &context.progress);
         let Some(program) = context.unless_skipped(&what, program)? else { continue };
@@ -82,7 +82,7 @@ async fn upgrade_from_simulated_release(context: &TestContext, sandbox: &Sandbox
         "replaced twice within {:.1} s: the same six Pods, and nothing is left of what an earlier one wrote",
         began.elapsed().as_secs_f64()
     ));
-    load.judged(context, "operator replaced", 2, GAP).await
+    load.stop_and_check(context, "operator replaced", 2, GAP).await
 }
 
 /// Creates a cluster with an old release, then starts the current version. The Pods must stay the same,
@@ -113,11 +113,11 @@ async fn upgrade_from_release(
         .say(format_args!("taken over from an earlier build within {:.1} s", began.elapsed().as_secs_f64()));
     let began = Instant::now();
     kubectl_scale(context, &cluster, 4).await?;
-    cluster.whole(4, 1, LIMIT).await?;
+    cluster.wait_healthy(4, 1, LIMIT).await?;
     cluster.ready(began, LIMIT).await?;
     check_even_slots(&cluster, 4).await?;
     load.follow(&cluster).await?;
-    load.judged(context, "taken over from an earlier build, and a shard more", 2, GAP).await
+    load.stop_and_check(context, "taken over from an earlier build, and a shard more", 2, GAP).await
 }
 
 /// Fills a cache created by an old release, then starts the current version. The nodes must get the
@@ -165,7 +165,7 @@ async fn ensure_same_pods(cluster: &Cluster, before: &BTreeSet<String>, began: I
     // Bump the generation, so that `Ready` comes from the new operator and not the old one.
     patch(cluster, json!({ "spec": { "config": { "acllog-max-len": "129" } } })).await?;
     cluster.ready(began, LIMIT).await?;
-    cluster.whole(3, 1, LIMIT).await?;
+    cluster.wait_healthy(3, 1, LIMIT).await?;
     check_scale_selector(cluster, 3).await?;
     let after = cluster.uids().await?;
     ensure!(after == *before, "Pods were replaced: {before:?} became {after:?}");

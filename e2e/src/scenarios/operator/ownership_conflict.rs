@@ -31,7 +31,7 @@ async fn run(context: &TestContext) -> Result<()> {
     match context.sandbox("has a Pod of an image that only the sandbox has") {
         Ok(_) => pod(context).await.context("a Pod of another manager"),
         Err(why) => {
-            context.leave_out("foreign Pod", &why);
+            context.skip_part("foreign Pod", &why);
             Ok(())
         }
     }
@@ -46,7 +46,7 @@ async fn ensure_blocked(cluster: &Cluster, words: &str) -> Result<()> {
     let foreign = |cr: &valkey_cluster_operator::api::ValkeyCluster| {
         cr.status.as_ref().is_some_and(|s| s.reason == REASON && s.message.contains(words))
     };
-    cluster.says("the status to name the other manager", LIMIT, foreign).await?;
+    cluster.wait_for_status("the status to name the other manager", LIMIT, foreign).await?;
     ensure!(cluster.pods().await?.is_empty(), "Pods were created");
     Ok(())
 }
@@ -119,7 +119,7 @@ async fn pod(context: &TestContext) -> Result<()> {
     let created = api.create(&PostParams::default(), &serde_json::from_value(object)?).await?;
     let cluster = context.apply(&namespace, "demo", json!({ "shards": 3 })).await?;
     let took = cluster.ready(cluster.applied, LIMIT).await?;
-    cluster.whole(3, 0, LIMIT).await?;
+    cluster.wait_healthy(3, 0, LIMIT).await?;
     ensure!(api.get("valkey-demo-0-0").await?.uid() == created.uid(), "the foreign Pod was replaced");
     let pods = cluster.pods().await?;
     let names: Vec<&String> = pods.keys().collect();

@@ -35,7 +35,7 @@ pub(super) async fn check_forecasts(context: &TestContext, plugin: &Plugin, clus
     let mut spec = json!({ "shards": 3, "replicas": 1 });
     for (change, shards, replicas) in CHANGES.into_iter().take(context.times(4, CHANGES.len())) {
         if change.contains("tls") && cluster.pki.is_none() {
-            cluster.certify().await?;
+            cluster.enable_tls().await?;
         }
         let began = Instant::now();
         let applying = forecast_and_apply(plugin, &cluster, &mut spec, change, (shards, replicas));
@@ -82,7 +82,7 @@ async fn forecast_and_apply(
     cluster.change(spec.clone()).await?;
     plugin.run(&["status", "demo", "--until", "Ready"])?;
     let members = usize::from(shards) * usize::from(1 + replicas);
-    cluster.whole(shards.into(), replicas.into(), LIMIT).await?;
+    cluster.wait_healthy(shards.into(), replicas.into(), LIMIT).await?;
     let now = eventually("the former Pods to be gone", LIMIT, async || {
         let now = cluster.uids().await?;
         ensure!(now.len() == members, "{} Pods", now.len());

@@ -47,7 +47,7 @@ async fn run(context: &TestContext) -> Result<()> {
     }
     let _cordon = Change::Drain.make(context, &cluster).await?;
     ensure_images(&cluster, [NEW, OLD, OLD]).await.context("after a drain")?;
-    load.kept(context, "a canary, its rollback and a drain", 2).await?;
+    load.stop_and_check_data(context, "a canary, its rollback and a drain", 2).await?;
 
     lose_shard(context, &cluster, 2).await?;
     ensure_images(&cluster, [NEW, OLD, OLD]).await.context("after the loss of a shard")?;

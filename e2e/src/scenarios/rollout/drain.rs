@@ -44,7 +44,7 @@ async fn run(context: &TestContext) -> Result<()> {
         if let Err(error) = drained {
             broken.push(format!("{worker}: {error:#}"));
         }
-        cluster.whole(3, 1, LIMIT).await?;
+        cluster.wait_healthy(3, 1, LIMIT).await?;
     }
     ensure!(broken.is_empty(), "{}", broken.join("; "));
     let both = drain_two_workers(context, &cluster, &workers).await;
@@ -60,7 +60,7 @@ async fn drain_two_workers(context: &TestContext, cluster: &Cluster, all: &[Stri
     let [first, second, rest @ ..] = all else { bail!("fewer than two workers") };
     ensure!(!rest.is_empty(), "no worker would be left");
     let load = Load::start(context, cluster).await?;
-    let failovers = Failovers::so_far(cluster).await?;
+    let failovers = Failovers::snapshot(cluster).await?;
     let began = Instant::now();
     // Cordon both first. Otherwise a replacement could land on the other worker after its drain has
     // listed the Pods to evict.
@@ -72,7 +72,7 @@ async fn drain_two_workers(context: &TestContext, cluster: &Cluster, all: &[Stri
     one?;
     other?;
     let drained = began.elapsed();
-    cluster.whole(3, 1, LIMIT).await?;
+    cluster.wait_healthy(3, 1, LIMIT).await?;
     let on = cluster.workers().await?;
     ensure!(on.values().all(|w| rest.contains(w)), "Pods are still on a drained worker: {on:?}");
     context.say(format_args!(
@@ -80,18 +80,18 @@ async fn drain_two_workers(context: &TestContext, cluster: &Cluster, all: &[Stri
         drained.as_secs_f64()
     ));
     failovers.ensure_planned(context).await?;
-    load.judged(context, "two workers drained at once", 2, GAP).await
+    load.stop_and_check(context, "two workers drained at once", 2, GAP).await
 }
 
 async fn drain(context: &TestContext, cluster: &Cluster, worker: &str, all: &[String]) -> Result<()> {
     let load = Load::start(context, cluster).await?;
     let here = cluster.workers().await?.into_values().filter(|w| w == worker).count();
-    let failovers = Failovers::so_far(cluster).await?;
+    let failovers = Failovers::snapshot(cluster).await?;
     load.mark(worker);
     let began = Instant::now();
     context.kubectl(&["drain", worker, "--ignore-daemonsets", "--timeout=170s"]).await?;
     let drained = began.elapsed();
-    cluster.whole(3, 1, LIMIT).await?;
+    cluster.wait_healthy(3, 1, LIMIT).await?;
     let open: Vec<&String> = all.iter().filter(|w| *w != worker).collect();
     let even = eventually(
         "primaries to be even over the open workers",
@@ -112,7 +112,7 @@ async fn drain(context: &TestContext, cluster: &Cluster, worker: &str, all: &[St
         even.as_secs_f64()
     ));
     failovers.ensure_planned(context).await?;
-    load.judged(context, &format!("drain {worker}"), 2, GAP).await
+    load.stop_and_check(context, &format!("drain {worker}"), 2, GAP).await
 }
 
 /// Returns the number of primaries on each of these workers.

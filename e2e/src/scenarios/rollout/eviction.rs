@@ -51,7 +51,7 @@ async fn lose_primary(
     let primary = cluster.primary_of(0).await?;
     let uid = cluster.pods().await?.get(&primary).and_then(ResourceExt::uid).context("no such Pod")?;
     let what = format!("{shards}x{replicas} primary {}", if evict { "evicted" } else { "deleted" });
-    let failovers = Failovers::so_far(cluster).await?;
+    let failovers = Failovers::snapshot(cluster).await?;
     load.mark(&what);
     let began = Instant::now();
     if evict {
@@ -71,11 +71,11 @@ async fn lose_primary(
         Ok(began.elapsed())
     })
     .await?;
-    cluster.whole(shards, replicas, LIMIT).await?;
+    cluster.wait_healthy(shards, replicas, LIMIT).await?;
     cluster.ready(began, LIMIT).await?;
     context.say(format_args!("{what}: gone after {:.1} s", gone.as_secs_f64()));
     let pods = cluster.addresses().await?.len();
     ensure!(pods == shards * (replicas + 1), "{pods} Pods for {shards}x{replicas}");
     failovers.ensure_planned(context).await?;
-    load.judged(context, &what, replicas + 1, GAP).await
+    load.stop_and_check(context, &what, replicas + 1, GAP).await
 }

@@ -57,10 +57,10 @@ async fn drain_without_capacity(context: &TestContext) -> Result<()> {
     quota::remove_limit(context, &cluster.namespace).await?;
     let members = format!("--pod-selector={}={}", labels::CLUSTER, cluster.name);
     context.kubectl(&["drain", &worker, &members, "--timeout=120s"]).await?;
-    cluster.whole(2, 0, LIMIT).await?;
+    cluster.wait_healthy(2, 0, LIMIT).await?;
     cluster.ready(Instant::now(), LIMIT).await?;
     cordon.repair()?;
-    load.kept(context, "a drain that had to wait", 1).await.map(drop)
+    load.stop_and_check_data(context, "a drain that had to wait", 1).await.map(drop)
 }
 
 /// Pauses a cluster while one shard has a replacement Pod, then tries to evict both copies of the other
@@ -89,13 +89,13 @@ async fn pause_during_upgrade(context: &TestContext) -> Result<()> {
     quota::remove_limit(context, &cluster.namespace).await?;
     patch(&cluster, json!({ "spec": { "paused": false } })).await?;
     cluster.ready(Instant::now(), LIMIT).await?;
-    cluster.whole(2, 1, LIMIT).await.map(drop)
+    cluster.wait_healthy(2, 1, LIMIT).await.map(drop)
 }
 
 async fn wait_for_advice(cluster: &Cluster, advice: &str) -> Result<()> {
     let advises =
         |cr: &ValkeyCluster| condition(cr, "DrainBlocked").is_some_and(|c| c.message.contains(advice));
-    cluster.says(&format!("the advice to {advice}"), LIMIT, advises).await.map(drop)
+    cluster.wait_for_status(&format!("the advice to {advice}"), LIMIT, advises).await.map(drop)
 }
 
 async fn ensure_refused(cluster: &Cluster, pod: &str) -> Result<()> {

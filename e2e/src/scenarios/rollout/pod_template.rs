@@ -42,11 +42,11 @@ async fn run(context: &TestContext) -> Result<()> {
     check_container_change(context, &cluster).await?;
     load.follow(&cluster).await?;
     handed_over(context, &cluster).await?;
-    load.judged(context, "changes of the template, and a hand-over on request", 2, GAP).await?;
+    load.stop_and_check(context, "changes of the template, and a hand-over on request", 2, GAP).await?;
     match context.sandbox("it labels workers with zones") {
         Ok(_) => in_zones(context).await,
         Err(why) => {
-            context.leave_out("pinned zones", &why);
+            context.skip_part("pinned zones", &why);
             Ok(())
         }
     }
@@ -125,7 +125,7 @@ async fn check_container_change(context: &TestContext, cluster: &Cluster) -> Res
     let (before, began) = (cluster.uids().await?, Instant::now());
     cluster.change(spec(LARGE, "red")).await?;
     cluster.ready(began, LIMIT).await?;
-    cluster.whole(3, 1, LIMIT).await?;
+    cluster.wait_healthy(3, 1, LIMIT).await?;
     wait_for_spec(context, cluster, LARGE, "red").await?;
     check_maxmemory(cluster, 2 << 30).await?;
     ensure!(cluster.uids().await?.is_disjoint(&before), "a Pod of before is left");
@@ -152,7 +152,7 @@ pub(crate) async fn handed_over(context: &TestContext, cluster: &Cluster) -> Res
     .await?;
     context.say(format_args!("handed over on request: {:.1} s", began.elapsed().as_secs_f64()));
     cluster
-        .says("the status to say that it was done", LIMIT, |cr| {
+        .wait_for_status("the status to say that it was done", LIMIT, |cr| {
             let hand_over = cr.status.as_ref().and_then(|s| s.hand_over.as_ref());
             hand_over.is_some_and(|h| h.request == replica && h.state == HandOverState::Done)
         })
@@ -191,7 +191,7 @@ async fn check_zone_pinning(context: &TestContext, zones: &[String]) -> Result<(
         Ok(())
     })
     .await?;
-    cluster.whole(3, 1, LIMIT).await?;
+    cluster.wait_healthy(3, 1, LIMIT).await?;
     cluster.ready(began, LIMIT).await?;
     ensure_pinned_zones(&cluster, zones).await?;
     context.say(format_args!("copies pinned to {} zones, and {gone} replaced in its own", zones.len()));

@@ -65,12 +65,12 @@ async fn run(context: &TestContext) -> Result<()> {
     let began = Instant::now();
     cluster.change(spec(TO)).await?;
     cluster.ready(began, LIMIT).await?;
-    cluster.whole(3, 2, LIMIT).await?;
+    cluster.wait_healthy(3, 2, LIMIT).await?;
     check_spread(&cluster).await?;
     context.say(format_args!("upgrade of 3x2 on three workers: {:.1} s", began.elapsed().as_secs_f64()));
     if let Err(why) = context.sandbox("it empties a worker, with whatever else runs there") {
-        context.leave_out("a worker without a spare", &why);
-        return load.judged(context, "spread", 3, GAP).await;
+        context.skip_part("a worker without a spare", &why);
+        return load.stop_and_check(context, "spread", 3, GAP).await;
     }
     let Some(worker) = workers.first() else { return Ok(()) };
     load.mark("a worker is to be emptied, and there is no spare");
@@ -80,9 +80,9 @@ async fn run(context: &TestContext) -> Result<()> {
     context.kubectl(&["uncordon", worker]).await?;
     emptied?;
     cluster.ready(uncordoned_at, LIMIT).await?;
-    cluster.whole(3, 2, LIMIT).await?;
+    cluster.wait_healthy(3, 2, LIMIT).await?;
     check_spread(&cluster).await?;
-    load.judged(context, "spread", 3, GAP).await?;
+    load.stop_and_check(context, "spread", 3, GAP).await?;
     drain_without_spare(context, &cluster, worker).await.context("drained without a spare worker")
 }
 
@@ -100,7 +100,9 @@ async fn check_unsatisfiable_constraints(context: &TestContext, cluster: &Cluste
         let is_reported = |cr: &ValkeyCluster| {
             cr.status.as_ref().is_some_and(|s| s.reason == "NoWorker" && s.message.contains(words))
         };
-        cluster.says("the status to name the field", context.bound(REPORT_TIMEOUT), is_reported).await?;
+        cluster
+            .wait_for_status("the status to name the field", context.bound(REPORT_TIMEOUT), is_reported)
+            .await?;
     }
     let corrected = Instant::now();
     cluster.change(spec(FROM)).await?;
@@ -129,7 +131,7 @@ async fn drain_without_spare(context: &TestContext, cluster: &Cluster, worker: &
     context.kubectl(&["uncordon", worker]).await?;
     let took = result?;
     cluster.ready(uncordoned_at, LIMIT).await?;
-    cluster.whole(3, 2, LIMIT).await?;
+    cluster.wait_healthy(3, 2, LIMIT).await?;
     check_spread(cluster).await?;
     context.say(format_args!(
         "no spare worker: kubectl drain ended after {:.1} s, whole again {:.1} s after the worker was opened",
@@ -137,7 +139,7 @@ async fn drain_without_spare(context: &TestContext, cluster: &Cluster, worker: &
         uncordoned_at.elapsed().as_secs_f64()
     ));
     load.follow(cluster).await?;
-    load.judged(context, "drained without a spare worker", 2, GAP).await
+    load.stop_and_check(context, "drained without a spare worker", 2, GAP).await
 }
 
 /// Checks that the worker is empty, every shard is missing a copy, and the status reports that the
@@ -149,7 +151,10 @@ async fn ensure_under_replicated(cluster: &Cluster, worker: &str) -> Result<()> 
     let is_reported = |cr: &ValkeyCluster| {
         cr.status.as_ref().is_some_and(|s| s.ready_shards == 0 && is_unschedulable(&s.reason))
     };
-    cluster.says("the status to say that successors have no place", LIMIT, is_reported).await.map(drop)
+    cluster
+        .wait_for_status("the status to say that successors have no place", LIMIT, is_reported)
+        .await
+        .map(drop)
 }
 
 /// Checks that primaries move off the cordoned worker, its Pods stay, and the status asks for another
@@ -159,7 +164,7 @@ async fn check_cordon_without_spare(context: &TestContext, cluster: &Cluster, wo
         cr.status.as_ref().is_some_and(|s| s.reason == "NoWorker" && s.message.contains("node.spread.shard"))
     };
     let reported_after =
-        cluster.says("the status to say that a worker is missing", LIMIT, is_reported).await?;
+        cluster.wait_for_status("the status to say that a worker is missing", LIMIT, is_reported).await?;
     let moved = eventually("the primaries to leave the worker", LIMIT, async || {
         let on = cluster.workers().await?;
         for shard in 0..3 {

@@ -60,7 +60,7 @@ async fn check_removal_candidate(context: &TestContext, cluster: &Cluster) -> Re
     let tainted = taint_worker(context, worker, CANDIDATE).await?;
     let began = Instant::now();
     kubectl_scale(context, cluster, 3).await?;
-    cluster.whole(3, 1, LIMIT).await?;
+    cluster.wait_healthy(3, 1, LIMIT).await?;
     cluster.ready(began, LIMIT).await?;
     let after = by_worker(context, cluster).await?;
     ensure!(after.get(worker) == Some(before), "{worker} had {before:?} and has {after:?}");
@@ -86,10 +86,10 @@ async fn check_removal(context: &TestContext, cluster: &Cluster) -> Result<()> {
     })
     .await?;
     context.say(format_args!("{worker} was emptied {:.1} s after the taint", began.elapsed().as_secs_f64()));
-    cluster.whole(3, 1, LIMIT).await?;
+    cluster.wait_healthy(3, 1, LIMIT).await?;
     cluster.ready(began, LIMIT).await?;
     tainted.repair()?;
-    load.judged(context, "a worker that an autoscaler removes", 2, GAP).await
+    load.stop_and_check(context, "a worker that an autoscaler removes", 2, GAP).await
 }
 
 /// Removes the taint as soon as the first replacement exists. Members that have no replacement yet must
@@ -115,13 +115,13 @@ async fn check_cancelled_removal(context: &TestContext, cluster: &Cluster) -> Re
         Ok(())
     })
     .await?;
-    cluster.whole(3, 1, LIMIT).await?;
+    cluster.wait_healthy(3, 1, LIMIT).await?;
     cluster.ready(began, LIMIT).await?;
     let stayed = pods(cluster).await?.intersection(here).count();
     // Shards move one at a time, and some may already have moved when the taint is removed.
     ensure!(stayed > 0, "all {} members have left {worker}, which stays after all", here.len());
     context.say(format_args!("{worker} stays after all: {stayed} of its {} members never left", here.len()));
-    load.judged(context, "a worker that stays after all", 2, GAP).await
+    load.stop_and_check(context, "a worker that stays after all", 2, GAP).await
 }
 
 /// Powers off a worker and taints it out of service. Unlike unresponsiveness, the taint proves that its
@@ -139,7 +139,7 @@ async fn check_out_of_service(context: &TestContext, sandbox: &Sandbox, cluster:
     ensure!(after.whole <= context.bound(MAX_RECOVERY_TIME), "it took {:?} until all was whole", after.whole);
     faults.into_iter().try_for_each(FaultGuard::repair)?;
     wait_for_worker(context, &worker).await?;
-    cluster.whole(3, 1, LIMIT).await.context("after its return")?;
+    cluster.wait_healthy(3, 1, LIMIT).await.context("after its return")?;
     cluster.ready(Instant::now(), LIMIT).await.map(drop)
 }
 

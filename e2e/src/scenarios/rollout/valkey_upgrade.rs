@@ -105,12 +105,12 @@ async fn upgrade(
     let load = Load::start(context, &cluster).await?;
     for path in paths {
         let what = format!("{shards}x{replicas} {} to {}, {max_disrupted} at a time", path.from, path.to);
-        let failovers = Failovers::so_far(&cluster).await?;
+        let failovers = Failovers::snapshot(&cluster).await?;
         load.mark(&what);
         let began = Instant::now();
         cluster.change(spec(size, max_disrupted, path.to)).await?;
         let took = cluster.ready(began, LIMIT).await?;
-        cluster.whole(shards, replicas, LIMIT).await?;
+        cluster.wait_healthy(shards, replicas, LIMIT).await?;
         failovers.ensure_planned(context).await?;
         check_disruption_budgets(context, &cluster, size).await?;
         for (name, pod) in
@@ -122,7 +122,7 @@ async fn upgrade(
         context.say(format_args!("{what}: {:.1} s", took.as_secs_f64()));
     }
     let what = format!("upgrade {shards}x{replicas}, {max_disrupted} at a time");
-    Ok(load.kept(context, &what, replicas + 1).await?.longest_gap())
+    Ok(load.stop_and_check_data(context, &what, replicas + 1).await?.longest_gap())
 }
 
 /// Checks that after the upgrade, each shard's disruption budget allows one eviction, or none if it has
@@ -154,23 +154,23 @@ async fn bad_image(context: &TestContext) -> Result<()> {
     let is_reported = |s: &valkey_cluster_operator::api::ValkeyCluster| {
         s.status.as_ref().is_some_and(|s| s.reason.contains("Image") && s.message.contains("cannot start"))
     };
-    let reported_after = cluster.says("the image to be named", LIMIT, is_reported).await?;
+    let reported_after = cluster.wait_for_status("the image to be named", LIMIT, is_reported).await?;
     let pods = cluster.pods().await?.len();
     ensure!(pods == 7, "{pods} Pods: one successor may wait for its image, and all others stay");
     match context.sandbox("it needs an image without a shell") {
         Ok(_) => no_shell(context, &cluster).await?,
-        Err(why) => context.leave_out("an image whose containers cannot be started", &why),
+        Err(why) => context.skip_part("an image whose containers cannot be started", &why),
     }
     let began = Instant::now();
     cluster.change(spec((3, 1), 1, SAME_VERSION.from)).await?;
     cluster.ready(began, LIMIT).await?;
-    cluster.whole(3, 1, LIMIT).await?;
+    cluster.wait_healthy(3, 1, LIMIT).await?;
     context.say(format_args!(
         "wrong image: named after {:.1} s, taken back in {:.1} s",
         reported_after.as_secs_f64(),
         began.elapsed().as_secs_f64()
     ));
-    load.judged(context, "wrong image", 2, GAP).await
+    load.stop_and_check(context, "wrong image", 2, GAP).await
 }
 
 /// Checks that servers do not start from an image that has no shell for the preStop hook. Only one
@@ -183,7 +183,8 @@ async fn no_shell(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let is_reported = |s: &valkey_cluster_operator::api::ValkeyCluster| {
         s.status.as_ref().is_some_and(|s| s.reason == "CrashLoop" && mentions_shell(&s.message))
     };
-    let reported_after = cluster.says("that the container does not start", LIMIT, is_reported).await?;
+    let reported_after =
+        cluster.wait_for_status("that the container does not start", LIMIT, is_reported).await?;
     let mut seen = cluster.uids().await?;
     while began.elapsed() < WATCH_DURATION || seen.difference(&before).count() < 2 {
         ensure!(began.elapsed() < LIMIT, "the Pod that failed is not followed by another");
@@ -221,9 +222,9 @@ async fn check_downgrade(context: &TestContext) -> Result<()> {
             let conditions = cr.status.as_ref().map(|s| s.conditions.as_slice()).unwrap_or_default();
             conditions.iter().any(|c| c.type_ == "KnownFault" && c.message.contains(image))
         };
-        cluster.says("the fault between the two versions to be named", LIMIT, warned).await?;
+        cluster.wait_for_status("the fault between the two versions to be named", LIMIT, warned).await?;
         cluster.ready(began, LIMIT).await?;
-        cluster.whole(1, 1, LIMIT).await?;
+        cluster.wait_healthy(1, 1, LIMIT).await?;
         context.say(format_args!("to {image}: {:.1} s", began.elapsed().as_secs_f64()));
     }
     let mut primary = Server::primary(&cluster, 0).await?;
@@ -233,15 +234,15 @@ async fn check_downgrade(context: &TestContext) -> Result<()> {
     let is_reported = |s: &valkey_cluster_operator::api::ValkeyCluster| {
         s.status.as_ref().is_some_and(|s| s.reason == "NoWayBack" && s.message.contains("HEXPIRE"))
     };
-    let reported_after = cluster.says("that there is no way back", LIMIT, is_reported).await?;
+    let reported_after = cluster.wait_for_status("that there is no way back", LIMIT, is_reported).await?;
     let began = Instant::now();
     cluster.change(spec(size, 1, new)).await?;
     cluster.ready(began, LIMIT).await?;
-    cluster.whole(1, 1, LIMIT).await?;
+    cluster.wait_healthy(1, 1, LIMIT).await?;
     context.say(format_args!(
         "no way back: said after {:.1} s, ahead again in {:.1} s",
         reported_after.as_secs_f64(),
         began.elapsed().as_secs_f64()
     ));
-    load.judged(context, "there and back", 2, GAP).await
+    load.stop_and_check(context, "there and back", 2, GAP).await
 }

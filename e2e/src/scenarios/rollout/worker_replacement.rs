@@ -70,7 +70,7 @@ async fn replace_worker(
     let removed = began.elapsed();
     ensure!(members_on(&cluster, old.0).await? == 0, "members are still on {}", old.0);
     load.flowing().await?;
-    cluster.whole(3, 1, LIMIT).await?;
+    cluster.wait_healthy(3, 1, LIMIT).await?;
     cluster.ready(began, LIMIT).await?;
     let moved = members_on(&cluster, new.0).await?;
     ensure!(moved > 0, "the new worker got no member");
@@ -80,7 +80,7 @@ async fn replace_worker(
         removed.as_secs_f64(),
         new.0
     ));
-    load.judged(context, "worker upgrade", 2, GAP).await
+    load.stop_and_check(context, "worker upgrade", 2, GAP).await
 }
 
 /// Returns the number of members on a worker.

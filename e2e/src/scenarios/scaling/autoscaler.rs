@@ -136,7 +136,7 @@ async fn settled(
     shards: u16,
     began: Instant,
 ) -> Result<()> {
-    cluster.whole(usize::from(shards), 1, LIMIT).await?;
+    cluster.wait_healthy(usize::from(shards), 1, LIMIT).await?;
     load.follow(cluster).await?;
     load.flowing().await?;
     cluster.ready(began, LIMIT).await?;

@@ -66,7 +66,7 @@ fn spec(shards: u16, purge: bool, image: Option<&str>) -> Value {
 /// Checks that the keys are gone and the cluster has the desired size.
 async fn ensure_purged(context: &TestContext, cluster: &Cluster, shards: u16, began: Instant) -> Result<()> {
     let ready = cluster.ready(began, LIMIT).await?.as_secs_f64();
-    cluster.whole(usize::from(shards), 1, LIMIT).await?;
+    cluster.wait_healthy(usize::from(shards), 1, LIMIT).await?;
     check_even_slots(cluster, shards).await?;
     check_scale_selector(cluster, shards).await?;
     let left = count_keys(cluster).await?;
@@ -85,7 +85,7 @@ async fn check_pod_loss_keeps_keys(context: &TestContext, cluster: &Cluster) -> 
         Ok(())
     })
     .await?;
-    cluster.whole(3, 1, LIMIT).await?;
+    cluster.wait_healthy(3, 1, LIMIT).await?;
     cluster.ready(Instant::now(), LIMIT).await?;
     let after = count_keys(cluster).await?;
     ensure!(after == before, "{before} keys before a primary was deleted, {after} after it");
@@ -97,7 +97,7 @@ async fn check_pod_loss_keeps_keys(context: &TestContext, cluster: &Cluster) -> 
 async fn check_without_purge(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let before = count_keys(cluster).await?;
     cluster.change(spec(2, false, Some(OTHER_IMAGE))).await?;
-    cluster.whole(2, 1, LIMIT).await?;
+    cluster.wait_healthy(2, 1, LIMIT).await?;
     cluster.ready(Instant::now(), LIMIT).await?;
     let after = count_keys(cluster).await?;
     ensure!(after == before, "without the flag {before} keys became {after}");

@@ -38,7 +38,7 @@ async fn run(context: &TestContext) -> Result<()> {
     check_low_memory_limit(&cluster).await?;
     cluster.change(spec(2, SMALL)).await?;
     let generation = cluster.get().await?.metadata.generation;
-    cluster.says("the status to say that it would not fit", LIMIT, is_rejected).await?;
+    cluster.wait_for_status("the status to say that it would not fit", LIMIT, is_rejected).await?;
     tokio::time::sleep(WATCH_DURATION).await;
     let cr = cluster.get().await?;
     ensure!(is_rejected(&cr), "the refusal is taken back: {:?}", cr.status);
@@ -49,7 +49,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let began = Instant::now();
     cluster.change(spec(2, LARGE)).await?;
     cluster.ready(began, LIMIT).await.context("with more memory")?;
-    cluster.whole(2, 0, LIMIT).await?;
+    cluster.wait_healthy(2, 0, LIMIT).await?;
     check_even_slots(&cluster, 2).await?;
     let left = count_keys(&cluster).await?;
     ensure!(usize::try_from(left) == Ok(KEYS.0), "{left} of {} keys are there", KEYS.0);
@@ -72,7 +72,7 @@ async fn check_low_memory_limit(cluster: &Cluster) -> Result<()> {
             .as_ref()
             .is_some_and(|s| s.reason == "WouldNotFit" && s.message.contains("limits.memory is 32 MiB"))
     };
-    cluster.says("the status to say that the data does not fit", LIMIT, is_rejected).await?;
+    cluster.wait_for_status("the status to say that the data does not fit", LIMIT, is_rejected).await?;
     ensure!(cluster.uids().await? == before, "Pods were made or replaced");
     Ok(())
 }
@@ -99,7 +99,7 @@ struct State {
 
 async fn state(cluster: &Cluster) -> Result<State> {
     let nodes: Vec<SocketAddr> = cluster.addresses().await?.into_values().collect();
-    let check = cluster.look_once(&nodes).await?;
+    let check = cluster.check_nodes_once(&nodes).await?;
     Ok(State {
         pods: cluster.uids().await?,
         slots: check.answered().map(|(at, _, me)| (at, me.slots.clone())).collect(),

@@ -87,14 +87,14 @@ async fn measure_overhead(context: &TestContext, cluster: &Cluster, shards: u16)
         eventually("the new servers to answer", LIMIT, async || {
             let new: Vec<SocketAddr> =
                 cluster.addresses().await?.into_values().filter(|a| !known.contains(a)).collect();
-            let answered = cluster.look(&new).await?.answered().count();
+            let answered = cluster.check_nodes(&new).await?.answered().count();
             ensure!(answered == 2, "{answered} answer");
             Ok(Instant::now() + WRITABLE_DELAY)
         })
         .await
     };
     let whole = async {
-        cluster.whole(usize::from(shards), 1, LIMIT).await?;
+        cluster.wait_healthy(usize::from(shards), 1, LIMIT).await?;
         Ok::<_, anyhow::Error>(Instant::now())
     };
     let (started, whole) = tokio::try_join!(started, whole)?;
@@ -114,7 +114,7 @@ async fn scale_under_load(context: &TestContext, cluster: &Cluster, shards: u16)
     let load = Load::start(context, cluster).await?;
     let scaled = Instant::now();
     kubectl_scale(context, cluster, shards).await?;
-    cluster.whole(usize::from(shards), 1, LIMIT).await?;
+    cluster.wait_healthy(usize::from(shards), 1, LIMIT).await?;
     load.follow(cluster).await?;
     load.flowing().await?;
     cluster.ready(scaled, LIMIT).await?;

@@ -28,7 +28,7 @@ async fn run(context: &TestContext) -> Result<()> {
         load.mark(&format!("replicas {replicas}"));
         let began = Instant::now();
         cluster.change(json!({ "shards": 3, "replicas": replicas })).await?;
-        cluster.whole(3, replicas, LIMIT).await?;
+        cluster.wait_healthy(3, replicas, LIMIT).await?;
         let ready = cluster.ready(began, LIMIT).await?;
         let pods = cluster.addresses().await?.len();
         ensure!(pods == 3 * (1 + replicas), "{pods} Pods for 3x{replicas}");

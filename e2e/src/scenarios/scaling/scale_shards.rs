@@ -72,7 +72,7 @@ async fn change_shards(
         // The scale-out uses atomic migration. Keys in a second database make the scale-in go key by
         // key.
         if new_image.is_none() && shards == 3 {
-            other_db_keys = functions_and_databases::write_aside(&cluster).await?;
+            other_db_keys = functions_and_databases::write_to_other_database(&cluster).await?;
             ensure!(other_db_keys > 0, "no key is in another database");
         }
         let load = Load::start(context, &cluster).await?;
@@ -83,7 +83,7 @@ async fn change_shards(
                 Some(image) => scale_and_upgrade(&cluster, shards, image).await?,
                 None => kubectl_scale(context, &cluster, shards).await?,
             }
-            let whole = cluster.whole(usize::from(shards), 1, LIMIT).await;
+            let whole = cluster.wait_healthy(usize::from(shards), 1, LIMIT).await;
             whole.with_context(|| format!("{method}: to {shards} shards"))
         };
         tokio::select! {

@@ -70,7 +70,7 @@ async fn settled(
 ) -> Result<()> {
     load.mark(&format!("{shards}x{replicas}"));
     cluster
-        .whole(usize::from(shards), usize::from(replicas), LIMIT)
+        .wait_healthy(usize::from(shards), usize::from(replicas), LIMIT)
         .await
         .with_context(|| format!("to {shards}x{replicas}"))?;
     let whole = began.elapsed();
@@ -88,7 +88,7 @@ async fn settled(
 async fn retarget_during_migration(context: &TestContext, cluster: &Cluster, load: &Load) -> Result<()> {
     kubectl_scale(context, cluster, 6).await?;
     cluster
-        .says("slots to be on their way", LIMIT, |cr| {
+        .wait_for_status("slots to be on their way", LIMIT, |cr| {
             let operation = cr.status.as_ref().and_then(|s| s.operation.as_ref());
             operation.is_some_and(|o| o.stage == "MovingSlots")
         })

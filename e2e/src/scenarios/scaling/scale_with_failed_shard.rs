@@ -44,7 +44,7 @@ async fn run(context: &TestContext) -> Result<()> {
     load.mark("a server hangs");
     let stopped = suspend_server(sandbox, running_server(context, &cluster, &hung).await?)?;
     let lost = |cr: &ValkeyCluster| cr.status.as_ref().is_some_and(|s| s.reason == "PrimaryLost");
-    cluster.says("the status to say that a shard has no primary", LIMIT, lost).await?;
+    cluster.wait_for_status("the status to say that a shard has no primary", LIMIT, lost).await?;
     load.mark("a shard more");
     let began = Instant::now();
     kubectl_scale(context, &cluster, 4).await?;
@@ -53,7 +53,7 @@ async fn run(context: &TestContext) -> Result<()> {
     load.mark("it goes on");
     let back = Instant::now();
     stopped.repair()?;
-    cluster.whole(4, 0, LIMIT).await.context("the server goes on")?;
+    cluster.wait_healthy(4, 0, LIMIT).await.context("the server goes on")?;
     load.follow(&cluster).await?;
     load.flowing().await?;
     cluster.ready(back, LIMIT).await?;

@@ -44,7 +44,7 @@ async fn run(context: &TestContext) -> Result<()> {
     patch(&cluster, json!({ "spec": { "shards": 2 } })).await?;
     let is_stuck =
         |cr: &ValkeyCluster| cr.status.as_ref().is_some_and(|status| status.reason == "SlotsStuck");
-    cluster.says("the slot to be stuck", LIMIT, is_stuck).await?;
+    cluster.wait_for_status("the slot to be stuck", LIMIT, is_stuck).await?;
     ensure_no_open_slots(&cluster).await?;
 
     open_with_keys_on_target(&cluster, &small, &heavy).await?;
@@ -76,7 +76,7 @@ async fn open_with_keys_on_target(cluster: &Cluster, small: &str, heavy: &str) -
     let is_paused = |cr: &ValkeyCluster| {
         cr.status.as_ref().is_some_and(|status| status.observed_generation == cr.metadata.generation)
     };
-    cluster.says("the pause", LIMIT, is_paused).await?;
+    cluster.wait_for_status("the pause", LIMIT, is_paused).await?;
     let (mut source, mut target) = (Server::primary(cluster, 0).await?, Server::primary(cluster, 1).await?);
     let (slot, from, to) = (SLOT.to_string(), own_line(&mut source).await?, own_line(&mut target).await?);
     target.call(&["CLUSTER", "SETSLOT", &slot, "IMPORTING", &from[..40]]).await?;

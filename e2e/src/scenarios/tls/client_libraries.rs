@@ -12,7 +12,7 @@ use serde_json::json;
 use super::host_names::networking_spec;
 use crate::harness::certificates::Pki;
 use crate::harness::context::TestContext;
-use crate::harness::load::client_programs::{Application, ClientFigures, LIBRARIES};
+use crate::harness::load::client_programs::{Application, ClientStats, LIBRARIES};
 use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::rollout::pod_template::handed_over;
 use crate::scenarios::scenario::Scenario;
@@ -67,7 +67,7 @@ async fn apply_and_wait(cluster: &Cluster, pki: &Pki, shards: usize, restarted: 
     let spec = json!({ "shards": shards, "replicas": 1, "restartedAt": restarted, "networking": networking });
     cluster.change(spec).await?;
     cluster.ready(began, LIMIT).await?;
-    cluster.whole(shards, 1, LIMIT).await?;
+    cluster.wait_healthy(shards, 1, LIMIT).await?;
     Ok(())
 }
 
@@ -95,14 +95,14 @@ impl<'s> Report<'s> {
     /// Waits until all applications resume writing after a change, and records their statistics.
     pub(crate) async fn after(&mut self, what: &str, applications: &mut [Application]) -> Result<()> {
         for application in applications {
-            let noticed = application.noticed(WRITES, RECOVERY_TIMEOUT).await?;
+            let noticed = application.stats_after(WRITES, RECOVERY_TIMEOUT).await?;
             self.add(what, application.name, noticed);
         }
         Ok(())
     }
 
-    fn add(&mut self, what: &str, name: &str, noticed: ClientFigures) {
-        let ClientFigures { writes, lost, errors, longest_ms } = noticed;
+    fn add(&mut self, what: &str, name: &str, noticed: ClientStats) {
+        let ClientStats { writes, lost, errors, longest_ms } = noticed;
         let count: u64 = errors.values().sum();
         let line = format!(
             "{what}, {name}: {writes} writes, {lost} lost, {count} errors, longest command {longest_ms} ms"

@@ -61,11 +61,11 @@ async fn run(context: &TestContext) -> Result<()> {
         let began = Instant::now();
         cluster.change(spec(shards, image, &pki)).await?;
         cluster.ready(began, LIMIT).await?;
-        cluster.whole(usize::from(shards), 1, LIMIT).await?;
+        cluster.wait_healthy(usize::from(shards), 1, LIMIT).await?;
         load.follow(&cluster).await?;
         context.say(format_args!("{what}: {:.1} s", began.elapsed().as_secs_f64()));
     }
-    load.judged(context, "changes by TLS", 2, GAP).await?;
+    load.stop_and_check(context, "changes by TLS", 2, GAP).await?;
     check_primary_crash(context, &cluster).await?;
     secrets::check_no_secret_leaks(context, &cluster, &pki.keys()?).await
 }
@@ -80,7 +80,7 @@ async fn check_wrong_secret(context: &TestContext, cluster: &Cluster, pki: &Pki)
     let began = Instant::now();
     pki.issue(&context.client, pki.first()).await?;
     let took = cluster.ready(began, LIMIT).await?;
-    cluster.whole(3, 1, LIMIT).await?;
+    cluster.wait_healthy(3, 1, LIMIT).await?;
     context.say(format_args!("from the right Secret to Ready: {:.1} s", took.as_secs_f64()));
     Ok(())
 }
@@ -90,7 +90,7 @@ async fn wait_for_certificate_error(cluster: &Cluster, words: &str) -> Result<()
         let degraded = cr.status.iter().flat_map(|s| &s.conditions).find(|c| c.type_ == "Degraded");
         degraded.is_some_and(|c| c.reason == "CertificateRefused" && c.message.contains(words))
     };
-    cluster.says(&format!("the status to say {words:?}"), LIMIT, is_reported).await.map(drop)
+    cluster.wait_for_status(&format!("the status to say {words:?}"), LIMIT, is_reported).await.map(drop)
 }
 
 /// Checks that no node replies in plain text, on either port.
@@ -114,7 +114,7 @@ async fn answers(access: &Access, addr: std::net::SocketAddr) -> bool {
 /// Rotates the certificate and then the CA, under a separate write load.
 async fn rotation(context: &TestContext, cluster: &Cluster, pki: &Pki) -> Result<()> {
     let load = Load::start(context, cluster).await?;
-    let failures = Failures::so_far(context).await?;
+    let failures = Failures::snapshot(context).await?;
     for (what, ca) in [("another certificate", pki.first()), ("another CA", pki.second())] {
         load.mark(what);
         let before = node_secret(context, cluster).await?.resource_version();
@@ -126,7 +126,7 @@ async fn rotation(context: &TestContext, cluster: &Cluster, pki: &Pki) -> Result
     // These failures are expected. A node rejects the new files until the kubelet has mounted them, and
     // the operator retries to find out when that has happened.
     failures.none_since(context, what, Some(r#"step="Configure""#)).await?;
-    load.judged(context, what, 2, GAP).await
+    load.stop_and_check(context, what, 2, GAP).await
 }
 
 /// Returns the Secret that the operator gives to the nodes.
@@ -171,7 +171,7 @@ async fn check_new_certificate(
     let connector = context.kubernetes().access(&cluster.namespace).connector;
     eventually("every node to show the new certificate", LIMIT, async || {
         for addr in cluster.addresses().await?.into_values() {
-            pki.is_shown(&connector, addr).await?;
+            pki.ensure_presented(&connector, addr).await?;
         }
         Ok(())
     })
@@ -186,7 +186,7 @@ async fn check_new_certificate(
     })
     .await?;
     cluster.ready(began, LIMIT).await?;
-    cluster.whole(3, 1, LIMIT).await?;
+    cluster.wait_healthy(3, 1, LIMIT).await?;
     ensure!(cluster.uids().await? == before, "{what}: Pods were replaced");
     let (shown, all) = (shown.as_secs_f64(), began.elapsed().as_secs_f64());
     context.say(format_args!(
@@ -205,7 +205,7 @@ async fn check_unusable_certificate(context: &TestContext, cluster: &Cluster, pk
     wait_for_certificate_error(cluster, "there is no Secret demo-tls").await?;
     let connector = context.kubernetes().access(&cluster.namespace).connector;
     for addr in cluster.addresses().await?.into_values() {
-        pki.is_shown(&connector, addr).await?;
+        pki.ensure_presented(&connector, addr).await?;
     }
     let began = Instant::now();
     pki.issue(&context.client, pki.second()).await?;
@@ -230,13 +230,13 @@ async fn check_mutual_tls(context: &TestContext, cluster: &Cluster, pki: &Pki, l
     };
     cluster.change(with_client_auth(pki, "Required")?).await?;
     served(false).await.context("without a certificate")?;
-    pki.clients_show(pki.second())?;
+    pki.issue_client_certificate(pki.second())?;
     served(true).await.context("with a certificate")?;
     replace_primary(context, cluster, load).await.context("while clients need a certificate")?;
     cluster.change(with_client_auth(pki, "Optional")?).await?;
     // Until the cluster is Ready, the write checker still needs its certificate to reconnect.
     cluster.ready(Instant::now(), LIMIT).await?;
-    pki.clients_show_none()?;
+    pki.clear_client_certificate()?;
     served(true).await.context("without a certificate again")?;
     context.say("clientAuth Required refuses clients without a certificate, and is taken back live");
     Ok(())
@@ -259,7 +259,7 @@ pub(super) async fn replace_primary(context: &TestContext, cluster: &Cluster, lo
         Ok(())
     })
     .await?;
-    cluster.whole(3, 1, LIMIT).await?;
+    cluster.wait_healthy(3, 1, LIMIT).await?;
     load.follow(cluster).await?;
     load.flowing().await?;
     context.say(format_args!("a primary's Pod replaced in {:.1} s", began.elapsed().as_secs_f64()));
@@ -283,7 +283,7 @@ async fn check_primary_crash(context: &TestContext, cluster: &Cluster) -> Result
         began.elapsed().as_secs_f64()
     ));
     cluster.ready(began, LIMIT).await?;
-    cluster.whole(3, 1, LIMIT).await?;
+    cluster.wait_healthy(3, 1, LIMIT).await?;
     let (report, _) = load.end(context, "crash").await?;
     ensure!(report.lost() == 0, "acknowledged writes are lost: {}", report.summary());
     Ok(())

@@ -63,7 +63,7 @@ async fn switch_to_hostnames_and_back(
     cluster.change(spec(pki, "IP")).await?;
     let plugin = Plugin::new(context, context.sandbox("runs the plugin")?, &cluster.namespace).await?;
     cluster.ready(Instant::now(), LIMIT).await?;
-    cluster.whole(3, 1, LIMIT).await?;
+    cluster.wait_healthy(3, 1, LIMIT).await?;
     let names: BTreeSet<String> = cluster.addresses().await?.into_keys().collect();
     let load = Load::start(context, cluster).await?;
     load.mark("host names");
@@ -94,7 +94,7 @@ async fn switch_to_hostnames_and_back(
     ensure!(probed.contains("  0 lost  "), "{probed}");
     load.mark("addresses");
     switch_endpoint_type(context, cluster, pki, "IP").await?;
-    load.judged(context, "host names and back", 2, GAP).await
+    load.stop_and_check(context, "host names and back", 2, GAP).await
 }
 
 fn spec(pki: &Pki, endpoints: &str) -> Value {

@@ -56,7 +56,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let spec = || json!({ "shards": SHARDS, "replicas": 1 });
     plain.change(spec()).await?;
     plain.ready(Instant::now(), LIMIT).await?;
-    plain.whole(usize::from(SHARDS), 1, LIMIT).await?;
+    plain.wait_healthy(usize::from(SHARDS), 1, LIMIT).await?;
     let seeds: Vec<IpAddr> = plain.addresses().await?.into_values().map(|at| at.ip()).collect();
     let sampler = sampler(&plain, &secured).await?;
     let (stop, stopped) = watch::channel(seeds);
@@ -126,7 +126,7 @@ async fn check_missing_certificate(cluster: &Cluster) -> Result<()> {
             c.reason == "CertificateRefused" && c.message.contains("the cluster keeps running without TLS")
         })
     };
-    cluster.says("the status to ask for the certificate", LIMIT, is_reported).await.map(drop)
+    cluster.wait_for_status("the status to ask for the certificate", LIMIT, is_reported).await.map(drop)
 }
 
 /// Returns the number of Pods with certificates.
@@ -156,12 +156,12 @@ async fn wait_for_transport(
         Ok(())
     })
     .await?;
-    cluster.whole(usize::from(SHARDS), 1, LIMIT).await?;
+    cluster.wait_healthy(usize::from(SHARDS), 1, LIMIT).await?;
     cluster.ready(Instant::now(), LIMIT).await?;
     let idle = |cr: &valkey_cluster_operator::api::ValkeyCluster| {
         cr.status.as_ref().is_some_and(|s| s.operation.is_none())
     };
-    cluster.says("the operator to have no more to do", LIMIT, idle).await?;
+    cluster.wait_for_status("the operator to have no more to do", LIMIT, idle).await?;
     context.say(format_args!("{all} Pods, {} with certificates", pods_with_certificates(cluster).await?));
     Ok(())
 }

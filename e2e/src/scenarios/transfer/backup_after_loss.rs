@@ -47,7 +47,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let mentions_both = |cr: &ValkeyCluster| {
         condition(cr, "Degraded").is_some_and(|c| c.message.contains(&good) && c.message.contains(&damaged))
     };
-    cluster.says("latest to stop", LIMIT, mentions_both).await?;
+    cluster.wait_for_status("latest to stop", LIMIT, mentions_both).await?;
     context.say(plugin.run(&["status", "demo"])?);
     patch(&cluster, json!({ "spec": { "restore": { "backup": { "name": good } } } })).await?;
     before.equal(&contents_when_ready(&cluster).await?)?;
@@ -62,7 +62,7 @@ async fn run(context: &TestContext) -> Result<()> {
     context.kubectl(&["delete", "secret", "backup-key", "-n", &namespace]).await?;
     let is_reported =
         |cr: &ValkeyCluster| condition(cr, "BackupReady").is_some_and(|c| c.message.contains("backup-key"));
-    cluster.says("the deleted key to be named", LIMIT, is_reported).await?;
+    cluster.wait_for_status("the deleted key to be named", LIMIT, is_reported).await?;
     expect_failure(&plugin, &["check", "demo"], "no encrypted backup can be made or read")
 }
 
@@ -70,7 +70,9 @@ async fn run(context: &TestContext) -> Result<()> {
 async fn lose_shard(context: &TestContext, cluster: &Cluster) -> Result<String> {
     kill_server(context, cluster, &cluster.primary_of(0).await?).await?;
     let backup_before_loss = |cr: &ValkeyCluster| cr.status.as_ref()?.last_loss.as_ref()?.backup.clone();
-    cluster.says("the loss to name a backup", LIMIT, |cr| backup_before_loss(cr).is_some()).await?;
+    cluster
+        .wait_for_status("the loss to name a backup", LIMIT, |cr| backup_before_loss(cr).is_some())
+        .await?;
     cluster.ready(Instant::now(), LIMIT).await?;
     backup_before_loss(&cluster.get().await?).context("the loss is gone from the status")
 }

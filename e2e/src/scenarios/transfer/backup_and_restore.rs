@@ -89,7 +89,7 @@ async fn back_up_under_writes(
     let plugin = Plugin::new(context, context.sandbox("runs the plugin")?, &cluster.namespace).await?;
     let (pods, load) = (cluster.uids().await?, Load::start(context, cluster).await?);
     let made = plugin.run(&["backup", "now", &cluster.name])?;
-    load.kept(context, "a backup", 2).await?;
+    load.stop_and_check_data(context, "a backup", 2).await?;
     ensure!(cluster.uids().await? == pods, "the backup has replaced a member");
     let newest = storage.backups()?.pop().context("the storage has no backup")?;
     let listed = plugin.run(&["backup", "list", &cluster.name])?;
@@ -105,7 +105,7 @@ async fn back_up_under_writes(
 async fn ensure_protected(context: &TestContext, cluster: &Cluster) -> Result<()> {
     if !has_admission_policies(&context.client).await? {
         let why = Skipped("this Kubernetes has no ValidatingAdmissionPolicy".to_owned());
-        context.leave_out("deletion protection", &why.into());
+        context.skip_part("deletion protection", &why.into());
         return Ok(());
     }
     for which in [cluster.name.as_str(), "--all"] {

@@ -122,7 +122,7 @@ async fn interruptions(context: &TestContext, cluster: &Cluster) -> Result<()> {
         let took = wait_for_backup(cluster, &request).await.with_context(|| format!("{interruption:?}"))?;
         context
             .say(format_args!("{interruption:?}: the backup is complete after {:.1} s", took.as_secs_f64()));
-        cluster.whole(cluster.get().await?.spec.shards.try_into()?, 1, LIMIT).await?;
+        cluster.wait_healthy(cluster.get().await?.spec.shards.try_into()?, 1, LIMIT).await?;
         cluster.ready(Instant::now(), LIMIT).await?;
     }
     Ok(())

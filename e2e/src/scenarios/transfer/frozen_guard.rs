@@ -33,7 +33,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const KEY_SAVE_DELAY_US: &str = "100";
 
 async fn run(context: &TestContext) -> Result<()> {
-    context.own_operator("freezes the operator").await?;
+    context.require_dedicated_operator("freezes the operator").await?;
     let namespace = context.namespace().await?;
     MemoryWatch::new(context, &namespace).during(freeze_both(context, &namespace)).await
 }

@@ -218,7 +218,7 @@ async fn disconnect_twice(cluster: &Cluster, access: &Access, nodes: &[SocketAdd
         cr.status.as_ref().and_then(|status| status.restore.as_ref()?.lag_bytes).is_some()
     };
     for _ in 0..2 {
-        cluster.says("the import to follow", LIMIT, follows).await?;
+        cluster.wait_for_status("the import to follow", LIMIT, follows).await?;
         eventually("a link to cut", LIMIT, async || {
             let mut cut = 0;
             for node in nodes {

@@ -97,7 +97,7 @@ async fn load_library(cluster: &Cluster) -> Result<()> {
 async fn change(context: &TestContext, cluster: &Cluster, image: &str) -> Result<()> {
     let settle = async |shards| {
         cluster.ready(Instant::now(), LIMIT).await?;
-        cluster.whole(shards, 1, LIMIT).await.map(drop)
+        cluster.wait_healthy(shards, 1, LIMIT).await.map(drop)
     };
     let upgrade = json!({ "image": image, "resources": { "limits": { "memory": "256Mi" } } });
     let members = cluster.uids().await?;
@@ -181,7 +181,7 @@ async fn undo_flush(
         Server::of_pod(cluster, &primary).await?.call(&["FLUSHALL"]).await?;
     }
     let flush = |cr: &ValkeyCluster| continuous_status(cr)?.flushes.pop();
-    cluster.says("the flush to be listed", LIMIT, |cr| flush(cr).is_some()).await?;
+    cluster.wait_for_status("the flush to be listed", LIMIT, |cr| flush(cr).is_some()).await?;
     let time = flush(&cluster.get().await?).context("the flush is gone")?.before;
     let plugin = Plugin::new(context, context.sandbox("runs the plugin")?, &cluster.namespace).await?;
     let (list, verified) =
@@ -194,7 +194,7 @@ async fn undo_flush(
     let lists_windows = |cr: &ValkeyCluster| {
         condition(cr, "Degraded").is_some_and(|c| c.message.contains("to a time from 20"))
     };
-    past.says("the windows to be named", LIMIT, lists_windows).await?;
+    past.wait_for_status("the windows to be named", LIMIT, lists_windows).await?;
     patch(&past, json!({ "spec": { "restore": { "backup": { "pointInTime": time } } } })).await?;
     before.equal(&contents_when_ready(&past).await?)?;
     delete_cluster(context, &past).await

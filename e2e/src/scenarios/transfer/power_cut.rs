@@ -14,7 +14,7 @@ use valkey_cluster_operator::api::ValkeyCluster;
 use super::steps::{LIMIT, contents_when_ready, filled_cluster, wait_for_journal, write_durably};
 use crate::harness::backup_storage::BackupStorage;
 use crate::harness::context::TestContext;
-use crate::harness::fault_guard::{FaultGuard, cut_worker, power_off};
+use crate::harness::fault_guard::{FaultGuard, partition_worker, power_off};
 use crate::harness::load::every_type::Contents;
 use crate::harness::load::pipelines::{Command, Pipelines};
 use crate::harness::valkey_cluster::Cluster;
@@ -82,7 +82,7 @@ async fn run_power_outage(
         .await?;
         // Killing a worker's processes takes a while, so disconnect all workers first.
         let partitions =
-            workers.iter().map(|worker| cut_worker(sandbox, worker)).collect::<Result<Vec<_>>>()?;
+            workers.iter().map(|worker| partition_worker(sandbox, worker)).collect::<Result<Vec<_>>>()?;
         let off = workers.iter().map(|worker| power_off(sandbox, worker)).collect::<Result<Vec<_>>>()?;
         partitions.into_iter().try_for_each(FaultGuard::repair).map(|()| off)
     };
@@ -92,7 +92,7 @@ async fn run_power_outage(
     let is_back = |cr: &ValkeyCluster| {
         last_restore(cr) != before && cr.status.as_ref().is_some_and(|s| s.restore.is_none())
     };
-    cluster.says("the cluster to be refilled", LIMIT, is_back).await?;
+    cluster.wait_for_status("the cluster to be refilled", LIMIT, is_back).await?;
     cluster.ready(began, LIMIT).await?;
     let took = began.elapsed().as_secs_f64();
     let restore = last_restore(&cluster.get().await?).context("the restore is gone from the status")?;

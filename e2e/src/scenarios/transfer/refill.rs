@@ -52,7 +52,7 @@ async fn run(context: &TestContext) -> Result<()> {
         }
         let is_refilled =
             |cr: &ValkeyCluster| cr.status.as_ref().is_some_and(|status| status.last_restore.is_some());
-        cluster.says("the refill to end", LIMIT, is_refilled).await?;
+        cluster.wait_for_status("the refill to end", LIMIT, is_refilled).await?;
         let took = began.elapsed().as_secs_f64();
         before.equal(&contents_when_ready(&cluster).await?)?;
         context.say(format_args!("3×{replicas}: the shard is refilled {took:.1} s after its loss"));

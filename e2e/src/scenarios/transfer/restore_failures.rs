@@ -83,7 +83,7 @@ async fn expect_restore_failure(
             .as_ref()
             .is_some_and(|status| status.reason == "RestoreFailed" && status.message.contains(words))
     };
-    cluster.says(&format!("the status to say {words}"), LIMIT, says_why).await?;
+    cluster.wait_for_status(&format!("the status to say {words}"), LIMIT, says_why).await?;
     context.say(cluster.get().await?.status.unwrap_or_default().message);
     ensure_closed(&cluster).await?;
     for pod in cluster.primaries().await? {

@@ -50,7 +50,7 @@ async fn refill_after_scaling(context: &TestContext) -> Result<()> {
     }
     let is_refilled =
         |cr: &ValkeyCluster| cr.status.as_ref().is_some_and(|status| status.last_restore.is_some());
-    cluster.says("the refill to end", LIMIT, is_refilled).await?;
+    cluster.wait_for_status("the refill to end", LIMIT, is_refilled).await?;
     before.equal(&contents_when_ready(&cluster).await?)
 }
 
@@ -74,7 +74,7 @@ async fn restore_after_balancing(context: &TestContext) -> Result<()> {
         let balance = cr.status.as_ref().and_then(|status| status.balance.as_ref());
         balance.is_some_and(|balance| balance.reached_at.is_some())
     };
-    cluster.says("the tenants to be balanced", LIMIT, is_balanced).await?;
+    cluster.wait_for_status("the tenants to be balanced", LIMIT, is_balanced).await?;
     tenants.fill(&cluster, Level::Bytes(95_000_000)).await?;
     let before = Contents::of(&cluster).await?;
     back_up(&cluster).await?;
@@ -88,7 +88,7 @@ async fn restore_after_balancing(context: &TestContext) -> Result<()> {
     let advises = |cr: &ValkeyCluster| {
         cr.status.as_ref().is_some_and(|status| status.message.contains("raise spec.shards by 1"))
     };
-    small.says("the status to advise another shard", LIMIT, advises).await?;
+    small.wait_for_status("the status to advise another shard", LIMIT, advises).await?;
     patch(&small, json!({ "spec": { "shards": 2 } })).await?;
     before.equal(&contents_when_ready(&small).await?)
 }

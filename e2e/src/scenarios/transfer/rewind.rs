@@ -171,7 +171,9 @@ impl Trial<'_> {
         // Simulate a Git revert that brings back the first request.
         annotate(cluster, 1, before).await?;
         cluster
-            .says("the old request to be ignored", LIMIT, |cr| condition(cr, "RestoreIgnored").is_some())
+            .wait_for_status("the old request to be ignored", LIMIT, |cr| {
+                condition(cr, "RestoreIgnored").is_some()
+            })
             .await?;
         wait_for_journal(cluster).await?;
         self.expect(true, |write| write.sent > second_closed).await

@@ -60,7 +60,7 @@ pub(super) async fn wait_for_backup(cluster: &Cluster, request: &str) -> Result<
         backup.is_some_and(|backup| backup.request.as_deref() == Some(request))
             && condition(cr, "BackupReady").is_some_and(|ready| ready.status == "True")
     };
-    cluster.says("the backup to be complete", LIMIT, is_complete).await
+    cluster.wait_for_status("the backup to be complete", LIMIT, is_complete).await
 }
 
 /// Takes a backup and waits for it to complete.
@@ -74,7 +74,7 @@ pub(crate) async fn wait_for_journal(cluster: &Cluster) -> Result<Duration> {
         condition(cr, CONTINUOUS_BACKUP_READY).is_some_and(|ready| ready.status == "True")
             && cr.status.as_ref().is_some_and(|status| status.restore.is_none())
     };
-    cluster.says("the journal to store all writes", LIMIT, is_recording).await
+    cluster.wait_for_status("the journal to store all writes", LIMIT, is_recording).await
 }
 
 /// Sends commands for one key, followed by `WAITAOF`. Returns their replies if the journal confirmed

@@ -151,7 +151,7 @@ pub async fn run_chaos(name: &str, options: ChaosOptions, progress: &Progress) -
     context.begin(SCENARIO.name());
     let result = run_shapes(&context, options).await;
     if result.is_err() {
-        progress.line(context.what_happened());
+        progress.line(context.diagnostics());
     }
     context.clean().await?;
     Ok(result.map_or_else(|error| Count::failed(format!("chaos: {error:#}")), |()| Count::passed()))
@@ -265,7 +265,7 @@ async fn settle(
     let began = Instant::now();
     operator_install::scale_operator(&context.client, 2).await?;
     let ready = async {
-        cluster.whole(shards, replicas, RECOVERY_TIMEOUT).await?;
+        cluster.wait_healthy(shards, replicas, RECOVERY_TIMEOUT).await?;
         cluster.ready(began, RECOVERY_TIMEOUT).await
     };
     tokio::select! {

@@ -13,7 +13,7 @@ use std::net::SocketAddr;
 
 use ledger::cluster_check::ClusterCheck;
 
-/// Whether every shard keeps a full copy of its data when the nodes in `gone` disappear. The nodes in
+/// Whether every shard keeps a full copy of its data when the nodes in `forget_namespace` disappear. The nodes in
 /// `doomed` are about to disappear anyway.
 pub(crate) fn keeps_a_copy_of_every_shard(
     check: &ClusterCheck,
@@ -62,7 +62,7 @@ mod tests {
         let all: Vec<usize> = (1..=primaries).flat_map(|n| [n, 10 + n]).collect();
         let seen = all.iter().map(|n| {
             let answer = if silent.contains(n) {
-                Answer::Silent("connection refused".to_owned())
+                Answer::Unresponsive("connection refused".to_owned())
             } else {
                 Answer::Answered(Box::new(facts_of(*n, &all)))
             };

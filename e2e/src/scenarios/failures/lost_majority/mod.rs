@@ -12,7 +12,7 @@ use serde_json::json;
 use valkey_cluster_operator::api::ValkeyCluster;
 
 use crate::harness::context::{Suite, TestContext};
-use crate::harness::fault_guard::{WorkerLoss, cut_worker, kill_server, suspend_server};
+use crate::harness::fault_guard::{WorkerLoss, kill_server, partition_worker, suspend_server};
 use crate::harness::load::both_sides::BothSides;
 use crate::harness::load::outage_report::LIMIT;
 use crate::harness::operator::operator_install;
@@ -50,7 +50,7 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
 
 async fn run(context: &TestContext) -> Result<()> {
     let base_round =
-        Round { loss: WorkerLoss::Cable, with_leader: false, with_most_primaries: true, is_loaded: false };
+        Round { loss: WorkerLoss::Network, with_leader: false, with_most_primaries: true, is_loaded: false };
     check_round(context, base_round, &[Shape::safe(1, 1), Shape::fast(1, 1), Shape::fast(3, 1)]).await?;
     check_unreplicated_shards(context).await?;
     if context.suite != Suite::Full {
@@ -59,7 +59,7 @@ async fn run(context: &TestContext) -> Result<()> {
     frozen_operator_and_dead_replica(context).await?;
     let shapes = [&SHAPES[..], &[Shape::safe(1, 2), Shape::safe(2, 1)]].concat();
     for (with_leader, with_most_primaries) in [(false, false), (true, false), (false, true), (true, true)] {
-        for loss in [WorkerLoss::Cable, WorkerLoss::Power] {
+        for loss in [WorkerLoss::Network, WorkerLoss::Power] {
             check_round(context, Round { loss, with_leader, with_most_primaries, ..base_round }, &shapes)
                 .await?;
         }
@@ -89,11 +89,11 @@ fn check_outcome(context: &TestContext, round: Round, outcome: &Outcome) -> Resu
     let longest_overlap = if shape.is_safe { Duration::ZERO } else { context.bound(OVERLAP) };
     ensure!(findings.overlap <= longest_overlap, "two nodes accepted writes for {:?}", findings.overlap);
     ensure!(findings.lost_although_confirmed == 0, "writes are lost that all replicas had: {findings:?}");
-    if round.loss == WorkerLoss::Cable && round.with_most_primaries {
+    if round.loss == WorkerLoss::Network && round.with_most_primaries {
         ensure!(findings.fenced > 0, "no fence has refused a write");
     }
     // A primary that lost power never returns, so the operator cannot tell which writes it had.
-    let should_report = round.loss == WorkerLoss::Cable && findings.lost > 0;
+    let should_report = round.loss == WorkerLoss::Network && findings.lost > 0;
     let is_reported = reported.as_ref().is_some_and(|loss| loss.reason == "WritesLost");
     ensure!(
         is_reported == should_report,
@@ -125,17 +125,17 @@ async fn check_unreplicated_shards(context: &TestContext) -> Result<()> {
     let (writes, pods) = (Box::pin(BothSides::start(context, &store)).await?, store.uids().await?);
 
     let (partition, partitioned_at) =
-        (cut_worker(context.sandbox("takes cables from workers")?, &lost)?, Instant::now());
+        (partition_worker(context.sandbox("takes cables from workers")?, &lost)?, Instant::now());
     let has_lost_shard = |cr: &ValkeyCluster| {
         let status = cr.status.as_ref().filter(|status| status.shards == 2);
         status.and_then(|status| status.last_loss.as_ref()).is_some_and(|loss| loss.reason == "ShardLost")
     };
-    let took = cache.says("the cache to give its shard up", LIMIT, has_lost_shard).await?;
+    let took = cache.wait_for_status("the cache to give its shard up", LIMIT, has_lost_shard).await?;
     context.say(format_args!("shard {given_up} of a cache serves again after {took:.1?}"));
     let is_in_time = took >= GIVE_UP_AFTER && took <= GIVE_UP_AFTER + context.bound(JOIN_TIMEOUT);
     ensure!(is_in_time, "the shard was given up after {took:?}");
     store
-        .says("the store to wait", LIMIT, |cr| {
+        .wait_for_status("the store to wait", LIMIT, |cr| {
             cr.status.as_ref().is_some_and(|s| s.message.contains("may still be running"))
         })
         .await?;
@@ -148,7 +148,7 @@ async fn check_unreplicated_shards(context: &TestContext) -> Result<()> {
     partition.repair()?;
 
     for cluster in [&store, &cache] {
-        cluster.whole(2, 0, LIMIT).await?;
+        cluster.wait_healthy(2, 0, LIMIT).await?;
         cluster.ready(Instant::now(), LIMIT).await?;
     }
     let findings = writes.finish(&store).await?;
@@ -180,7 +180,7 @@ async fn frozen_operator_and_dead_replica(context: &TestContext) -> Result<()> {
 
     let replica = cluster.replica_of(0, &cluster.primary_of(0).await?).await?;
     kill_server(context, &cluster, &replica).await?;
-    cluster.whole(1, 1, LIMIT).await?;
+    cluster.wait_healthy(1, 1, LIMIT).await?;
     wait_for_fences(&cluster).await?;
     let findings = writes.finish(&cluster).await?;
     ensure!(findings.fenced == 0 && findings.lost == 0, "a healthy primary was disturbed: {findings:?}");

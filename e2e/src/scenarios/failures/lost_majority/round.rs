@@ -136,7 +136,7 @@ impl Round {
         // Without a majority of the primaries, Valkey's own election cannot win.
         for (cluster, _) in clusters.iter().filter(|_| self.with_most_primaries) {
             let (_, primary, _) = primary_on(cluster, |worker| worker == lost).await?;
-            to_be_forced.push((Failovers::so_far(cluster).await?, primary));
+            to_be_forced.push((Failovers::snapshot(cluster).await?, primary));
         }
 
         let (fault, lost_at) = (self.loss.cause(sandbox, &lost)?, Instant::now());
@@ -156,15 +156,15 @@ impl Round {
         let mut outcomes = Vec::new();
         for ((shape, (cluster, _)), (gap, both_sides)) in shapes.iter().zip(&clusters).zip(gaps_and_clients) {
             cluster
-                .whole(shape.shards.into(), shape.replicas.into(), LIMIT)
+                .wait_healthy(shape.shards.into(), shape.replicas.into(), LIMIT)
                 .await
                 .with_context(|| format!("{shape}"))?;
             cluster.ready(Instant::now(), LIMIT).await?;
             let findings = both_sides.finish(cluster).await?;
-            if self.loss == WorkerLoss::Cable && findings.lost > 0 {
+            if self.loss == WorkerLoss::Network && findings.lost > 0 {
                 // The operator reports a loss one reconciliation after detecting it.
                 let has_loss = |cr: &ValkeyCluster| cr.status.as_ref().is_some_and(|s| s.last_loss.is_some());
-                cluster.says("the status to report the lost writes", LIMIT, has_loss).await?;
+                cluster.wait_for_status("the status to report the lost writes", LIMIT, has_loss).await?;
             }
             let reported = cluster.get().await?.status.and_then(|status| status.last_loss);
             outcomes.push(Outcome { shape: *shape, gap, findings, reported });
@@ -213,7 +213,7 @@ async fn move_most_primaries(context: &TestContext, cluster: &Cluster, shape: Sh
         Ok(())
     })
     .await?;
-    cluster.whole(shape.shards.into(), shape.replicas.into(), LIMIT).await.map(drop)
+    cluster.wait_healthy(shape.shards.into(), shape.replicas.into(), LIMIT).await.map(drop)
 }
 
 /// The clients of one cluster.

@@ -8,7 +8,7 @@ use futures::future::{join_all, try_join_all};
 
 use crate::harness::context::TestContext;
 use crate::harness::environment::RunningChecker;
-use crate::harness::fault_guard::cut_worker;
+use crate::harness::fault_guard::partition_worker;
 use crate::harness::load::outage_report::{LIMIT, median};
 use crate::harness::load::write_load::GAP;
 use crate::harness::valkey_cluster::Cluster;
@@ -51,7 +51,7 @@ pub(crate) async fn check_returns(context: &TestContext, sandbox: &Sandbox, time
     while gaps.len() < times {
         gaps.extend(measure_return(context, sandbox, &clusters).await?);
         for cluster in &clusters {
-            cluster.whole(3, 1, LIMIT).await?;
+            cluster.wait_healthy(3, 1, LIMIT).await?;
             cluster.ready(Instant::now(), LIMIT).await?;
         }
     }
@@ -79,7 +79,7 @@ async fn measure_return(
         checkers.push(context.kubernetes().start_write_checker(cluster.application(), &nodes, 0).await?);
     }
     try_join_all(checkers.iter().map(|checker| checker.flowing())).await?;
-    let partition = cut_worker(sandbox, &worker)?;
+    let partition = partition_worker(sandbox, &worker)?;
     tokio::time::sleep(PARTITION_DURATION).await;
     partition.repair()?;
     for checker in &checkers {

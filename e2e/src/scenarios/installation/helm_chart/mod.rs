@@ -127,7 +127,7 @@ async fn check_releases(
     install_under_another_name(context, newest, &package_chart(newest, folder)?).await?;
     ensure_same_pods(&cluster, &before).await?;
     context.say(format_args!("all releases within {:.1} s", began.elapsed().as_secs_f64()));
-    load.judged(context, "operator installed by Helm", 2, GAP).await
+    load.stop_and_check(context, "operator installed by Helm", 2, GAP).await
 }
 
 /// Applies `install.yaml`, so that kubectl owns the fields of all its objects.
@@ -162,7 +162,7 @@ async fn cluster(context: &TestContext, helm: &Helm) -> Result<Cluster> {
     helm.run(&["install", &cluster.name, CLUSTER, "--namespace", &namespace])?;
     context.note(&cluster);
     cluster.ready(cluster.applied, LIMIT).await?;
-    cluster.whole(3, 1, LIMIT).await?;
+    cluster.wait_healthy(3, 1, LIMIT).await?;
     Ok(cluster)
 }
 
@@ -224,7 +224,7 @@ async fn has_later_field(context: &TestContext) -> Result<bool> {
 /// Checks that the cluster is Ready and fully replicated, with the same Pods as before.
 async fn ensure_same_pods(cluster: &Cluster, before: &BTreeSet<String>) -> Result<()> {
     cluster.ready(Instant::now(), LIMIT).await?;
-    cluster.whole(3, 1, LIMIT).await?;
+    cluster.wait_healthy(3, 1, LIMIT).await?;
     let after = cluster.uids().await?;
     ensure!(after == *before, "Pods were replaced: {before:?} became {after:?}");
     Ok(())

@@ -170,7 +170,7 @@ async fn pod_security_refuses_privileges(context: &TestContext, namespace: &str)
         context.apply(namespace, "privileged", json!({ "shards": 1, "containers": [server] })).await?;
     let is_refused =
         |cr: &ValkeyCluster| cr.status.as_ref().is_some_and(|status| status.message.contains("PodSecurity"));
-    cluster.says("Pod Security to refuse the Pod", LIMIT, is_refused).await?;
+    cluster.wait_for_status("Pod Security to refuse the Pod", LIMIT, is_refused).await?;
     ensure!(cluster.pods().await?.is_empty(), "a privileged Pod was created");
     Ok(())
 }

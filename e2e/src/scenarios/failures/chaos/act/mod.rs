@@ -178,7 +178,7 @@ impl<'a> FaultInjector<'a> {
                 let remedy = if power {
                     fault_guard::power_off(self.sandbox, &worker)?
                 } else {
-                    fault_guard::cut_worker(self.sandbox, &worker)?
+                    fault_guard::partition_worker(self.sandbox, &worker)?
                 };
                 state.add_fault(time, Remedy::Machine(remedy));
             }
