@@ -16,7 +16,7 @@ use crate::harness::load::outage_report::{LIMIT, median};
 use crate::harness::load::pipelines::{Command, Pipelines};
 use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::clients::changes::{crash_primary, settled};
-use crate::scenarios::rollout::pod_template::handed_over;
+use crate::scenarios::rollout::pod_template::run_planned_failover;
 
 pub(super) const MEASUREMENT: Measurement = Measurement {
     name: "addresses",
@@ -89,7 +89,7 @@ async fn time_writes(cluster: &Cluster) -> Result<Duration> {
 }
 
 async fn planned_failover(context: &TestContext, cluster: &Cluster) -> Result<()> {
-    handed_over(context, cluster).await?;
+    run_planned_failover(context, cluster).await?;
     let resource = format!("vkc/{}", cluster.name);
     context
         .kubectl(&["annotate", "-n", &cluster.namespace, &resource, "valkey.io/hand-over-"])

@@ -20,10 +20,10 @@ async fn run(context: &TestContext, table: &Table) -> Result<()> {
     let mut queues = Queues::start(context, true, FRAMEWORKS.len()).await?;
     let mut planned = Vec::new();
     for change in [Change::Failover, Change::Restart, Change::Drain] {
-        planned.push((change, queues.go_through(context, change).await?));
+        planned.push((change, queues.measure_change(context, change).await?));
     }
     // This comes last, because a crash may lose jobs.
-    let in_crash = queues.go_through(context, Change::Crash).await?;
+    let in_crash = queues.measure_change(context, Change::Crash).await?;
     for (change, gaps) in planned {
         for ((library, gap), baseline) in FRAMEWORKS.iter().zip(gaps).zip(&in_crash) {
             let row = Row::new(format!("gap of {} in a {}", library.name, change.name()), gap);

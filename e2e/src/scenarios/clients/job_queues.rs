@@ -32,7 +32,7 @@ async fn run(context: &TestContext) -> Result<()> {
     for &has_password in logins {
         let mut queues = Queues::start(context, has_password, context.times(1, FRAMEWORKS.len())).await?;
         for &change in changes {
-            queues.go_through(context, change).await.context(change.name())?;
+            queues.measure_change(context, change).await.context(change.name())?;
         }
     }
     Ok(())
@@ -68,7 +68,7 @@ impl Queues {
     }
 
     /// Makes the change, and returns the longest gap of each framework.
-    pub(crate) async fn go_through(
+    pub(crate) async fn measure_change(
         &mut self,
         context: &TestContext,
         change: Change,

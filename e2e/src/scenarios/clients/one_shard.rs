@@ -13,7 +13,7 @@ use crate::harness::context::TestContext;
 use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
-use crate::scenarios::rollout::pod_template::handed_over;
+use crate::scenarios::rollout::pod_template::run_planned_failover;
 use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
@@ -31,7 +31,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let mut writer = increment_counter(&cluster, service, 1).await?;
     let mut subscriber = Server::primary(&cluster, 0).await?;
     subscriber.call(&["SSUBSCRIBE", "news"]).await?;
-    handed_over(context, &cluster).await?;
+    run_planned_failover(context, &cluster).await?;
     ensure_closed(&mut writer, "a client of the Service").await?;
     ensure_closed(&mut subscriber, "a sharded subscriber").await?;
     increment_counter(&cluster, service, 2).await?;

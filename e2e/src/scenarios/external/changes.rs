@@ -9,7 +9,7 @@ use serde_json::json;
 use super::exposed_cluster::ExposedCluster;
 use super::sample::GATEWAY;
 use crate::harness::fault_guard::cordon_worker;
-use crate::scenarios::rollout::pod_template::handed_over;
+use crate::scenarios::rollout::pod_template::run_planned_failover;
 
 /// The last Valkey release series that cannot announce a separate client port.
 pub(super) const VALKEY_8: &str = "docker.io/valkey/valkey:8.1.1";
@@ -40,7 +40,7 @@ impl Change {
     /// Makes the change, and waits until it is complete.
     pub(super) async fn make(self, exposed: &mut ExposedCluster<'_>) -> Result<()> {
         let result = match self {
-            Self::HandOver => handed_over(exposed.context, &exposed.cluster).await,
+            Self::HandOver => run_planned_failover(exposed.context, &exposed.cluster).await,
             Self::Drain => drain(exposed).await,
             Self::Upgrade => upgrade(exposed).await,
             Self::ScaleOut => exposed.change(json!({ "shards": 4 })).await,

@@ -60,7 +60,7 @@ impl Helm {
     ///
     /// # Errors
     /// If it succeeds, or fails for another reason.
-    pub(super) fn is_refused(&self, arguments: &[&str], expected: &str) -> Result<()> {
+    pub(super) fn expect_failure(&self, arguments: &[&str], expected: &str) -> Result<()> {
         let output =
             tokio::task::block_in_place(|| run_for_output(&mut self.command(arguments), LIMIT, None))?;
         let message = String::from_utf8_lossy(&output.stderr);

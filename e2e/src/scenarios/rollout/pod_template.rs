@@ -41,7 +41,7 @@ async fn run(context: &TestContext) -> Result<()> {
     check_metadata_change(context, &cluster).await?;
     check_container_change(context, &cluster).await?;
     load.follow(&cluster).await?;
-    handed_over(context, &cluster).await?;
+    run_planned_failover(context, &cluster).await?;
     load.stop_and_check(context, "changes of the template, and a hand-over on request", 2, GAP).await?;
     match context.sandbox("it labels workers with zones") {
         Ok(_) => in_zones(context).await,
@@ -138,7 +138,7 @@ async fn check_container_change(context: &TestContext, cluster: &Cluster) -> Res
 
 /// Requests a planned failover of shard 0 with the `valkey.io/hand-over` annotation, and waits for it
 /// to complete.
-pub(crate) async fn handed_over(context: &TestContext, cluster: &Cluster) -> Result<()> {
+pub(crate) async fn run_planned_failover(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let before = cluster.primary_of(0).await?;
     let replica = cluster.replica_of(0, &before).await?;
     let (what, request) = (format!("vkc/{}", cluster.name), format!("valkey.io/hand-over={replica}"));

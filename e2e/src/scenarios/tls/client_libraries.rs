@@ -14,7 +14,7 @@ use crate::harness::certificates::Pki;
 use crate::harness::context::TestContext;
 use crate::harness::load::client_programs::{Application, ClientStats, LIBRARIES};
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::rollout::pod_template::handed_over;
+use crate::scenarios::rollout::pod_template::run_planned_failover;
 use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
@@ -51,7 +51,7 @@ async fn run(context: &TestContext) -> Result<()> {
     }
     let mut report = Report::new(context);
     report.after("connection", &mut applications).await?;
-    handed_over(context, &cluster).await?;
+    run_planned_failover(context, &cluster).await?;
     report.after("hand-over", &mut applications).await?;
     apply_and_wait(&cluster, &pki, 4, "no").await?;
     report.after("scale-out", &mut applications).await?;

@@ -27,7 +27,7 @@ use crate::harness::load::write_load::{GAP, Load};
 use crate::harness::valkey_cluster::{CLIENT_PORT, Cluster};
 use crate::harness::wait::eventually;
 use crate::scenarios::plugin::program::Plugin;
-use crate::scenarios::rollout::pod_template::handed_over;
+use crate::scenarios::rollout::pod_template::run_planned_failover;
 use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
@@ -73,7 +73,7 @@ async fn switch_to_hostnames_and_back(
     let client = HostnameClient::new(dns, Arc::clone(pki), cluster, stopped);
     let client = tokio::spawn(client.run());
     load.mark("hand-over");
-    handed_over(context, cluster).await?;
+    run_planned_failover(context, cluster).await?;
     load.mark("another Pod");
     replace_primary(context, cluster, &load).await?;
     drop(stop);

@@ -41,7 +41,7 @@ pub(super) fn check_charts(helm: &Helm) -> Result<()> {
         ensure!(helm.run(&["show", "readme", chart])?.contains("helm install"), "{chart} has no README");
     }
     for [chart, option, why] in REFUSED {
-        helm.is_refused(&["template", "a", chart, option], why)?;
+        helm.expect_failure(&["template", "a", chart, option], why)?;
     }
     let unprotected =
         helm.run(&["template", "a", OPERATOR, WITH_POLICIES, "--set=deletionProtection=false"])?;
@@ -119,8 +119,9 @@ pub(super) fn check_values(helm: &Helm) -> Result<BTreeSet<String>> {
     for case in cases {
         let chart = if case.kind == "ValkeyCluster" { CLUSTER } else { OPERATOR };
         // The release is named `on` to catch missing quotes, since YAML would read that as a boolean.
-        let usual = ["template", "on", chart, "--namespace", NAMESPACE];
-        let printed = helm.run(&[&usual[..], &["--set", &case.set, "--set-json", &case.json]].concat())?;
+        let base_args = ["template", "on", chart, "--namespace", NAMESPACE];
+        let printed =
+            helm.run(&[&base_args[..], &["--set", &case.set, "--set-json", &case.json]].concat())?;
         // Like kustomize, this parser rejects duplicate keys.
         let objects: Vec<Value> =
             serde_saphyr::from_multiple(&printed).with_context(|| format!("{case:?}"))?;

@@ -63,7 +63,7 @@ pub(super) fn check_presets(helm: &Helm, sandbox: &Sandbox, namespace: &str) -> 
     };
     let store = "preset=store,spec.backup.storage.persistentVolumeClaim.claimName=backups";
     let unprotected = format!("{store},spec.deletionProtection=false");
-    helm.is_refused(&upgrade("preset=store"), "Set spec.backup.storage")?;
+    helm.expect_failure(&upgrade("preset=store"), "Set spec.backup.storage")?;
     helm.run(&upgrade("preset=cache,spec.users[0].name=reader"))?;
     let users = sandbox.kubectl(["get", OBJECT, "-n", namespace, "-ojsonpath={.spec.users[*].name}"])?;
     ensure!(users.trim() == "reader app admin default", "the users are {users}");

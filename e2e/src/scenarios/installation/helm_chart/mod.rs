@@ -141,7 +141,7 @@ fn apply_with_kubectl(sandbox: &Sandbox) -> Result<()> {
 /// Installs a release under a different name from the release that left the CRD behind.
 async fn install_under_another_name(context: &TestContext, helm: &Helm, chart: &str) -> Result<()> {
     let install = ["install", "another", chart, "--namespace", NAMESPACE];
-    helm.is_refused(&install, "invalid ownership metadata")?;
+    helm.expect_failure(&install, "invalid ownership metadata")?;
     helm.run(&helm.with_force(&[&install[..], &["--take-ownership"]].concat()))?;
     operator_install::scale_operator(&context.client, 2).await?;
     ensure!(has_later_field(context).await?, "the second installation has kept the earlier CRD");
@@ -194,7 +194,7 @@ fn check_foreign_crd(sandbox: &Sandbox, helm: &Helm) -> Result<()> {
     let label = |text: &str| sandbox.kubectl(["label", "crd", ValkeyCluster::crd_name(), text]);
     label(&format!("{key}-"))?;
     let upgrade = ["upgrade", RELEASE, OPERATOR, "--namespace", NAMESPACE];
-    let refused = helm.is_refused(&upgrade, "belongs to another operator");
+    let refused = helm.expect_failure(&upgrade, "belongs to another operator");
     label(&format!("{key}={value}"))?;
     refused
 }
