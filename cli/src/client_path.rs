@@ -79,7 +79,7 @@ pub enum Reachability {
 
 /// Runs the connection tests, given the cluster's `pods` and `services`. Returns `None` if it finds no
 /// running member to test from.
-pub async fn follow_client_path(
+pub async fn test_client_path(
     nodes: &Nodes,
     (desired, status): (&Desired, &ValkeyClusterStatus),
     (pods, services): (&[Pod], &[Service]),

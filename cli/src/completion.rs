@@ -36,7 +36,7 @@ pub fn words_to_complete() -> Option<Vec<String>> {
 
 /// Returns the completion output for kubectl.
 pub async fn completion_lines(words: &[String]) -> Vec<String> {
-    let mut lines = command_proposals(words);
+    let mut lines = command_completions(words);
     if lines.is_empty() {
         let names = tokio::time::timeout(LIST_TIMEOUT, cluster_names(words)).await;
         let start = words.last().map_or("", String::as_str);
@@ -48,7 +48,7 @@ pub async fn completion_lines(words: &[String]) -> Vec<String> {
 
 /// Returns the subcommands or options that start with the last word; empty where a cluster name is
 /// expected.
-pub fn command_proposals(words: &[String]) -> Vec<String> {
+pub fn command_completions(words: &[String]) -> Vec<String> {
     let Some((last, before)) = words.split_last() else { return Vec::new() };
     let mut all = Arguments::command();
     all.build();

@@ -22,6 +22,6 @@ pub fn recorded_layout(cluster: &ValkeyCluster) -> Option<Layout> {
 }
 
 /// Whether a rebalancing round is in progress.
-pub fn is_in_round(cluster: &ValkeyCluster) -> bool {
+pub fn is_rebalancing(cluster: &ValkeyCluster) -> bool {
     active_balance_record(cluster).is_some_and(|record| record.is_running_round())
 }

@@ -41,7 +41,7 @@ pub struct AllowedPeer {
 }
 
 /// Returns the spec's `allowedClients`; `None` if the list is empty.
-pub fn clients_of_spec(desired: &Desired) -> Option<&[NetworkPolicyPeer]> {
+pub fn spec_allowed_clients(desired: &Desired) -> Option<&[NetworkPolicyPeer]> {
     Some(desired.allowed_clients.as_slice()).filter(|clients| !clients.is_empty())
 }
 
@@ -54,7 +54,7 @@ pub async fn read_policy_facts(cache: &NamespaceCache, desired: &Desired, needs:
             let labels = member.pod.labels();
             (admitted_peers(policies, labels), foreign_egress_policies(policies, labels))
         }
-        _ => (clients_of_spec(desired).map(<[_]>::to_vec), Vec::new()),
+        _ => (spec_allowed_clients(desired).map(<[_]>::to_vec), Vec::new()),
     };
     let clients = match peers {
         Some(peers) => Some(match_peers(&cache.connection, &peers).await),

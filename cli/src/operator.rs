@@ -23,7 +23,7 @@ const NAMESPACES_ENV: &str = "VALKEY_OPERATOR_NAMESPACES";
 const DEFAULT_LEASE_DURATION_S: i32 = 15;
 
 /// The objects that show whether a namespace has an active operator.
-pub struct Presence {
+pub struct OperatorState {
     /// The namespace.
     pub namespace: String,
     /// All Deployments of this operator, in any namespace.
@@ -32,7 +32,7 @@ pub struct Presence {
     pub lease: Known<Option<LeaseSpec>>,
 }
 
-impl Presence {
+impl OperatorState {
     /// Reads the Deployments and the Lease for the selected namespace.
     pub async fn read(connection: &Connection) -> Self {
         let deployments =

@@ -19,7 +19,7 @@ const FOREIGN_PAUSE_MS: u64 = valkey_cluster_core::model::pacing::LONGEST_PAUSE_
 
 /// The result of a dry run. `Why` is the API server's message, or a problem with its fix.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Trial<Why = String> {
+pub enum CheckResult<Why = String> {
     /// The request would succeed.
     Allowed,
     /// The request would be rejected.
@@ -30,7 +30,7 @@ pub enum Trial<Why = String> {
     NotTried(String),
 }
 
-impl Trial {
+impl CheckResult {
     pub(crate) fn of<T>(result: kube::Result<T>, permission: &str) -> Self {
         match result {
             Ok(_) => Self::Allowed,
@@ -54,7 +54,7 @@ pub(crate) fn dry_run() -> PostParams {
 
 /// The result of a dry-run eviction.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum EvictionTrial {
+pub enum EvictionResult {
     /// The API server would evict the Pod.
     Allowed,
     /// The cluster's own disruption budget currently blocks the eviction. Contains the API server's
@@ -66,16 +66,16 @@ pub enum EvictionTrial {
     NotTried(String),
 }
 
-impl EvictionTrial {
+impl EvictionResult {
     /// Classifies the API server's response to evicting one of this cluster's Pods.
     pub fn of(result: kube::Result<Value>, cluster: &str) -> Self {
         let waits =
             matches!(&result, Err(kube::Error::Api(status)) if is_held_by_own_budget(status, cluster));
-        match Trial::of(result, "create pods/eviction") {
-            Trial::Allowed => Self::Allowed,
-            Trial::Refused(why) if waits => Self::WaitsForOwnBudget(why),
-            Trial::Refused(why) | Trial::Doubtful(why) => Self::Refused(why),
-            Trial::NotTried(why) => Self::NotTried(why),
+        match CheckResult::of(result, "create pods/eviction") {
+            CheckResult::Allowed => Self::Allowed,
+            CheckResult::Refused(why) if waits => Self::WaitsForOwnBudget(why),
+            CheckResult::Refused(why) | CheckResult::Doubtful(why) => Self::Refused(why),
+            CheckResult::NotTried(why) => Self::NotTried(why),
         }
     }
 }
@@ -91,16 +91,16 @@ fn is_held_by_own_budget(status: &Status, cluster: &str) -> bool {
 }
 
 /// Checks whether this Pod could be evicted now.
-pub async fn try_eviction(connection: &Connection, cluster: &str, pod: &str) -> EvictionTrial {
+pub async fn try_eviction(connection: &Connection, cluster: &str, pod: &str) -> EvictionResult {
     let eviction = json!({ "apiVersion": "policy/v1", "kind": "Eviction", "metadata": { "name": pod },
         "deleteOptions": { "dryRun": ["All"] } });
     let pods: Api<Pod> = Api::namespaced(connection.without_retries.clone(), &connection.namespace);
-    EvictionTrial::of(pods.create_subresource("eviction", pod, &dry_run(), &eviction).await, cluster)
+    EvictionResult::of(pods.create_subresource("eviction", pod, &dry_run(), &eviction).await, cluster)
 }
 
 /// The result of a write to a primary.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum WriteTrial {
+pub enum WriteResult {
     /// The write succeeded.
     Accepted,
     /// The server rejected the write with this error.
@@ -114,13 +114,18 @@ pub enum WriteTrial {
 }
 
 /// Reads a primary's `INFO`, then tests writing by deleting a nonexistent key in `slot`.
-pub async fn try_write(nodes: &Nodes, users: &[AppUser], pod: &str, slot: u16) -> (Option<Info>, WriteTrial) {
+pub async fn try_write(
+    nodes: &Nodes,
+    users: &[AppUser],
+    pod: &str,
+    slot: u16,
+) -> (Option<Info>, WriteResult) {
     let info = match nodes.reply(pod, &["info"]).await {
         Ok(text) if text.starts_with('#') => Info::parse(&text).ok(),
         Ok(_) if nodes.is_restricted() => {
             return (
                 None,
-                WriteTrial::NotTried(
+                WriteResult::NotTried(
                     "requires permission to get secrets, because the default user is restricted".to_owned(),
                 ),
             );
@@ -133,28 +138,28 @@ pub async fn try_write(nodes: &Nodes, users: &[AppUser], pod: &str, slot: u16) -
         let syncs = info.full_syncs();
         info.write_state().paused_ms > FOREIGN_PAUSE_MS && !syncs.is_forked && syncs.receivers.is_empty()
     };
-    let trial = if info.as_ref().is_some_and(is_paused) {
-        WriteTrial::Paused
+    let outcome = if info.as_ref().is_some_and(is_paused) {
+        WriteResult::Paused
     } else {
         delete_unused_key(nodes, users, pod, slot).await
     };
-    (info, trial)
+    (info, outcome)
 }
 
 /// Deletes the test key as the first user that has permission.
-async fn delete_unused_key(nodes: &Nodes, users: &[AppUser], pod: &str, slot: u16) -> WriteTrial {
+async fn delete_unused_key(nodes: &Nodes, users: &[AppUser], pod: &str, slot: u16) -> WriteResult {
     for user in users {
         let (Ok(login), Some(key)) = (&user.login, user.unused_key(slot)) else { continue };
         let printed = nodes.run(pod, login, &["-s", SOCKET, "del", &key]).await;
-        if let Some(trial) = classify_deletion(printed, login.user.is_some()) {
-            return trial;
+        if let Some(outcome) = classify_deletion(printed, login.user.is_some()) {
+            return outcome;
         }
     }
-    WriteTrial::NotTried("no user with a readable password is allowed to delete a test key".to_owned())
+    WriteResult::NotTried("no user with a readable password is allowed to delete a test key".to_owned())
 }
 
 /// Classifies the `DEL` reply. Returns `None` if the next user should be tried.
-fn classify_deletion(printed: Result<CliOutput, NoReply>, is_named_user: bool) -> Option<WriteTrial> {
+fn classify_deletion(printed: Result<CliOutput, NoReply>, is_named_user: bool) -> Option<WriteResult> {
     match printed {
         // The login check reports a rejected password.
         Ok(printed) if printed.errors.contains("AUTH failed") => None,
@@ -163,16 +168,16 @@ fn classify_deletion(printed: Result<CliOutput, NoReply>, is_named_user: bool) -
     }
 }
 
-fn classify_write_reply(reply: &Result<String, NoReply>) -> WriteTrial {
+fn classify_write_reply(reply: &Result<String, NoReply>) -> WriteResult {
     match reply.as_deref().map(|text| text.lines().next().unwrap_or_default().trim()) {
-        Ok("0") => WriteTrial::Accepted,
-        Ok("") => WriteTrial::Silent("its server does not accept connections".to_owned()),
+        Ok("0") => WriteResult::Accepted,
+        Ok("") => WriteResult::Silent("its server does not accept connections".to_owned()),
         Ok(line) if line.starts_with("MOVED ") || line.starts_with("ASK ") => {
-            WriteTrial::NotTried("slots have moved since the status was written".to_owned())
+            WriteResult::NotTried("slots have moved since the status was written".to_owned())
         }
-        Ok(line) => WriteTrial::Refused(line.to_owned()),
-        Err(NoReply::Denied(permission)) => WriteTrial::NotTried(permission.clone()),
-        Err(why) => WriteTrial::Silent(why.to_string()),
+        Ok(line) => WriteResult::Refused(line.to_owned()),
+        Err(NoReply::Denied(permission)) => WriteResult::NotTried(permission.clone()),
+        Err(why) => WriteResult::Silent(why.to_string()),
     }
 }
 
@@ -184,7 +189,7 @@ mod tests {
 
     #[test]
     fn timeout_is_not_reported_as_pause() {
-        let trial = classify_deletion(Err(NoReply::TimedOut(Duration::from_secs(5))), false);
-        assert_eq!(trial, Some(WriteTrial::Silent("no reply within 5 s".to_owned())));
+        let outcome = classify_deletion(Err(NoReply::TimedOut(Duration::from_secs(5))), false);
+        assert_eq!(outcome, Some(WriteResult::Silent("no reply within 5 s".to_owned())));
     }
 }

@@ -15,7 +15,7 @@ use crate::render::backups::{describe_last_backup, describe_next_backup, describ
 use crate::render::journal::Journal;
 use crate::render::status::cluster_arguments;
 use crate::render::text::format_time;
-use crate::trials::Trial;
+use crate::trials::CheckResult;
 
 /// How long a restore warning is reported at warning level, in seconds. After that, it is only
 /// informational.
@@ -23,13 +23,13 @@ const RECENT_RESTORE_S: i64 = 7 * 86_400;
 
 /// Returns the backup findings that the status conditions do not already cover.
 pub(super) fn check_backups(
-    found: &ClusterFacts,
+    facts: &ClusterFacts,
     status: &ValkeyClusterStatus,
     now: Timestamp,
 ) -> Vec<Finding> {
-    let name = found.cluster.name_any();
+    let name = facts.cluster.name_any();
     let mut all = Vec::new();
-    all.extend(status.last_restore.as_ref().map(|restore| check_restore(&found.cluster, restore, now)));
+    all.extend(status.last_restore.as_ref().map(|restore| check_restore(&facts.cluster, restore, now)));
     // The failure has its own finding, and anything else here would repeat or contradict it.
     if problem_conditions(status).any(|c| StatusReason::from(c.reason.as_str()).is_backup_failure()) {
         return all;
@@ -39,8 +39,8 @@ pub(super) fn check_backups(
         let text = format!("last backup: {last}; next backup: {next}");
         if let Some(newest) = backups.recent.first() {
             all.push(Finding::new(&name, Level::Ok, text));
-            all.push(unchecked_storage(&found.cluster, &newest.name));
-            all.extend(check_changed_secrets(found, newest.finished_at.0));
+            all.push(unchecked_storage(&facts.cluster, &newest.name));
+            all.extend(check_changed_secrets(facts, newest.finished_at.0));
         } else if status.restore.is_none() {
             let next = "see what the first backup is waiting for: kubectl valkey status";
             all.push(Finding::new(&name, Level::Warning, text).with_next_step(next));
@@ -49,7 +49,7 @@ pub(super) fn check_backups(
     if let Some(journal) = Journal::of(status) {
         let level = if journal.is_recording { Level::Ok } else { Level::Warning };
         all.push(Finding::new(&name, level, journal.describe()));
-        if found
+        if facts
             .cluster
             .spec
             .backup
@@ -66,21 +66,23 @@ pub(super) fn check_backups(
             );
         }
     }
-    all.extend(check_next_backup(found));
+    all.extend(check_next_backup(facts));
     all
 }
 
 /// Checks the prerequisites for the next backup.
-fn check_next_backup(found: &ClusterFacts) -> Vec<Finding> {
-    let name = found.cluster.name_any();
+fn check_next_backup(facts: &ClusterFacts) -> Vec<Finding> {
+    let name = facts.cluster.name_any();
     let mut all = Vec::new();
-    for trial in &found.backup_needs {
-        match trial {
-            Trial::Refused(_) => all.extend(check_reference(&name, "the next backup will fail", trial)),
-            _ => all.extend(check_reference(&name, "needed for backups", trial)),
+    for outcome in &facts.backup_needs {
+        match outcome {
+            CheckResult::Refused(_) => {
+                all.extend(check_reference(&name, "the next backup will fail", outcome))
+            }
+            _ => all.extend(check_reference(&name, "needed for backups", outcome)),
         }
     }
-    if all.is_empty() && !found.backup_needs.is_empty() {
+    if all.is_empty() && !facts.backup_needs.is_empty() {
         let text = "the objects required for the next backup exist, and its Pod can be created";
         all.push(Finding::new(&name, Level::Ok, text));
     }
@@ -90,23 +92,23 @@ fn check_next_backup(found: &ClusterFacts) -> Vec<Finding> {
 /// Notes that the storage is unchecked: the status only proves that the backup was complete when it was
 /// taken.
 fn unchecked_storage(cluster: &ValkeyCluster, backup: &str) -> Finding {
-    let (name, place) = (cluster.name_any(), cluster_arguments(cluster));
+    let (name, cluster_args) = (cluster.name_any(), cluster_arguments(cluster));
     Finding::new(&name, Level::Unchecked, "whether the storage is reachable and still has that backup")
-        .with_next_step(format!("kubectl valkey backup verify {place} {backup}"))
+        .with_next_step(format!("kubectl valkey backup verify {cluster_args} {backup}"))
 }
 
 /// Warns about Secrets updated since the last backup. Only a backup Pod can test them, so a mistake
 /// would go unnoticed until the next backup.
-fn check_changed_secrets(found: &ClusterFacts, last_backup: Timestamp) -> Vec<Finding> {
-    let (name, place) = (found.cluster.name_any(), cluster_arguments(&found.cluster));
-    let encryption = found.cluster.spec.backup.as_ref().and_then(|backup| backup.storage.encryption.as_ref());
+fn check_changed_secrets(facts: &ClusterFacts, last_backup: Timestamp) -> Vec<Finding> {
+    let (name, cluster_args) = (facts.cluster.name_any(), cluster_arguments(&facts.cluster));
+    let encryption = facts.cluster.spec.backup.as_ref().and_then(|backup| backup.storage.encryption.as_ref());
     let mut all = Vec::new();
-    for (secret, written) in found.backup_secrets.iter().filter(|(_, written)| **written >= last_backup) {
+    for (secret, written) in facts.backup_secrets.iter().filter(|(_, written)| **written >= last_backup) {
         let text = format!(
             "the Secret {secret} was updated at {}, and no backup has succeeded with it since",
             format_time(*written)
         );
-        let mut next = format!("test it: kubectl valkey backup now {place}");
+        let mut next = format!("test it: kubectl valkey backup now {cluster_args}");
         if encryption.is_some_and(|encryption| encryption.secret_name == *secret) {
             next.insert_str(
                 0,

@@ -25,7 +25,7 @@ use crate::advice::{held_update, leftover_point_in_time, unreserved_memory};
 use crate::problems::{Problem, problems_of, remedy_for};
 use crate::render::status::{cluster_arguments, describe_loss, pause_condition};
 use crate::render::text::format_count;
-use crate::trials::{EvictionTrial, WriteTrial};
+use crate::trials::{EvictionResult, WriteResult};
 
 /// Warning threshold for memory usage, as a percentage of `maxmemory`.
 const FULL_PERCENT: u64 = 90;
@@ -71,7 +71,7 @@ pub fn check_cluster(facts: &ClusterFacts, workers: &Known<Vec<Node>>, now: Time
     }
     all.extend(check_needs(facts));
     all.extend(facts.foreign_selectors.iter().cloned());
-    all.extend(facts.eviction.as_ref().map(|trial| check_eviction(&facts.cluster, trial)));
+    all.extend(facts.eviction.as_ref().map(|outcome| check_eviction(&facts.cluster, outcome)));
     match workers {
         Ok(workers) => all.extend(check_cordoned_workers(&name, status, workers)),
         Err(why) => all.push(Finding::new(&name, Level::Unchecked, format!("workers: {why}"))),
@@ -210,11 +210,11 @@ fn check_writes(facts: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Findi
         let who = format!("{} of shard {}", primary.pod, primary.shard);
         let cli = format!("kubectl valkey cli {cluster_args} --pod {}", primary.pod);
         match &primary.write {
-            WriteTrial::Accepted => None,
-            WriteTrial::Refused(reply) if reply.contains("NOPERM") && is_closed(status, primary.shard) => {
+            WriteResult::Accepted => None,
+            WriteResult::Refused(reply) if reply.contains("NOPERM") && is_closed(status, primary.shard) => {
                 None
             }
-            WriteTrial::Refused(reply) => {
+            WriteResult::Refused(reply) => {
                 let next = reason_of_error_reply(reply)
                     .and_then(|reason| remedy_for(&facts.cluster, reason.as_str()));
                 let compare = "compare the node's users and settings with the spec; an active operator \
@@ -224,15 +224,15 @@ fn check_writes(facts: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Findi
                         .with_next_step(next.unwrap_or_else(|| compare.to_owned())),
                 )
             }
-            WriteTrial::Paused => Some(
+            WriteResult::Paused => Some(
                 failure(format!("writes hang on {who}: it is paused"))
                     .with_next_step(format!("unpause it: {cli} -- client unpause")),
             ),
-            WriteTrial::Silent(why) => Some(
+            WriteResult::Silent(why) => Some(
                 failure(format!("cannot query {who}: {why}"))
                     .with_next_step(format!("read its log: kubectl valkey logs {cluster_args}")),
             ),
-            WriteTrial::NotTried(why) => {
+            WriteResult::NotTried(why) => {
                 Some(Finding::new(&name, Level::Unchecked, format!("writes: {why}")))
             }
         }
@@ -275,29 +275,29 @@ fn check_members(cluster: &ValkeyCluster, status: &ValkeyClusterStatus, pods: &[
     held.chain(missing).collect()
 }
 
-fn check_eviction(cluster: &ValkeyCluster, trial: &EvictionTrial) -> Finding {
+fn check_eviction(cluster: &ValkeyCluster, outcome: &EvictionResult) -> Finding {
     let name = &cluster.name_any();
-    match trial {
-        EvictionTrial::WaitsForOwnBudget(_) if cluster.spec.replicas == 0 => Finding::new(
+    match outcome {
+        EvictionResult::WaitsForOwnBudget(_) if cluster.spec.replicas == 0 => Finding::new(
             name,
             Level::Ok,
             "the only copy of a shard cannot be evicted: a drain waits for its replacement",
         ),
-        EvictionTrial::Allowed => Finding::new(name, Level::Ok, "a Pod can be evicted during a drain"),
+        EvictionResult::Allowed => Finding::new(name, Level::Ok, "a Pod can be evicted during a drain"),
         // Kubernetes marks a member Ready a few seconds later than the operator does.
-        EvictionTrial::WaitsForOwnBudget(why) => Finding::new(
+        EvictionResult::WaitsForOwnBudget(why) => Finding::new(
             name,
             Level::Warning,
             format!("a drain would wait for the cluster's PodDisruptionBudget: {why}"),
         )
         .with_next_step("wait until all Pods are Ready; if one stays unready, fix its containers"),
-        EvictionTrial::Refused(why) => {
+        EvictionResult::Refused(why) => {
             Finding::new(name, Level::Warning, format!("a drain cannot evict a Pod: {why}")).with_next_step(
                 "delete other PodDisruptionBudgets that select the Pods, or exempt the Pods from the \
                  policy that denies evictions",
             )
         }
-        EvictionTrial::NotTried(why) => Finding::new(name, Level::Unchecked, format!("eviction: {why}")),
+        EvictionResult::NotTried(why) => Finding::new(name, Level::Unchecked, format!("eviction: {why}")),
     }
 }
 

@@ -22,7 +22,7 @@ use valkey_cluster_core::resources::valkey_conf::CLIENT_PORT;
 
 use super::Finding;
 use super::foreign_selectors::find_foreign_selectors;
-use crate::client_path::{ClientPath, follow_client_path};
+use crate::client_path::{ClientPath, test_client_path};
 pub use crate::connection::Known;
 use crate::connection::{Connection, describe_error, known, lacks_permission};
 use crate::in_pod::Nodes;
@@ -30,8 +30,8 @@ use crate::logins::{AppUser, app_users};
 use crate::namespace_cache::NamespaceCache;
 use crate::needs;
 use crate::network_policies::{PolicyFacts, read_policy_facts};
-use crate::operator::{self, Presence};
-use crate::trials::{self, EvictionTrial, Trial, WriteTrial};
+use crate::operator::{self, OperatorState};
+use crate::trials::{self, CheckResult, EvictionResult, WriteResult};
 
 /// Name of the admission policy that enforces `spec.deletionProtection`, and of its binding. The chart
 /// adds a suffix for a namespace-scoped operator.
@@ -40,7 +40,7 @@ pub const DELETION_POLICY: &str = "valkey-deletion-protection";
 /// Facts about the operator installation.
 pub struct Installation {
     /// The operator's Deployments and Lease.
-    pub operator: Presence,
+    pub operator: OperatorState,
     /// The CRD, if there is one.
     pub definition: Known<Option<CustomResourceDefinition>>,
     /// The operator's Pods.
@@ -64,26 +64,26 @@ pub struct ClusterFacts {
     /// The primaries listed in its status.
     pub primaries: Vec<Primary>,
     /// Whether one more Pod would be admitted.
-    pub new_pod: Trial,
+    pub new_pod: CheckResult,
     /// Whether a member could be evicted; `None` if the cluster is not Ready, since evictions are
     /// blocked then anyway.
-    pub eviction: Option<EvictionTrial>,
+    pub eviction: Option<EvictionResult>,
     /// The certificate in its Secret; `None` without TLS.
     pub certificate: Option<Result<Certificate, CertificateError>>,
     /// Whether the API server enforces `spec.deletionProtection`; `None` if protection is not enabled.
     pub is_protected: Option<Known<bool>>,
     /// One result per prerequisite of the next backup.
-    pub backup_needs: Vec<Trial<Advice>>,
+    pub backup_needs: Vec<CheckResult<Advice>>,
     /// When each backup Secret was last updated, if known.
     pub backup_secrets: BTreeMap<String, Timestamp>,
     /// A result for each object that the members refer to.
-    pub member_needs: Vec<Trial<Advice>>,
+    pub member_needs: Vec<CheckResult<Advice>>,
     /// One result per prerequisite of `spec.restore`; empty once the data is loaded.
-    pub restore_needs: Vec<Trial<Advice>>,
+    pub restore_needs: Vec<CheckResult<Advice>>,
     /// Its Services.
     pub services: Known<Vec<Service>>,
     /// The name of a required Service that is missing, and whether it could be created.
-    pub missing_service: Option<(String, Trial)>,
+    pub missing_service: Option<(String, CheckResult)>,
     /// How network policies affect it.
     pub policies: PolicyFacts,
     /// Findings about third-party objects that select its Pods.
@@ -118,7 +118,7 @@ pub struct Primary {
     /// Its memory usage, if it could be queried.
     pub memory: Option<Memory>,
     /// Whether it accepts a write.
-    pub write: WriteTrial,
+    pub write: WriteResult,
 }
 
 /// Reads the facts about the installation.
@@ -128,16 +128,17 @@ pub async fn read_installation(connection: &Connection) -> Installation {
     let definitions = Api::<CustomResourceDefinition>::all(client());
     let (definition, operator, workers) = tokio::join!(
         definitions.get_opt(ValkeyCluster::crd_name()),
-        Presence::read(connection),
+        OperatorState::read(connection),
         connection.workers()
     );
-    let home = operator.operator_namespace();
-    let pods = Api::<Pod>::namespaced(client(), &home).list(&all.labels(&operator::pod_selector())).await;
+    let operator_ns = operator.operator_namespace();
+    let pods =
+        Api::<Pod>::namespaced(client(), &operator_ns).list(&all.labels(&operator::pod_selector())).await;
     Installation {
         definition: known(definition, "get customresourcedefinitions"),
-        pods: known(pods.map(|list| list.items), &format!("list pods in {home}")),
+        pods: known(pods.map(|list| list.items), &format!("list pods in {operator_ns}")),
         missing_permissions: match &operator.deployments {
-            Ok(_) => missing_permissions(connection, &home).await,
+            Ok(_) => missing_permissions(connection, &operator_ns).await,
             // The operator's service account is unknown.
             Err(why) => Err(why.clone()),
         },
@@ -147,7 +148,7 @@ pub async fn read_installation(connection: &Connection) -> Installation {
 }
 
 /// Runs an access review for each permission that the operator needs, and returns the denied ones.
-async fn missing_permissions(connection: &Connection, home: &str) -> Known<Vec<String>> {
+async fn missing_permissions(connection: &Connection, operator_ns: &str) -> Known<Vec<String>> {
     let reviews: Api<SubjectAccessReview> = Api::all(connection.client.clone());
     let permissions =
         rbac::NAMESPACED.iter().flat_map(|rbac::Permission { group, resources, verbs, .. }| {
@@ -166,7 +167,7 @@ async fn missing_permissions(connection: &Connection, home: &str) -> Known<Vec<S
             verb: Some(verb.to_owned()),
             ..ResourceAttributes::default()
         };
-        let user = format!("system:serviceaccount:{home}:{}", labels::OPERATOR);
+        let user = format!("system:serviceaccount:{operator_ns}:{}", labels::OPERATOR);
         let spec = SubjectAccessReviewSpec {
             user: Some(user),
             resource_attributes: Some(attributes),
@@ -187,7 +188,7 @@ async fn missing_permissions(connection: &Connection, home: &str) -> Known<Vec<S
 /// Reads the facts about a cluster. `inactive` says why no operator is active for it.
 pub async fn read_cluster_facts(
     cache: &NamespaceCache,
-    operator: &Presence,
+    operator: &OperatorState,
     cluster: ValkeyCluster,
     inactive: Option<String>,
 ) -> ClusterFacts {
@@ -220,7 +221,7 @@ pub async fn read_cluster_facts(
         certificate,
         is_protected,
         primaries: Vec::new(),
-        new_pod: Trial::NotTried("the spec is invalid".to_owned()),
+        new_pod: CheckResult::NotTried("the spec is invalid".to_owned()),
         member_needs: Vec::new(),
         backup_needs: Vec::new(),
         backup_secrets: BTreeMap::new(),
@@ -239,7 +240,7 @@ pub async fn read_cluster_facts(
         if status.formed && status.restore.is_none() {
             let objects =
                 (found.pods.as_deref().unwrap_or_default(), found.services.as_deref().unwrap_or_default());
-            found.client_path = follow_client_path(&nodes, (&desired, &status), objects, &users).await;
+            found.client_path = test_client_path(&nodes, (&desired, &status), objects, &users).await;
         }
     }
     let primaries = join_all(status.topology.iter().map(|shard| read_primary(&nodes, &users, shard))).await;
@@ -248,7 +249,7 @@ pub async fn read_cluster_facts(
 
 async fn add_needs(
     cache: &NamespaceCache,
-    operator: &Presence,
+    operator: &OperatorState,
     desired: &Desired,
     status: &ValkeyClusterStatus,
     found: &mut ClusterFacts,

@@ -15,7 +15,7 @@ use valkey_cluster_core::resources::labels::MANAGED_BY;
 
 use super::facts::Installation;
 use super::{Finding, Level};
-use crate::operator::{self, Presence};
+use crate::operator::{self, OperatorState};
 
 /// The subject of all installation findings.
 pub const OPERATOR: &str = "operator";
@@ -38,7 +38,7 @@ fn unchecked_finding(what: &str, why: &str) -> Finding {
 
 /// Returns the installation findings, omitting any that are just a consequence of another.
 pub fn check_installation(found: &Installation, now: Timestamp) -> Vec<Finding> {
-    let Presence { namespace, deployments, .. } = &found.operator;
+    let OperatorState { namespace, deployments, .. } = &found.operator;
     let install = install_advice(found);
     let mut all = vec![match &found.definition {
         Ok(found) => check_crd(found.as_ref(), &install),
@@ -103,7 +103,7 @@ fn check_leader(found: &Installation, now: Timestamp) -> Finding {
 /// Explains how to install or update the namespace's operator using its original installation method. A
 /// different method would add a second operator or conflict with the first.
 fn install_advice(found: &Installation) -> String {
-    let Presence { namespace, deployments: Ok(deployments), .. } = &found.operator else {
+    let OperatorState { namespace, deployments: Ok(deployments), .. } = &found.operator else {
         return "update the operator the way you installed it, with helm upgrade or kubectl apply".to_owned();
     };
     // Helm keeps the CRD when it uninstalls the operator.

@@ -13,29 +13,29 @@ use super::{Finding, Level};
 use crate::problems::{problem_conditions, remedy_for};
 use crate::render::status::pause_condition;
 use crate::render::text::format_count;
-use crate::trials::Trial;
+use crate::trials::CheckResult;
 
 /// Seconds after which a load balancer without an address counts as a failure. Cloud providers can take
 /// a few minutes.
 const LOAD_BALANCER_TIMEOUT_S: i64 = 300;
 
 pub(super) fn check_services(
-    found: &ClusterFacts,
+    facts: &ClusterFacts,
     status: &ValkeyClusterStatus,
     now: Timestamp,
 ) -> Vec<Finding> {
-    let name = &found.cluster.name_any();
+    let name = &facts.cluster.name_any();
     let mut all = Vec::new();
     if status.formed && !are_all_closed(status) {
-        all.push(check_endpoints(found));
+        all.push(check_endpoints(facts));
     }
     let lacks_address =
         problem_conditions(status).any(|c| c.reason == StatusReason::AddressUnusable.as_str());
     if status.formed && !lacks_address {
-        all.push(check_addresses(&found.cluster, status));
+        all.push(check_addresses(&facts.cluster, status));
     }
-    all.extend(check_missing(found, status));
-    match &found.services {
+    all.extend(check_missing(facts, status));
+    match &facts.services {
         Ok(services) => {
             all.extend(check_balancers(name, services, now));
             all.extend(check_traffic_policies(name, services));
@@ -46,10 +46,10 @@ pub(super) fn check_services(
     all
 }
 
-fn check_endpoints(found: &ClusterFacts) -> Finding {
-    let (name, namespace) = (found.cluster.name_any(), found.cluster.namespace().unwrap_or_default());
+fn check_endpoints(facts: &ClusterFacts) -> Finding {
+    let (name, namespace) = (facts.cluster.name_any(), facts.cluster.namespace().unwrap_or_default());
     let service = labels::common_name(&name);
-    match &found.endpoints {
+    match &facts.endpoints {
         Ok(0) => Finding::new(
             &name,
             Level::Failure,
@@ -98,19 +98,21 @@ fn check_addresses(cluster: &ValkeyCluster, status: &ValkeyClusterStatus) -> Fin
 }
 
 /// Reports a missing Service that the operator will not create, unless the status already mentions it.
-fn check_missing(found: &ClusterFacts, status: &ValkeyClusterStatus) -> Option<Finding> {
-    let (service, trial) = found.missing_service.as_ref()?;
-    let (cause, reason) = match trial {
-        Trial::Refused(why) if problem_conditions(status).any(|c| c.message.contains(why)) => return None,
-        Trial::Refused(why) => (format!("cannot be created: {why}"), StatusReason::ApplyFailed),
+fn check_missing(facts: &ClusterFacts, status: &ValkeyClusterStatus) -> Option<Finding> {
+    let (service, outcome) = facts.missing_service.as_ref()?;
+    let (cause, reason) = match outcome {
+        CheckResult::Refused(why) if problem_conditions(status).any(|c| c.message.contains(why)) => {
+            return None;
+        }
+        CheckResult::Refused(why) => (format!("cannot be created: {why}"), StatusReason::ApplyFailed),
         _ if pause_condition(status).is_some() => {
             ("will not be created while the cluster is paused".to_owned(), StatusReason::Paused)
         }
         _ => return None,
     };
     let text = format!("the Service {service} is missing and {cause}");
-    let next = remedy_for(&found.cluster, reason.as_str()).unwrap_or_default();
-    Some(Finding::new(&found.cluster.name_any(), Level::Failure, text).with_next_step(next))
+    let next = remedy_for(&facts.cluster, reason.as_str()).unwrap_or_default();
+    Some(Finding::new(&facts.cluster.name_any(), Level::Failure, text).with_next_step(next))
 }
 
 /// Warns about `Local` traffic policies. The operator leaves these fields alone to avoid fighting a

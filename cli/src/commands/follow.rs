@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use valkey_cluster_core::api::ValkeyCluster;
 
 use crate::connection::Connection;
-use crate::operator::Presence;
+use crate::operator::OperatorState;
 use crate::render::status::render_status;
 use crate::terminal::{Screen, print_note};
 
@@ -38,7 +38,7 @@ pub async fn follow_until(
     loop {
         let result = reached(&cluster);
         if result.is_some() || checked_at.is_none_or(|at: Instant| at.elapsed() >= 2 * TICK) {
-            inactive = Box::pin(Presence::read(connection)).await.inactivity(Timestamp::now());
+            inactive = Box::pin(OperatorState::read(connection)).await.inactivity(Timestamp::now());
             checked_at = Some(Instant::now());
         }
         let result = if inactive.is_some() {

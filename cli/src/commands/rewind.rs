@@ -17,7 +17,7 @@ use crate::args::RewindArguments;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::forecast::rewind::describe_discarded;
-use crate::operator::Presence;
+use crate::operator::OperatorState;
 use crate::render::rewind::own_rewind;
 use crate::terminal::{print_note, print_sentence};
 
@@ -30,7 +30,7 @@ pub async fn run(connection: &Connection, arguments: &RewindArguments) -> Result
     let cluster = connection.cluster(name).await?;
     refuse_if_paused(&cluster)?;
     // The request would take effect whenever an operator returns, which could be much later.
-    if let Some(why) = Presence::read(connection).await.inactivity(Timestamp::now()) {
+    if let Some(why) = OperatorState::read(connection).await.inactivity(Timestamp::now()) {
         return Err(Failure::Refused(format!("no operator is active: {why}")).into());
     }
     for sentence in describe_discarded(&cluster, arguments.to, Timestamp::now()).map_err(Failure::Refused)? {

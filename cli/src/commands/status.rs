@@ -13,7 +13,7 @@ use valkey_cluster_core::api::ValkeyCluster;
 use super::follow;
 use crate::args::{Output, StatusArguments};
 use crate::connection::Connection;
-use crate::operator::Presence;
+use crate::operator::OperatorState;
 use crate::render::overview::render_overview;
 use crate::render::status::render_status;
 use crate::terminal::{Screen, print_line};
@@ -36,7 +36,7 @@ pub async fn run(connection: &Connection, arguments: &StatusArguments) -> Result
     }
     let cluster = connection.cluster(name).await?;
     let style = Screen::default().style();
-    let inactive = Presence::read(connection).await.inactivity(style.now);
+    let inactive = OperatorState::read(connection).await.inactivity(style.now);
     if arguments.output != Output::Text {
         return print_document(&status_document(&cluster, inactive.as_deref()), arguments.output);
     }
@@ -52,7 +52,7 @@ async fn inactive_namespaces(
     let namespaces: BTreeSet<String> = clusters.iter().filter_map(kube::ResourceExt::namespace).collect();
     let lookups = namespaces.into_iter().map(|namespace| async move {
         let presence =
-            Presence::read(&Connection { namespace: namespace.clone(), ..connection.clone() }).await;
+            OperatorState::read(&Connection { namespace: namespace.clone(), ..connection.clone() }).await;
         Some((namespace, presence.inactivity(Timestamp::now())?))
     });
     join_all(lookups).await.into_iter().flatten().collect()

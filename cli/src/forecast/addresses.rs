@@ -5,12 +5,12 @@ use valkey_cluster_core::model::Desired;
 use valkey_cluster_core::model::addresses::Addresses;
 
 /// Returns a note on how many Services a new cluster needs.
-pub(super) fn in_creation(new: &Desired) -> Option<String> {
+pub(super) fn for_creation(new: &Desired) -> Option<String> {
     (new.access.addresses != Some(Addresses::Pod)).then(|| needed_services(new))
 }
 
 /// Returns notes on changes to the addresses or the number of Services.
-pub(super) fn in_change(old: &ValkeyCluster, before: &Desired, after: &Desired) -> Vec<String> {
+pub(super) fn for_change(old: &ValkeyCluster, before: &Desired, after: &Desired) -> Vec<String> {
     let recorded = old.status.as_ref().and_then(|status| status.addresses).map(Addresses::from);
     let was = before.access.addresses.or(recorded).unwrap_or(Addresses::Pod);
     let is = after.access.addresses.unwrap_or(was);
@@ -52,7 +52,7 @@ mod tests {
                 .unwrap()
         };
         let (old, new) = (cluster(before), cluster(after));
-        in_change(&old, &desired(&old).unwrap(), &desired(&new).unwrap()).join("; ")
+        for_change(&old, &desired(&old).unwrap(), &desired(&new).unwrap()).join("; ")
     }
 
     #[test]

@@ -23,14 +23,14 @@ use valkey_cluster_core::model::{Desired, Version, known_faults};
 use valkey_cluster_core::plan::algorithms::room::Shortage;
 
 use crate::advice::{spec_advice, unchecked_gateway, unreserved_memory};
-use crate::layouts::is_in_round;
-use crate::network_policies::clients_of_spec;
+use crate::layouts::is_rebalancing;
+use crate::network_policies::spec_allowed_clients;
 use crate::render::text::format_bytes;
 use pods::pod_changes;
 use slots::{Measured, forecast_slots};
 
 /// Warning for a cluster without replicas.
-const ONE_COPY: &str = "without replicas, losing a Pod loses its keys";
+const NO_REPLICAS_WARNING: &str = "without replicas, losing a Pod loses its keys";
 
 /// The expected impact of a change.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
@@ -86,15 +86,15 @@ pub fn forecast_creation(new: &ValkeyCluster) -> Forecast {
         Ok(after) => after,
         Err(why) => return Forecast { refused: vec![why], ..Forecast::default() },
     };
-    let restore = restore::in_creation(&after);
+    let restore = restore::for_creation(&after);
     Forecast {
         creates: true,
         added: after.members(),
         refused: obstacles::spec_obstacles(&after),
-        notes: running_fault(&after)
+        notes: known_bug_warning(&after)
             .into_iter()
-            .chain((after.replicas == 0).then(|| ONE_COPY.to_owned()))
-            .chain(addresses::in_creation(&after))
+            .chain((after.replicas == 0).then(|| NO_REPLICAS_WARNING.to_owned()))
+            .chain(addresses::for_creation(&after))
             .chain(failover::notes(None, &after))
             .chain(journal::notes(None, &after))
             .chain(restore.note)
@@ -133,7 +133,7 @@ pub fn forecast_change(
     let drops_keys = after.purge && formed && (outdated || before.shards != after.shards);
     let slots = forecast_slots(old, (&before, &after), measured, drops_keys);
     let unchecked = unchecked_aspects(Some(&before), &after, outdated || after.members() > kept);
-    let restore = restore::in_change(old, (&before, &after));
+    let restore = restore::for_change(old, (&before, &after));
     Forecast {
         live,
         replacing,
@@ -155,7 +155,7 @@ pub fn forecast_change(
             .into_iter()
             .chain(pods.notes)
             .chain(restore.note)
-            .chain(rewind::in_change(old, new))
+            .chain(rewind::for_change(old, new))
             .chain(change_notes(old, &before, &after))
             .chain(search_note(&after).filter(|_| outdated || after.members() > kept))
             .chain(advice_notes(&after))
@@ -182,13 +182,13 @@ fn unchecked_aspects(before: Option<&Desired>, after: &Desired, creates_pods: bo
         ),
         (creates_pods, "whether the workers have capacity for all new Pods"),
     ];
-    let gateway = unchecked_gateway(after, clients_of_spec(after))
+    let gateway = unchecked_gateway(after, spec_allowed_clients(after))
         .filter(|_| differs(|a, b| a.access == b.access && a.allowed_clients == b.allowed_clients));
     all.into_iter().filter(|(applies, _)| *applies).map(|(_, what)| what.to_owned()).chain(gateway).collect()
 }
 
 fn advice_notes(desired: &Desired) -> impl Iterator<Item = String> {
-    spec_advice(desired, clients_of_spec(desired))
+    spec_advice(desired, spec_allowed_clients(desired))
         .into_iter()
         .chain(unreserved_memory(desired))
         .map(|advice| advice.to_string())
@@ -204,7 +204,7 @@ fn search_note(desired: &Desired) -> Option<String> {
 }
 
 /// Warns about known bugs in the Valkey version named by the image tag.
-fn running_fault(desired: &Desired) -> Option<String> {
+fn known_bug_warning(desired: &Desired) -> Option<String> {
     let version = known_faults::version_of_image(&desired.template.image)?;
     known_faults::running_version_warning(version, |key| desired.config.get(key).map(String::as_str))
         .map(|warning| warning.message)
@@ -243,7 +243,7 @@ fn change_notes(old: &ValkeyCluster, before: &Desired, after: &Desired) -> Vec<S
     let versions = [before, after].map(|desired| known_faults::version_of_image(&desired.template.image));
     if let [Some(from), Some(to)] = versions {
         notes.extend(known_faults::upgrade_faults_between(from, to).map(|fault| fault.warning.to_owned()));
-        notes.extend(running_fault(after).filter(|_| from != to));
+        notes.extend(known_bug_warning(after).filter(|_| from != to));
         if to < from {
             notes.push("an older version cannot read data that only the newer one supports".to_owned());
         }
@@ -251,12 +251,12 @@ fn change_notes(old: &ValkeyCluster, before: &Desired, after: &Desired) -> Vec<S
     if before.template.tls.is_some() != after.template.tls.is_some() {
         notes.push("all nodes switch between plain text and TLS together: clients must reconnect".to_owned());
     }
-    notes.extend(addresses::in_change(old, before, after));
+    notes.extend(addresses::for_change(old, before, after));
     notes.extend(failover::notes(Some(before), after));
     notes.extend(journal::notes(Some(before), after));
     notes.extend(external_note(before, after));
     if after.replicas == 0 && before.replicas > 0 {
-        notes.push(ONE_COPY.to_owned());
+        notes.push(NO_REPLICAS_WARNING.to_owned());
     }
     if before.budget && !after.budget {
         notes.push("without PodDisruptionBudgets, a drain can evict the last copy of a shard".to_owned());
@@ -264,7 +264,7 @@ fn change_notes(old: &ValkeyCluster, before: &Desired, after: &Desired) -> Vec<S
     if after.paused {
         notes.push("the cluster is paused: nothing changes until spec.paused is false".to_owned());
     }
-    if is_in_round(old) {
+    if is_rebalancing(old) {
         notes.push("spec.balance is currently moving slots, so these numbers may change".to_owned());
     } else if is_changing(old) {
         notes.push("another change is in progress: these numbers assume it has finished".to_owned());
@@ -274,9 +274,9 @@ fn change_notes(old: &ValkeyCluster, before: &Desired, after: &Desired) -> Vec<S
 
 /// Describes how changing the external hostnames or ports affects clients.
 fn external_note(before: &Desired, after: &Desired) -> Option<String> {
-    let way = |desired: &Desired| desired.access.external.as_ref().map(|e| (e.mode, e.domain.clone()));
-    let now = way(after);
-    (way(before) != now).then(|| match now {
+    let exposure = |desired: &Desired| desired.access.external.as_ref().map(|e| (e.mode, e.domain.clone()));
+    let now = exposure(after);
+    (exposure(before) != now).then(|| match now {
         Some((_, domain)) => {
             format!("all clients, including those inside Kubernetes, must be able to reach *.{domain}")
         }

@@ -31,7 +31,7 @@ pub(super) struct RestoreForecast {
 }
 
 /// Forecasts the effect of `spec.restore` on a new cluster.
-pub(super) fn in_creation(after: &Desired) -> RestoreForecast {
+pub(super) fn for_creation(after: &Desired) -> RestoreForecast {
     let Some(restore) = &after.restore else { return RestoreForecast::default() };
     let note = if restore.follow == Follow::On { FOLLOWS } else { CLOSED };
     RestoreForecast {
@@ -53,7 +53,7 @@ pub(super) fn unprotected_data(after: &Desired) -> Option<String> {
 
 /// Forecasts a change that is made while data is loading, or that adds `spec.restore` to an already
 /// formed cluster.
-pub(super) fn in_change(old: &ValkeyCluster, (before, after): (&Desired, &Desired)) -> RestoreForecast {
+pub(super) fn for_change(old: &ValkeyCluster, (before, after): (&Desired, &Desired)) -> RestoreForecast {
     let Some(status) = &old.status else { return RestoreForecast::default() };
     if status.restore.is_some() && before.shards != after.shards {
         let (note, unchecked) = (Some(NEW_LAYOUT.to_owned()), Some(UNCHECKED_FIT.to_owned()));

@@ -51,7 +51,7 @@ pub fn describe_discarded(
 }
 
 /// Returns a note if a manifest sets the rewind annotation.
-pub(super) fn in_change(old: &ValkeyCluster, new: &ValkeyCluster) -> Option<String> {
+pub(super) fn for_change(old: &ValkeyCluster, new: &ValkeyCluster) -> Option<String> {
     let last = old.status.as_ref().and_then(|status| recorded_state(status).rewind);
     match new_request(new.annotations().get(REWIND)?, &old.uid()?, last.as_ref()) {
         Ok(request) => Some(format!(

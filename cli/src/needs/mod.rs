@@ -32,8 +32,8 @@ use self::source_service::try_source_service;
 use crate::connection::{Connection, Known, known};
 use crate::egress::egress_obstacle;
 use crate::namespace_cache::NamespaceCache;
-use crate::operator::Presence;
-use crate::trials::{Trial, dry_run};
+use crate::operator::OperatorState;
+use crate::trials::{CheckResult, dry_run};
 
 /// Returns the effective spec as far as the status and the Services determine it. Pods and nodes are left
 /// out, so that the checks cover the requested certificate and memory limit even if the operator is holding
@@ -55,7 +55,7 @@ pub fn spec_to_check(cluster: &ValkeyCluster, services: &[Service]) -> Result<Ef
 }
 
 /// Returns a cluster's prerequisites in the selected namespace.
-pub async fn read_needs(cache: &NamespaceCache, operator: &Presence, desired: &Desired) -> Needs {
+pub async fn read_needs(cache: &NamespaceCache, operator: &OperatorState, desired: &Desired) -> Needs {
     // If the operator's image cannot be read, any image will do for testing quotas and Pod Security.
     let image = operator.image().unwrap_or_else(|| desired.template.image.clone());
     Needs::of(desired, &image, cache.pod_ids().await)
@@ -75,7 +75,7 @@ fn pods_for<'a>(needs: &'a Needs, purposes: &'a [Purpose]) -> impl Iterator<Item
 }
 
 /// Returns a result for each object that the members refer to.
-pub async fn try_member_references(cache: &NamespaceCache, needs: &Needs) -> Vec<Trial<Advice>> {
+pub async fn try_member_references(cache: &NamespaceCache, needs: &Needs) -> Vec<CheckResult<Advice>> {
     let mut all = Vec::new();
     for reference in pods_for(needs, &[Purpose::Member]).flat_map(|needed| &needed.references) {
         add_once(&mut all, try_reference(cache, reference).await);
@@ -84,24 +84,28 @@ pub async fn try_member_references(cache: &NamespaceCache, needs: &Needs) -> Vec
 }
 
 /// Checks whether quotas, policies and webhooks would admit one more member Pod.
-pub async fn try_new_member(connection: &Connection, needs: &Needs) -> Trial {
-    let Some(needed) = pods_for(needs, &[Purpose::Member]).next() else { return Trial::Allowed };
+pub async fn try_new_member(connection: &Connection, needs: &Needs) -> CheckResult {
+    let Some(needed) = pods_for(needs, &[Purpose::Member]).next() else { return CheckResult::Allowed };
     // Strip the placeholder Pod name from the error message.
-    let about_name = format!("pods {:?} is forbidden: ", needed.pod.name_any());
+    let name_prefix = format!("pods {:?} is forbidden: ", needed.pod.name_any());
     match try_to_create(connection, needed.pod.clone()).await {
-        Trial::Refused(why) => Trial::Refused(why.replace(&about_name, "")),
+        CheckResult::Refused(why) => CheckResult::Refused(why.replace(&name_prefix, "")),
         other => other,
     }
 }
 
 /// Returns one result per prerequisite of the next backup; empty without `spec.backup`.
-pub async fn try_backup(cache: &NamespaceCache, desired: &Desired, needs: &Needs) -> Vec<Trial<Advice>> {
+pub async fn try_backup(
+    cache: &NamespaceCache,
+    desired: &Desired,
+    needs: &Needs,
+) -> Vec<CheckResult<Advice>> {
     let mut all = try_transfers(cache, needs, &[Purpose::Backup, Purpose::Journal]).await;
     let schedule = desired.backup.as_ref().and_then(|backup| backup.schedule.as_ref());
     if let Some(Err(why)) =
         schedule.map(|text| next_scheduled(text, Moment(Timestamp::now().as_millisecond())))
     {
-        all.push(Trial::Refused(why));
+        all.push(CheckResult::Refused(why));
     }
     all
 }
@@ -122,21 +126,25 @@ pub async fn read_backup_secrets(cache: &NamespaceCache, needs: &Needs) -> BTree
 }
 
 /// Returns one result per prerequisite of a restore or import; empty without `spec.restore`.
-pub async fn try_restore(cache: &NamespaceCache, needs: &Needs) -> Vec<Trial<Advice>> {
+pub async fn try_restore(cache: &NamespaceCache, needs: &Needs) -> Vec<CheckResult<Advice>> {
     try_transfers(cache, needs, &[Purpose::Restore]).await
 }
 
 /// Checks the prerequisites of transfer Pods. The storage itself is not tested, because only those Pods
 /// can reach it.
-async fn try_transfers(cache: &NamespaceCache, needs: &Needs, purposes: &[Purpose]) -> Vec<Trial<Advice>> {
+async fn try_transfers(
+    cache: &NamespaceCache,
+    needs: &Needs,
+    purposes: &[Purpose],
+) -> Vec<CheckResult<Advice>> {
     let mut all = Vec::new();
     for needed in pods_for(needs, purposes) {
         let mut lacks_account = false;
         for reference in &needed.references {
-            let trial = try_reference(cache, reference).await;
+            let outcome = try_reference(cache, reference).await;
             lacks_account |=
-                reference.kind == ReferenceKind::ServiceAccount && matches!(trial, Trial::Refused(_));
-            add_once(&mut all, trial);
+                reference.kind == ReferenceKind::ServiceAccount && matches!(outcome, CheckResult::Refused(_));
+            add_once(&mut all, outcome);
         }
         // The dry run would only report the missing service account again.
         if !lacks_account {
@@ -150,65 +158,69 @@ async fn try_transfers(cache: &NamespaceCache, needs: &Needs, purposes: &[Purpos
 
 /// Checks egress against the namespace's policies, including those that the operator would create.
 /// Blocked egress is only a warning, because not every CNI plugin enforces policies.
-async fn try_egress(cache: &NamespaceCache, needs: &Needs, needed: &NeededPod) -> Trial<Advice> {
+async fn try_egress(cache: &NamespaceCache, needs: &Needs, needed: &NeededPod) -> CheckResult<Advice> {
     let mut policies = match cache.network_policies().await {
         Ok(policies) => policies.clone(),
-        Err(_) if egress_obstacle(&needs.policies, needed).is_none() => return Trial::Allowed,
+        Err(_) if egress_obstacle(&needs.policies, needed).is_none() => return CheckResult::Allowed,
         Err(why) => {
-            return Trial::NotTried(format!("whether a NetworkPolicy allows egress to the storage: {why}"));
+            return CheckResult::NotTried(format!(
+                "whether a NetworkPolicy allows egress to the storage: {why}"
+            ));
         }
     };
     policies.retain(|policy| !labels::is_managed(policy));
     policies.extend(needs.policies.iter().cloned());
-    egress_obstacle(&policies, needed).map_or(Trial::Allowed, Trial::Doubtful)
+    egress_obstacle(&policies, needed).map_or(CheckResult::Allowed, CheckResult::Doubtful)
 }
 
-async fn try_transfer_pod(connection: &Connection, needed: &NeededPod) -> Trial<Advice> {
+async fn try_transfer_pod(connection: &Connection, needed: &NeededPod) -> CheckResult<Advice> {
     // If the real Pod exists, it has already been admitted, and a dry run would count against the quota
     // a second time.
     if connection.pods().get_metadata_opt(&needed.pod.name_any()).await.is_ok_and(|found| found.is_some()) {
-        return Trial::Allowed;
+        return CheckResult::Allowed;
     }
     let (what, field) = match needed.purpose {
         Purpose::Restore => ("restore", "spec.restore"),
         Purpose::Journal => ("journal", "spec.backup"),
         Purpose::Backup | Purpose::Member => ("backup", "spec.backup"),
     };
-    match try_to_create(connection, under_another_name(needed.pod.clone())).await {
-        Trial::Allowed => Trial::Allowed,
-        Trial::Refused(why) | Trial::Doubtful(why) => Trial::Refused(Advice::new(
+    match try_to_create(connection, with_generated_name(needed.pod.clone())).await {
+        CheckResult::Allowed => CheckResult::Allowed,
+        CheckResult::Refused(why) | CheckResult::Doubtful(why) => CheckResult::Refused(Advice::new(
             format!("the {what} Pod cannot be created: {why}"),
             format!(
                 "raise the quota, relax the policy, or adjust {field}.resources or \
                  {field}.serviceAccountName"
             ),
         )),
-        Trial::NotTried(why) => Trial::NotTried(format!("whether the {what} Pod can be created: {why}")),
+        CheckResult::NotTried(why) => {
+            CheckResult::NotTried(format!("whether the {what} Pod can be created: {why}"))
+        }
     }
 }
 
 /// Dry-runs the network policies and one Service of each type. Quota errors are ignored because the
 /// objects may already exist; [`quota`] checks quotas instead.
-pub async fn try_network_objects(connection: &Connection, needs: &Needs) -> Vec<Trial> {
+pub async fn try_network_objects(connection: &Connection, needs: &Needs) -> Vec<CheckResult> {
     let mut services: Vec<&Service> = needs.services.iter().collect();
     services.dedup_by_key(|service| service.spec.as_ref().and_then(|spec| spec.type_.clone()));
     let mut all = Vec::new();
     for service in services {
-        let trial = try_to_create(connection, under_another_name(service.clone())).await;
-        add_once(&mut all, without_quota(trial, "a Service"));
+        let outcome = try_to_create(connection, with_generated_name(service.clone())).await;
+        add_once(&mut all, ignore_quota_errors(outcome, "a Service"));
     }
     for policy in &needs.policies {
-        let trial = try_to_create(connection, under_another_name(policy.clone())).await;
-        add_once(&mut all, without_quota(trial, "the NetworkPolicy for spec.networking"));
+        let outcome = try_to_create(connection, with_generated_name(policy.clone())).await;
+        add_once(&mut all, ignore_quota_errors(outcome, "the NetworkPolicy for spec.networking"));
     }
     all
 }
 
-fn without_quota(trial: Trial, what: &str) -> Trial {
-    match trial {
-        Trial::Refused(why) if why.contains(EXCEEDED_QUOTA) => Trial::Allowed,
-        Trial::Refused(why) => Trial::Refused(format!("{what} cannot be created: {why}")),
-        Trial::NotTried(why) => Trial::NotTried(format!("whether {what} can be created: {why}")),
+fn ignore_quota_errors(outcome: CheckResult, what: &str) -> CheckResult {
+    match outcome {
+        CheckResult::Refused(why) if why.contains(EXCEEDED_QUOTA) => CheckResult::Allowed,
+        CheckResult::Refused(why) => CheckResult::Refused(format!("{what} cannot be created: {why}")),
+        CheckResult::NotTried(why) => CheckResult::NotTried(format!("whether {what} can be created: {why}")),
         other => other,
     }
 }
@@ -218,7 +230,7 @@ pub async fn try_missing_service(
     connection: &Connection,
     needs: &Needs,
     live: &[Service],
-) -> Option<(String, Trial)> {
+) -> Option<(String, CheckResult)> {
     let missing = needs
         .services
         .iter()
@@ -231,20 +243,20 @@ pub async fn try_missing_service(
     Some((missing.name_any(), try_to_create(connection, missing.clone()).await))
 }
 
-fn add_once<Why: PartialEq>(all: &mut Vec<Trial<Why>>, trial: Trial<Why>) {
-    if !all.contains(&trial) {
-        all.push(trial);
+fn add_once<Why: PartialEq>(all: &mut Vec<CheckResult<Why>>, outcome: CheckResult<Why>) {
+    if !all.contains(&outcome) {
+        all.push(outcome);
     }
 }
 
 /// Uses `generateName`, so that the API server picks an unused name of valid length.
-fn under_another_name<K: Resource>(mut object: K) -> K {
+fn with_generated_name<K: Resource>(mut object: K) -> K {
     let meta = object.meta_mut();
     meta.generate_name = meta.name.take().map(|name| format!("{name}-"));
     object
 }
 
-async fn try_to_create<K>(connection: &Connection, mut object: K) -> Trial
+async fn try_to_create<K>(connection: &Connection, mut object: K) -> CheckResult
 where
     K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>
         + Clone
@@ -255,5 +267,5 @@ where
     // An owner reference would require an extra permission, and a new cluster has no UID yet.
     object.meta_mut().owner_references = None;
     let api: Api<K> = Api::namespaced(connection.client.clone(), &connection.namespace);
-    Trial::of(api.create(&dry_run(), &object).await, &format!("create {}", K::plural(&())))
+    CheckResult::of(api.create(&dry_run(), &object).await, &format!("create {}", K::plural(&())))
 }

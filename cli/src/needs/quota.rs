@@ -37,7 +37,7 @@ pub struct QuotaVerdict {
 /// stops.
 ///
 /// Ignores scoped quotas and `LimitRange` defaults. The Pod dry run covers both.
-pub fn judge_quotas(
+pub fn check_quotas(
     quotas: &[ResourceQuota],
     before: &Footprint,
     after: &Footprint,

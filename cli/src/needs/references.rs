@@ -13,10 +13,10 @@ use valkey_cluster_core::resources::needs::{Reference, ReferenceKind};
 
 use crate::connection::{Connection, describe_error};
 use crate::namespace_cache::NamespaceCache;
-use crate::trials::Trial;
+use crate::trials::CheckResult;
 
-pub(super) async fn try_reference(cache: &NamespaceCache, reference: &Reference) -> Trial<Advice> {
-    let trial = match reference.kind {
+pub(super) async fn try_reference(cache: &NamespaceCache, reference: &Reference) -> CheckResult<Advice> {
+    let outcome = match reference.kind {
         ReferenceKind::Secret => match cache.secret(&reference.name).await {
             Ok(secret) => has_keys(reference, &secret_keys(secret)),
             Err(error) => failed_read(reference, &error, "get secrets"),
@@ -28,11 +28,11 @@ pub(super) async fn try_reference(cache: &NamespaceCache, reference: &Reference)
             read(&cache.connection, reference, |claim| is_usable(&reference.name, &claim)).await
         }
         ReferenceKind::ServiceAccount => {
-            read(&cache.connection, reference, |_: ServiceAccount| Trial::Allowed).await
+            read(&cache.connection, reference, |_: ServiceAccount| CheckResult::Allowed).await
         }
     };
-    match trial {
-        Trial::Refused(why) if reference.is_optional => Trial::Doubtful(why),
+    match outcome {
+        CheckResult::Refused(why) if reference.is_optional => CheckResult::Doubtful(why),
         other => other,
     }
 }
@@ -40,8 +40,8 @@ pub(super) async fn try_reference(cache: &NamespaceCache, reference: &Reference)
 async fn read<K>(
     connection: &Connection,
     reference: &Reference,
-    check: impl FnOnce(K) -> Trial<Advice>,
-) -> Trial<Advice>
+    check: impl FnOnce(K) -> CheckResult<Advice>,
+) -> CheckResult<Advice>
 where
     K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + Debug + DeserializeOwned,
 {
@@ -52,12 +52,12 @@ where
     }
 }
 
-fn failed_read(reference: &Reference, error: &kube::Error, permission: &str) -> Trial<Advice> {
+fn failed_read(reference: &Reference, error: &kube::Error, permission: &str) -> CheckResult<Advice> {
     if matches!(error, kube::Error::Api(status) if status.is_not_found()) {
-        return Trial::Refused(reference.absence.clone());
+        return CheckResult::Refused(reference.absence.clone());
     }
     let why = describe_error(error, permission);
-    Trial::NotTried(format!("the {} {}: {why}", reference.kind, reference.name))
+    CheckResult::NotTried(format!("the {} {}: {why}", reference.kind, reference.name))
 }
 
 /// Returns when a Secret was created, or last updated by a field manager that owns its data.
@@ -83,25 +83,28 @@ fn config_map_keys(map: ConfigMap) -> BTreeSet<String> {
     map.data.unwrap_or_default().into_keys().chain(map.binary_data.unwrap_or_default().into_keys()).collect()
 }
 
-fn has_keys(Reference { kind, name, keys, .. }: &Reference, present: &BTreeSet<String>) -> Trial<Advice> {
+fn has_keys(
+    Reference { kind, name, keys, .. }: &Reference,
+    present: &BTreeSet<String>,
+) -> CheckResult<Advice> {
     match keys.iter().find(|alternatives| !alternatives.iter().any(|key| present.contains(key))) {
-        Some(missing) => Trial::Refused(Advice::new(
+        Some(missing) => CheckResult::Refused(Advice::new(
             format!("the {kind} {name} has no key {}", missing.join(" or ")),
             "add it",
         )),
-        None => Trial::Allowed,
+        None => CheckResult::Allowed,
     }
 }
 
-fn is_usable(name: &str, claim: &PersistentVolumeClaim) -> Trial<Advice> {
+fn is_usable(name: &str, claim: &PersistentVolumeClaim) -> CheckResult<Advice> {
     if claim.metadata.deletion_timestamp.is_some() {
-        return Trial::Refused(Advice::new(
+        return CheckResult::Refused(Advice::new(
             format!("the PersistentVolumeClaim {name} is being deleted"),
             "copy its files and use another claim",
         ));
     }
     match claim.status.as_ref().and_then(|status| status.phase.as_deref()) {
-        Some("Lost") => Trial::Refused(Advice::new(
+        Some("Lost") => CheckResult::Refused(Advice::new(
             format!("the PersistentVolumeClaim {name} has lost its volume"),
             "restore the volume, or use another claim",
         )),
@@ -110,11 +113,11 @@ fn is_usable(name: &str, claim: &PersistentVolumeClaim) -> Trial<Advice> {
             let class = claim.spec.as_ref().and_then(|spec| spec.storage_class_name.as_deref());
             let class =
                 class.map_or("no StorageClass".to_owned(), |class| format!("the StorageClass {class:?}"));
-            Trial::Doubtful(Advice::new(
+            CheckResult::Doubtful(Advice::new(
                 format!("the PersistentVolumeClaim {name} has {class}, and no volume yet"),
                 "if this persists, recreate it with a class listed by kubectl get storageclass",
             ))
         }
-        _ => Trial::Allowed,
+        _ => CheckResult::Allowed,
     }
 }

@@ -7,44 +7,46 @@ use valkey_cluster_core::resources::needs::NeededPod;
 
 use crate::connection::{Connection, known};
 use crate::destination::{Destination, ServiceName};
-use crate::trials::Trial;
+use crate::trials::CheckResult;
 
-pub(super) async fn try_source_service(connection: &Connection, needed: &NeededPod) -> Trial<Advice> {
-    let Some(destination) = needed.work.as_ref().and_then(Destination::of) else { return Trial::Allowed };
+pub(super) async fn try_source_service(connection: &Connection, needed: &NeededPod) -> CheckResult<Advice> {
+    let Some(destination) = needed.work.as_ref().and_then(Destination::of) else {
+        return CheckResult::Allowed;
+    };
     let Some(ServiceName { name, namespace, may_be_public }) = destination.service() else {
-        return Trial::Allowed;
+        return CheckResult::Allowed;
     };
     let namespace = namespace.unwrap_or(&connection.namespace);
     let which = format!("the Service {name} in the namespace {namespace}");
     let services: Api<Service> = Api::namespaced(connection.client.clone(), namespace);
     let spec = match known(services.get_opt(name).await, "get services") {
         Ok(Some(service)) => service.spec.unwrap_or_default(),
-        _ if may_be_public => return Trial::Allowed,
+        _ if may_be_public => return CheckResult::Allowed,
         Ok(None) => {
-            return Trial::Doubtful(Advice::new(
+            return CheckResult::Doubtful(Advice::new(
                 format!("{which} does not exist"),
                 "create it, or correct its name in the spec",
             ));
         }
-        Err(why) => return Trial::NotTried(format!("{which}: {why}")),
+        Err(why) => return CheckResult::NotTried(format!("{which}: {why}")),
     };
     if spec.external_name.is_some() {
-        return Trial::Allowed;
+        return CheckResult::Allowed;
     }
     let port = destination.port;
     if !has_port(&spec, port) {
-        return Trial::Refused(Advice::new(
+        return CheckResult::Refused(Advice::new(
             format!("{which} has no port {port}"),
             format!("use a port listed by kubectl get service {name} -n {namespace}"),
         ));
     }
     match connection.count_ready_endpoints(namespace, name, None).await {
-        Ok(0) => Trial::Refused(Advice::new(
+        Ok(0) => CheckResult::Refused(Advice::new(
             format!("{which} has no ready endpoint"),
             "start its Pods, or correct its selector",
         )),
-        Ok(_) => Trial::Allowed,
-        Err(why) => Trial::NotTried(format!("the endpoints of {which}: {why}")),
+        Ok(_) => CheckResult::Allowed,
+        Err(why) => CheckResult::NotTried(format!("the endpoints of {which}: {why}")),
     }
 }
 

@@ -14,7 +14,7 @@ use super::{Style, Tone};
 use crate::layouts::{recorded_layout, slots_by_shard};
 
 /// Maximum number of slots or moves to list.
-const LISTED: usize = 10;
+const MAX_LISTED: usize = 10;
 /// The label of the first entry.
 const VERDICT: &str = "Verdict";
 
@@ -85,7 +85,7 @@ fn slot_rows(facts: &LoadFacts) -> Vec<Vec<Cell>> {
         ]
     };
     let ranked = facts.load.weights.ranked(&Slots::all());
-    ranked.into_iter().take(LISTED).filter(|(_, load)| *load > 0).map(row).collect()
+    ranked.into_iter().take(MAX_LISTED).filter(|(_, load)| *load > 0).map(row).collect()
 }
 
 fn verdict_entries(cluster: &ValkeyCluster, facts: &LoadFacts, style: &Style) -> Vec<Entry> {
@@ -204,8 +204,8 @@ fn round_action(cluster: &ValkeyCluster, facts: &LoadFacts, style: &Style) -> En
 }
 
 fn move_entries(moves: &[SlotMove], describe: impl Fn(&SlotMove) -> String) -> Vec<Entry> {
-    let rest = (moves.len() > LISTED).then(|| format!("and {} more", moves.len() - LISTED));
-    let sentences = moves.iter().take(LISTED).map(describe).chain(rest);
+    let rest = (moves.len() > MAX_LISTED).then(|| format!("and {} more", moves.len() - MAX_LISTED));
+    let sentences = moves.iter().take(MAX_LISTED).map(describe).chain(rest);
     sentences.map(|sentence| Entry::new(Tone::Busy, "Moves", sentence)).collect()
 }
 

@@ -28,8 +28,8 @@ use super::text::{
 };
 use super::{Style, Tone};
 use crate::advice::{held_update, leftover_point_in_time, spec_advice};
-use crate::layouts::is_in_round;
-use crate::network_policies::clients_of_spec;
+use crate::layouts::is_rebalancing;
+use crate::network_policies::spec_allowed_clients;
 use crate::problems::{problem_conditions, problems_of, remedy_for};
 
 /// Maximum number of shards to list in full. Larger clusters only list shards with a missing or
@@ -122,7 +122,7 @@ pub fn render_summary(cluster: &ValkeyCluster, inactive: Option<&str>, style: &S
     let mut problems: Vec<_> =
         problems_of(cluster).into_iter().map(|found| (found.is_failure, found.advice)).collect();
     let advice = desired(&in_effect(cluster))
-        .map(|spec| spec_advice(&spec, clients_of_spec(&spec)))
+        .map(|spec| spec_advice(&spec, spec_allowed_clients(&spec)))
         .unwrap_or_default();
     problems.extend(advice.into_iter().chain(leftover_point_in_time(cluster)).map(|advice| (false, advice)));
     let (failures, warnings): (Vec<_>, Vec<_>) = problems.iter().partition(|(is_failure, _)| *is_failure);
@@ -134,7 +134,7 @@ pub fn render_summary(cluster: &ValkeyCluster, inactive: Option<&str>, style: &S
             .as_ref()
             .map(|operation| busy("Operation", describe_operation(operation, status, style))),
     );
-    all.extend(is_in_round(cluster).then(|| busy("Balance", describe_rebalancing(cluster))));
+    all.extend(is_rebalancing(cluster).then(|| busy("Balance", describe_rebalancing(cluster))));
     let newer = cluster.metadata.generation > status.observed_generation;
     let unread = || format!("the operator has not read the latest spec yet; if this persists, run: {check}");
     all.extend(newer.then(|| busy("Waiting", unread())));
@@ -152,7 +152,7 @@ pub fn render_summary(cluster: &ValkeyCluster, inactive: Option<&str>, style: &S
         let is_idle = status.state == Some(State::Ready)
             && status.operation.is_none()
             && !newer
-            && !is_in_round(cluster);
+            && !is_rebalancing(cluster);
         let sentence = if is_idle { "none" } else { "none, the operator continues automatically" };
         all.push(Entry::new(Tone::Good, "Action", sentence));
     }

@@ -10,8 +10,8 @@ use kubectl_valkey::checks::facts::{Certificate, ClusterFacts, Installation, Pri
 use kubectl_valkey::checks::installation::check_installation;
 use kubectl_valkey::checks::{Finding, Level};
 use kubectl_valkey::network_policies::PolicyFacts;
-use kubectl_valkey::operator::Presence;
-use kubectl_valkey::trials::{EvictionTrial, Trial, WriteTrial};
+use kubectl_valkey::operator::OperatorState;
+use kubectl_valkey::trials::{CheckResult, EvictionResult, WriteResult};
 use serde_json::{Value, json};
 use valkey_cluster_core::api::{State, crd};
 use valkey_cluster_core::model::Memory;
@@ -46,7 +46,7 @@ fn lease(age: i64) -> LeaseSpec {
 /// Returns a healthy installation.
 fn healthy() -> Installation {
     Installation {
-        operator: Presence {
+        operator: OperatorState {
             namespace: "shop".to_owned(),
             deployments: Ok(vec![deployment("valkey-operator-system", 2, "")]),
             lease: Ok(Some(lease(0))),
@@ -128,8 +128,9 @@ fn explains_why_operator_is_down() {
 
 #[test]
 fn operator_inactivity_requires_evidence() {
-    let inactivity =
-        |deployments, lease| Presence { namespace: "shop".to_owned(), deployments, lease }.inactivity(now());
+    let inactivity = |deployments, lease| {
+        OperatorState { namespace: "shop".to_owned(), deployments, lease }.inactivity(now())
+    };
     let (running, hidden) = (|| Ok(vec![deployment("a", 1, "")]), || "requires a permission".to_owned());
     assert_eq!(inactivity(running(), Ok(Some(lease(2)))), None);
     assert_eq!(inactivity(Err(hidden()), Err(hidden())), None);
@@ -203,20 +204,20 @@ pub(crate) fn facts(conditions: &Value) -> ClusterFacts {
             shard: 0,
             pod: "valkey-demo-0-0".to_owned(),
             memory,
-            write: WriteTrial::Accepted,
+            write: WriteResult::Accepted,
         }],
-        new_pod: Trial::Allowed,
-        eviction: Some(EvictionTrial::Allowed),
+        new_pod: CheckResult::Allowed,
+        eviction: Some(EvictionResult::Allowed),
         certificate: None,
         is_protected: None,
     }
 }
 
-fn eviction_held_by(budget: &str) -> EvictionTrial {
+fn eviction_held_by(budget: &str) -> EvictionResult {
     let message = format!("The disruption budget {budget} needs 2 healthy pods and has 1 currently");
     let status = json!({ "status": "Failure", "code": 429, "message": "Cannot evict.",
         "details": { "causes": [{ "reason": "DisruptionBudget", "message": message }] } });
-    EvictionTrial::of(Err(kube::Error::Api(serde_json::from_value(status).unwrap())), "demo")
+    EvictionResult::of(Err(kube::Error::Api(serde_json::from_value(status).unwrap())), "demo")
 }
 
 pub(crate) fn problem_text(found: &ClusterFacts) -> String {
@@ -254,15 +255,17 @@ fn reports_cluster_faults() {
 fn reports_failed_backup_once() {
     let failed = json!([{ "type": "BackupReady", "status": "False", "reason": "BackupFailed",
         "message": "no Secret", "lastTransitionTime": now() }]);
-    let found =
-        ClusterFacts { backup_needs: vec![Trial::Refused(Advice::new("no Secret", ""))], ..facts(&failed) };
+    let found = ClusterFacts {
+        backup_needs: vec![CheckResult::Refused(Advice::new("no Secret", ""))],
+        ..facts(&failed)
+    };
     assert_eq!(problem_text(&found), "Failure: backups are failing: no Secret (BackupFailed)");
 }
 
 /// Returns the facts about a cluster whose only shard is closed for this reason.
 pub(crate) fn closed(reason: &str, import: &Value) -> ClusterFacts {
     let mut found = ClusterFacts { endpoints: Ok(0), ..facts(&json!([])) };
-    found.primaries[0].write = WriteTrial::Refused("NOPERM No permissions to access a key".to_owned());
+    found.primaries[0].write = WriteResult::Refused("NOPERM No permissions to access a key".to_owned());
     let server = json!({ "server": { "address": "old:6379", "follow": true } });
     found.cluster.spec.restore = serde_json::from_value(server).unwrap();
     let status = found.cluster.status.as_mut().unwrap();
@@ -308,14 +311,14 @@ fn finds_missing_prerequisites_despite_healthy_status() {
         (
             |f| {
                 f.member_needs =
-                    vec![Trial::Refused(Advice::new("the Secret env does not exist", "create it"))];
+                    vec![CheckResult::Refused(Advice::new("the Secret env does not exist", "create it"))];
             },
             "needed for the Valkey Pods: the Secret env does not exist",
         ),
         (
             |f| {
                 f.missing_service =
-                    Some(("valkey-demo-0-2".to_owned(), Trial::Refused("exceeded quota".to_owned())));
+                    Some(("valkey-demo-0-2".to_owned(), CheckResult::Refused("exceeded quota".to_owned())));
             },
             "the Service valkey-demo-0-2 is missing and cannot be created: exceeded quota",
         ),
@@ -336,8 +339,8 @@ fn finds_missing_prerequisites_despite_healthy_status() {
         (
             |f| {
                 f.backup_needs = vec![
-                    Trial::Allowed,
-                    Trial::Refused(Advice::new("the Secret key does not exist", "create it")),
+                    CheckResult::Allowed,
+                    CheckResult::Refused(Advice::new("the Secret key does not exist", "create it")),
                 ];
             },
             "the next backup will fail: the Secret key does not exist",
@@ -361,14 +364,14 @@ fn finds_faults_despite_healthy_status() {
         (|f| f.is_protected = Some(Ok(false)), "spec.deletionProtection has no effect"),
         (|f| f.inactive = Some("no operator is installed".to_owned()), "the status (Ready) is stale"),
         (|f| f.endpoints = Ok(0), "has no endpoint"),
-        (|f| f.primaries[0].write = WriteTrial::Paused, "writes hang on valkey-demo-0-0 of shard 0"),
+        (|f| f.primaries[0].write = WriteResult::Paused, "writes hang on valkey-demo-0-0 of shard 0"),
         (
-            |f| f.primaries[0].write = WriteTrial::Refused("NOREPLICAS".to_owned()),
+            |f| f.primaries[0].write = WriteResult::Refused("NOREPLICAS".to_owned()),
             "rejects writes: NOREPLICAS",
         ),
         (|f| f.primaries[0].memory.as_mut().unwrap().used = 95, "in use on valkey-demo-0-0"),
         (
-            |f| f.new_pod = Trial::Refused("exceeded quota".to_owned()),
+            |f| f.new_pod = CheckResult::Refused("exceeded quota".to_owned()),
             "cannot create its Pod: exceeded quota",
         ),
         (

@@ -3,11 +3,11 @@
 use clap::{CommandFactory as _, Parser as _};
 use k8s_openapi::api::rbac::v1::Role;
 use kubectl_valkey::args::{Arguments, Command};
-use kubectl_valkey::completion::command_proposals;
+use kubectl_valkey::completion::command_completions;
 use kubectl_valkey::permissions::role_manifest;
 
 #[test]
-fn durations_have_units() {
+fn parses_durations() {
     Arguments::command().debug_assert();
     let seconds = |text| {
         let words = ["kubectl valkey", "status", "demo", "--timeout", text];
@@ -20,16 +20,16 @@ fn durations_have_units() {
 }
 
 #[test]
-fn a_command_after_while_keeps_its_own_options() {
+fn while_command_keeps_its_options() {
     let words = ["kubectl valkey", "probe", "demo", "--while", "kubectl", "drain", "w1", "--force"];
     let Command::Probe(probe) = Arguments::parse_from(words).command else { panic!("another command") };
     assert_eq!(probe.command, ["kubectl", "drain", "w1", "--force"]);
 }
 
 #[test]
-fn every_command_that_reads_a_cluster_has_a_role() {
-    let silent = ["rights", "completion"];
-    for command in Arguments::command().get_subcommands().filter(|c| !silent.contains(&c.get_name())) {
+fn every_cluster_command_has_role() {
+    let without_role = ["rights", "completion"];
+    for command in Arguments::command().get_subcommands().filter(|c| !without_role.contains(&c.get_name())) {
         let role: Role = serde_saphyr::from_str(&role_manifest(Some(command.get_name()), "shop")).unwrap();
         assert!(role.rules.is_some_and(|rules| !rules.is_empty()), "{}", command.get_name());
     }
@@ -40,11 +40,11 @@ fn every_command_that_reads_a_cluster_has_a_role() {
 fn first_words(words: &[&str]) -> Vec<String> {
     let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
     let first = |line: String| line.split('\t').next().unwrap_or_default().to_owned();
-    command_proposals(&words).into_iter().map(first).collect()
+    command_completions(&words).into_iter().map(first).collect()
 }
 
 #[test]
-fn commands_and_options_are_proposed_and_names_are_left_to_the_cluster() {
+fn completes_subcommands_and_options() {
     assert_eq!(first_words(&["re"]), ["resume", "restart", "rewind"]);
     assert!(first_words(&["status", "--un"]).contains(&"--until".to_owned()));
     assert_eq!(first_words(&["backup", "n"]), ["now"]);
@@ -54,7 +54,7 @@ fn commands_and_options_are_proposed_and_names_are_left_to_the_cluster() {
 }
 
 #[test]
-fn the_habits_of_kubectl_and_helm_are_accepted_and_typos_are_not() {
+fn accepts_kubectl_idioms_and_rejects_typos() {
     let is_accepted =
         |line: &str| Arguments::try_parse_from(["kubectl valkey"].into_iter().chain(line.split(' '))).is_ok();
     for line in [

@@ -6,7 +6,7 @@ use kubectl_valkey::checks::facts::{Certificate, ClusterFacts};
 use kubectl_valkey::render::Style;
 use kubectl_valkey::render::checks::render_findings;
 use kubectl_valkey::render::status::render_summary;
-use kubectl_valkey::trials::Trial;
+use kubectl_valkey::trials::CheckResult;
 use serde_json::{Value, from_value, json};
 
 use super::checks::{Change, assert_each_is_reported, closed, facts, now, problem_text};
@@ -99,15 +99,16 @@ fn faults_suppress_contradicting_ok_findings() {
 
 #[test]
 fn reports_missing_service_once_even_when_paused() {
-    let with = |conditions: Value, trial| {
-        problem_text(&ClusterFacts { missing_service: Some(("a".to_owned(), trial)), ..facts(&conditions) })
+    let with = |conditions: Value, outcome| {
+        problem_text(&ClusterFacts { missing_service: Some(("a".to_owned(), outcome)), ..facts(&conditions) })
     };
-    let refused = Trial::Refused("why".to_owned());
+    let refused = CheckResult::Refused("why".to_owned());
     assert_eq!(with(condition("Degraded", "AddressUnusable"), refused), "Failure: why (AddressUnusable)");
     assert!(
-        with(condition("Paused", "Paused"), Trial::Allowed).contains("Failure: the Service a is missing")
+        with(condition("Paused", "Paused"), CheckResult::Allowed)
+            .contains("Failure: the Service a is missing")
     );
-    assert_eq!(with(json!([]), Trial::Allowed), "");
+    assert_eq!(with(json!([]), CheckResult::Allowed), "");
 }
 
 #[test]

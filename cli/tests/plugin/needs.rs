@@ -5,7 +5,7 @@ use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::Timestamp;
 use kubectl_valkey::egress::egress_obstacle;
 use kubectl_valkey::forecast::obstacles::certificate_obstacle;
-use kubectl_valkey::needs::quota::{Footprint, QuotaVerdict, judge_quotas};
+use kubectl_valkey::needs::quota::{Footprint, QuotaVerdict, check_quotas};
 use kubectl_valkey::needs::spec_to_check;
 use serde_json::{Value, json};
 use valkey_cluster_core::model::Desired;
@@ -24,7 +24,7 @@ fn footprint(spec: &Value) -> Footprint {
     Footprint::of(&desired, &Needs::of(&desired, "operator", PodIds::default()))
 }
 
-fn judge(
+fn quota_verdict(
     resource: &str,
     [hard, used]: [&str; 2],
     before: &Footprint,
@@ -32,15 +32,15 @@ fn judge(
     replaces: bool,
 ) -> QuotaVerdict {
     let quota = json!({ "metadata": { "name": "team" }, "spec": { "hard": { resource: hard } }, "status": { "used": { resource: used } } });
-    judge_quotas(&[serde_json::from_value(quota).unwrap()], before, &footprint(after), replaces)
+    check_quotas(&[serde_json::from_value(quota).unwrap()], before, &footprint(after), replaces)
 }
 
 #[test]
-fn a_new_cluster_has_to_fit_with_all_its_pods_and_services() {
+fn quota_counts_all_pods_and_services() {
     let external = json!({ "mode": "NodePort", "domain": "example.com" });
     let spec = json!({ "shards": 3, "replicas": 1,
         "networking": { "discovery": { "preferredEndpointType": "Hostname" }, "external": external } });
-    let new = |resource, amounts| judge(resource, amounts, &Footprint::default(), &spec, false);
+    let new = |resource, amounts| quota_verdict(resource, amounts, &Footprint::default(), &spec, false);
     assert_eq!(
         new("services.nodeports", ["10", "1"]).refused,
         ["the ResourceQuota team has 9 left for services.nodeports, but this requires 10; raise it"]
@@ -51,17 +51,19 @@ fn a_new_cluster_has_to_fit_with_all_its_pods_and_services() {
 }
 
 #[test]
-fn a_replacement_needs_room_beside_the_pod_that_it_replaces() {
+fn quota_counts_replacement_pod() {
     let spec = |memory: &str| json!({ "shards": 2, "resources": { "limits": { "memory": memory } } });
     let refused = |hard| {
-        judge("limits.memory", [hard, "2Gi"], &footprint(&spec("1Gi")), &spec("2Gi"), true).refused.concat()
+        quota_verdict("limits.memory", [hard, "2Gi"], &footprint(&spec("1Gi")), &spec("2Gi"), true)
+            .refused
+            .concat()
     };
     assert!(refused("4Gi").contains("has 2Gi left for limits.memory, but this requires 3Gi"));
     assert_eq!(refused("5Gi"), "");
 }
 
 #[test]
-fn the_plan_names_each_missing_object_of_the_members() {
+fn plan_reports_missing_references() {
     let server = Server::with_bodies(|method, path, body| {
         let mut object = demo();
         object["metadata"]["uid"] = json!("u");
@@ -102,7 +104,7 @@ fn the_plan_names_each_missing_object_of_the_members() {
 }
 
 #[test]
-fn a_backup_needs_an_egress_rule_for_its_endpoint() {
+fn backup_requires_egress_rule() {
     let obstacle = |endpoint: Option<&str>, own_egress: bool, rule: Option<&Value>| {
         let storage = json!({ "s3": { "bucket": "a", "secretName": "a", "endpoint": endpoint } });
         let spec = json!({ "shards": 1, "backup": { "storage": storage }, "networking": { "egress": { "enabled": own_egress } } });
@@ -144,7 +146,7 @@ fn a_backup_needs_an_egress_rule_for_its_endpoint() {
 }
 
 #[test]
-fn the_certificate_needs_the_external_domain() {
+fn certificate_must_cover_external_domain() {
     let networking = json!({ "discovery": { "preferredEndpointType": "Hostname" },
         "tls": { "certificates": { "server": { "secretName": "tls" } } },
         "external": { "mode": "NodePort", "domain": "example.com" } });

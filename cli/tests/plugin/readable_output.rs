@@ -7,7 +7,7 @@ use kubectl_valkey::forecast::rewind::describe_discarded;
 use kubectl_valkey::render::Style;
 use kubectl_valkey::render::checks::render_findings;
 use kubectl_valkey::render::status::render_summary;
-use kubectl_valkey::trials::Trial;
+use kubectl_valkey::trials::CheckResult;
 use serde_json::{Value, from_value, json};
 use valkey_cluster_core::model::advice::Advice;
 
@@ -43,7 +43,7 @@ fn check_sorts_and_deduplicates_failures() {
         condition("BackupReady", "False", "BackupFailed", "no backup Pod; set its CPU"),
         condition("ContinuousBackupReady", "False", "JournalInterrupted", "no journal Pod; set its CPU"),
     ]));
-    found.backup_needs = vec![Trial::Refused(Advice::new("no Pod", "set its CPU")); 2];
+    found.backup_needs = vec![CheckResult::Refused(Advice::new("no Pod", "set its CPU")); 2];
     let lines = check(&found);
     assert!(lines[1].starts_with("  failure    backups are failing: no backup Pod"), "{lines:#?}");
     assert!(lines.last().unwrap().starts_with("1 failure, 1 warning") && lines.len() == 6, "{lines:#?}");

@@ -101,7 +101,7 @@ pub(super) fn unbalanced(
     // Among shards or slots with a similar load, keep naming the same one.
     let named = |shard: &Shard| last_shard == Some(shard.0.into());
     let shard = busiest_shards(facts).into_iter().find(named).unwrap_or(shard);
-    let remedy = lasting_remedy(facts, remedy, before);
+    let remedy = sticky_remedy(facts, remedy, before);
     let excess = format!("Shard {shard} has more {} than spec.balance allows", facts.settings.by);
     let mut slot = None;
     let (reason, rest) = match remedy {
@@ -129,7 +129,7 @@ pub(super) fn unbalanced(
 
 /// Returns the remedy to report. A remedy that requires user action is kept until rebalancing would
 /// clearly help.
-fn lasting_remedy(facts: &LoadFacts, found: BalanceRemedy, before: Option<&Condition>) -> BalanceRemedy {
+fn sticky_remedy(facts: &LoadFacts, found: BalanceRemedy, before: Option<&Condition>) -> BalanceRemedy {
     let reported = match before.map(|c| c.reason.as_str()) {
         Some(condition_reason::HOT_SLOT) => BalanceRemedy::HotSlot,
         Some(condition_reason::NO_ROOM) => BalanceRemedy::NoRoom,
@@ -141,9 +141,14 @@ fn lasting_remedy(facts: &LoadFacts, found: BalanceRemedy, before: Option<&Condi
 /// Returns the shards above the tolerance that have nearly as much load as the busiest one.
 fn busiest_shards(facts: &LoadFacts) -> Vec<Shard> {
     let loads = facts.load.weights.by_shard(&facts.owners);
-    let least = part_of(loads.values().copied().max().unwrap_or(0), SIMILAR_PERCENT, 100);
+    let threshold = part_of(loads.values().copied().max().unwrap_or(0), SIMILAR_PERCENT, 100);
     let is_above = |shard: &Shard| facts.load.samples_above(*shard, facts.settings.tolerance_percent) > 0;
-    loads.into_iter().filter(|(_, load)| *load >= least).map(|(shard, _)| shard).filter(is_above).collect()
+    loads
+        .into_iter()
+        .filter(|(_, load)| *load >= threshold)
+        .map(|(shard, _)| shard)
+        .filter(is_above)
+        .collect()
 }
 
 fn hot_slot_text(by: Measure, slot: u16) -> String {
@@ -166,8 +171,8 @@ fn next_round_text(health: &Health<'_, '_>, facts: &LoadFacts) -> String {
 /// Returns a shard's slots that have at least half the load of its hottest slot, hottest first.
 fn hottest_slots(facts: &LoadFacts, shard: Shard) -> Vec<u16> {
     let ranked = facts.owners.get(&shard).map(|slots| facts.load.weights.ranked(slots)).unwrap_or_default();
-    let least = ranked.first().map_or(0, |(_, weight)| weight / 2);
-    ranked.into_iter().take_while(|(_, weight)| *weight >= least).map(|(slot, _)| slot).collect()
+    let threshold = ranked.first().map_or(0, |(_, weight)| weight / 2);
+    ranked.into_iter().take_while(|(_, weight)| *weight >= threshold).map(|(slot, _)| slot).collect()
 }
 
 fn condition_of(status: &ValkeyClusterStatus) -> Option<&Condition> {
@@ -175,7 +180,7 @@ fn condition_of(status: &ValkeyClusterStatus) -> Option<&Condition> {
 }
 
 /// Returns the event for a rebalancing round that has started, completed or been proposed.
-pub(super) fn round_event(
+pub(super) fn rebalancing_event(
     health: &Health<'_, '_>,
     status: &ValkeyClusterStatus,
     previous: Option<&ValkeyClusterStatus>,

@@ -28,7 +28,7 @@ pub(super) fn is_busy(v: &ClusterView<'_>, shard: Shard) -> bool {
 }
 
 /// Whether the shard's primary has only just stopped responding.
-pub(super) fn is_busy_for_a_moment(v: &ClusterView<'_>, shard: Shard) -> bool {
+pub(super) fn is_briefly_busy(v: &ClusterView<'_>, shard: Shard) -> bool {
     unresponsive_primaries(v, shard).any(|m| is_briefly_unresponsive(v, m))
 }
 

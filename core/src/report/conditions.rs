@@ -57,7 +57,7 @@ pub(super) fn all_conditions(
         Some(formed_condition(health)),
     ];
     let all = all.into_iter().chain([Some(slots_condition(health)), users_condition(health)]).flatten();
-    let of_backups =
+    let backup_warnings =
         backup.map(|status| backup_notices(health.view, status, verification)).unwrap_or_default();
     let journal = backup.and_then(|status| status.continuous.as_ref()).map(|status| {
         let (holds, reason, message) = journal_readiness(health.view, status, previous);
@@ -72,7 +72,7 @@ pub(super) fn all_conditions(
     }));
     let all = all.chain(journal).chain(paused_conditions(health)).chain(upgrade_condition(health));
     let notices = current_notices(health)
-        .chain(of_backups)
+        .chain(backup_warnings)
         .map(|n| draft_condition(n.reason.as_str(), true, n.reason.as_str(), n.message));
     let unbalanced = unbalanced.map(|Unbalanced { reason, message, .. }| {
         draft_condition(StatusReason::Unbalanced.as_str(), true, reason, message)
@@ -172,12 +172,13 @@ fn ready_condition(health: &Health<'_, '_>) -> ConditionDraft {
     if let Some(message) = busy_primary::busy_primaries_message(health.view, &health.without_primary) {
         return not_ready(StatusReason::PrimaryBusy.as_str(), message);
     }
-    let wanted = health.view.snapshot.desired.shards;
+    let desired_count = health.view.snapshot.desired.shards;
     if !health.without_primary.is_empty() || !health.without_slots.is_empty() {
-        let there = usize::from(wanted) - health.without_primary.len() - health.without_slots.len();
+        let available =
+            usize::from(desired_count) - health.without_primary.len() - health.without_slots.len();
         return not_ready(
             condition_reason::MISSING_SHARDS,
-            format!("Waiting for all shards to be created: {there} of {wanted} are available"),
+            format!("Waiting for all shards to be created: {available} of {desired_count} are available"),
         );
     }
     if !health.short_of_replicas.is_empty() {
@@ -218,7 +219,7 @@ fn progressing_condition(health: &Health<'_, '_>) -> ConditionDraft {
     if desired.paused {
         return draft(false, condition_reason::PAUSED, desired.pause_message().to_owned());
     }
-    if is_healthy(health) && health.plan.blocked.is_empty() && !health.is_in_round() {
+    if is_healthy(health) && health.plan.blocked.is_empty() && !health.is_rebalancing() {
         return draft(false, condition_reason::RECONCILE_COMPLETE, "No changes needed".to_owned());
     }
     if health.plan.quiet()
@@ -231,7 +232,7 @@ fn progressing_condition(health: &Health<'_, '_>) -> ConditionDraft {
         Some(Stage::AddingPods | Stage::JoiningNodes | Stage::Syncing) => condition_reason::ADDING_NODES,
         Some(Stage::MovingSlots) => condition_reason::REBALANCING_SLOTS,
         Some(Stage::Restoring) => condition_reason::RESTORING,
-        Some(_) | None if health.is_in_round() => condition_reason::REBALANCING_SLOTS,
+        Some(_) | None if health.is_rebalancing() => condition_reason::REBALANCING_SLOTS,
         Some(_) | None => condition_reason::RECONCILING,
     };
     let held_back = health.plan.blocked.iter().find(|b| b.code == BlockReason::WouldLoseCopy);
@@ -250,13 +251,13 @@ fn capitalize_first(text: &str) -> String {
 }
 
 /// Maximum number of problems in the `Degraded` message.
-const NAMED_PROBLEMS: usize = 3;
+const MAX_LISTED_PROBLEMS: usize = 3;
 
 /// Returns the problems that the `Degraded` condition lists, worst first.
 pub(super) fn listed_problems<'h>(health: &'h Health<'_, '_>) -> Vec<&'h Problem> {
     let mut listed: Vec<&Problem> = Vec::new();
     for problem in &health.problems {
-        if listed.len() < NAMED_PROBLEMS && listed.iter().all(|other| other.message != problem.message) {
+        if listed.len() < MAX_LISTED_PROBLEMS && listed.iter().all(|other| other.message != problem.message) {
             listed.push(problem);
         }
     }
@@ -312,8 +313,8 @@ fn slots_condition(health: &Health<'_, '_>) -> ConditionDraft {
 
 /// Returns the `UsersReady` condition, if the spec has any users.
 fn users_condition(health: &Health<'_, '_>) -> Option<ConditionDraft> {
-    let wanted = health.view.snapshot.desired.users.len();
-    let state = (wanted > 0).then(|| users::users_state(health.view))?;
+    let desired_count = health.view.snapshot.desired.users.len();
+    let state = (desired_count > 0).then(|| users::users_state(health.view))?;
     let draft = |status, reason: &str, message: String| {
         let warnings = &health.view.snapshot.secrets.password_warnings;
         let all = [message].into_iter().chain(warnings.iter().map(|warning| warning.message.clone()));
@@ -323,14 +324,14 @@ fn users_condition(health: &Health<'_, '_>) -> Option<ConditionDraft> {
         let message = state.refused.into_iter().collect::<Vec<_>>().join("; ");
         return draft(false, StatusReason::UsersACLError.as_str(), message);
     }
-    match (state.lacking, wanted) {
+    match (state.lacking, desired_count) {
         (0, 1) => {
             draft(true, condition_reason::USERS_APPLIED, "1 user is configured on every node".to_owned())
         }
         (0, _) => draft(
             true,
             condition_reason::USERS_APPLIED,
-            format!("All {wanted} users are configured on every node"),
+            format!("All {desired_count} users are configured on every node"),
         ),
         (1, _) => draft(false, condition_reason::APPLYING_USERS, "Configuring users on 1 node".to_owned()),
         (n, _) => draft(false, condition_reason::APPLYING_USERS, format!("Configuring users on {n} nodes")),

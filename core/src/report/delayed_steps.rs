@@ -12,7 +12,7 @@ use crate::model::advice::Remedy;
 use crate::model::{BlockReason, Blocked, Plan, Shard, Stage, StepFailure, Waiting};
 
 /// Maximum number of entries in each of the two lists.
-const SHOWN: usize = 8;
+const MAX_ENTRIES: usize = 8;
 
 /// Returns what the plan is waiting for, in execution order.
 pub(super) fn waiting_steps(plan: &Plan) -> Vec<DelayedStep> {
@@ -26,7 +26,7 @@ pub(super) fn waiting_steps(plan: &Plan) -> Vec<DelayedStep> {
             _ => w.message.clone(),
         };
         let entry = status_entry(w.shard, format!("{:?}", w.stage), message);
-        if out.len() < SHOWN && !out.contains(&entry) {
+        if out.len() < MAX_ENTRIES && !out.contains(&entry) {
             out.push(entry);
         }
     }
@@ -55,7 +55,7 @@ pub(super) fn refused_steps(health: &Health<'_, '_>) -> (Vec<DelayedStep>, Vec<R
     all.sort();
     all.dedup();
     let (entries, remedies): (Vec<_>, Vec<_>) =
-        all.into_iter().take(SHOWN).map(|(_, entry, remedies)| (entry, remedies)).unzip();
+        all.into_iter().take(MAX_ENTRIES).map(|(_, entry, remedies)| (entry, remedies)).unzip();
     (entries, remedies.concat())
 }
 
@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn an_election_comes_first_and_the_number_of_slots_is_left_out() {
+    fn lists_election_first_and_omits_slot_count() {
         let waits = vec![
             wait(Stage::AddingPods, None, "Missing Pods: 1"),
             wait(Stage::MovingSlots, None, "Migrating slots: 4096 left"),
@@ -91,8 +91,8 @@ mod tests {
     }
 
     #[test]
-    fn a_long_list_is_cut() {
+    fn truncates_long_lists() {
         let waits = (0..20).map(|shard| wait(Stage::Syncing, Some(shard), "Waiting for a replica")).collect();
-        assert_eq!(waiting_steps(&Plan { waiting: waits, ..Plan::default() }).len(), SHOWN);
+        assert_eq!(waiting_steps(&Plan { waiting: waits, ..Plan::default() }).len(), MAX_ENTRIES);
     }
 }

@@ -41,12 +41,13 @@ pub(super) fn pass_events(
     all.extend(hand_over_request_event(status, previous));
     all.extend(declared_dead_events(status, previous));
     all.extend(password_events(s, status, previous));
-    let transfers =
-        backup::backup_events(s, done, status).into_iter().chain(restore::opening_event(status, previous));
+    let transfers = backup::backup_events(s, done, status)
+        .into_iter()
+        .chain(restore::restore_finished_event(status, previous));
     all.extend(transfers.map(|event| (event, None)));
     // Deduplicate: a step's first failure also changes the status, which yields an identical event.
-    let mut said = BTreeSet::new();
-    all.retain(|(event, _)| said.insert((event.reason.clone(), event.note.clone())));
+    let mut seen = BTreeSet::new();
+    all.retain(|(event, _)| seen.insert((event.reason.clone(), event.note.clone())));
     let known = |name: PodName| s.kubernetes.pods.get(&name).map(|pod| (name, pod.uid.clone()));
     all.into_iter().map(|(note, pod)| EventNote { pod: pod.and_then(known), ..note }).collect()
 }
@@ -57,7 +58,7 @@ fn failover_events(status: &ValkeyClusterStatus, previous: Option<&ValkeyCluster
     let changed = status.topology.iter().filter_map(|now| {
         let last = before.iter().find(|t| t.shard == now.shard)?;
         let (new, old) = (now.primary.as_ref()?, last.primary.as_ref());
-        (old.is_some_and(|old| old.pod != new.pod) || led_by_a_former_replica(last, &new.pod)).then(|| {
+        (old.is_some_and(|old| old.pod != new.pod) || is_promoted_replica(last, &new.pod)).then(|| {
             let note = format!("{} is the new primary of shard {}", new.pod, now.shard);
             (event_note(false, event_reason::FAILOVER_COMPLETED, note), Some(PodName::new(&new.pod)))
         })
@@ -102,7 +103,7 @@ fn declared_dead_events(
 }
 
 /// Whether `pod` was a replica in the previous pass, while its shard had no primary.
-fn led_by_a_former_replica(last: &crate::api::ShardTopology, pod: &str) -> bool {
+fn is_promoted_replica(last: &crate::api::ShardTopology, pod: &str) -> bool {
     last.primary.is_none() && last.replicas.iter().any(|r| r.pod == pod)
 }
 
@@ -115,7 +116,7 @@ fn transition_events(
 
     let mut all = Vec::new();
     if let Some(degraded) = find_condition(&status.conditions, condition_type::DEGRADED)
-        .filter(|c| has_changed(c, before) || has_other_lost_primaries(c, status, previous))
+        .filter(|c| has_changed(c, before) || have_lost_primaries_changed(c, status, previous))
     {
         all.push(warning_event(&degraded.reason.as_str().into(), degraded.message.clone()));
     }
@@ -157,7 +158,7 @@ fn is_identical(type_: &str, status: &ValkeyClusterStatus, previous: &ValkeyClus
 }
 
 /// Whether `Degraded` reports lost primaries for a different set of shards than before.
-fn has_other_lost_primaries(
+fn have_lost_primaries_changed(
     degraded: &Condition,
     status: &ValkeyClusterStatus,
     previous: Option<&ValkeyClusterStatus>,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::busy_primary::is_busy_for_a_moment;
+use super::busy_primary::is_briefly_busy;
 use super::types::{Gauges, Problem};
 use crate::model::advice::Warning;
 use crate::model::balance::{BalanceRecord, LoadFacts};
@@ -47,13 +47,14 @@ pub(super) struct Health<'v, 'a> {
 
 impl<'v, 'a> Health<'v, 'a> {
     pub(super) fn new(view: &'v ClusterView<'a>, plan: &'v Plan, done: &'v [StepResult]) -> Self {
-        let wanted = usize::from(view.snapshot.desired.replicas);
-        let (led, without_primary): (Vec<_>, Vec<_>) =
+        let desired_replicas = usize::from(view.snapshot.desired.replicas);
+        let (with_primary, without_primary): (Vec<_>, Vec<_>) =
             view.snapshot.desired.shards().partition(|shard| view.primary(*shard).is_some());
         let (without_slots, without_primary): (Vec<_>, Vec<_>) =
             without_primary.into_iter().partition(|shard| shards::is_new_shard(view, *shard));
-        let (ready, short_of_replicas): (Vec<_>, Vec<_>) =
-            led.into_iter().partition(|shard| view.synced_replicas(*shard).len() >= wanted);
+        let (ready, short_of_replicas): (Vec<_>, Vec<_>) = with_primary
+            .into_iter()
+            .partition(|shard| view.synced_replicas(*shard).len() >= desired_replicas);
         let owned: u32 = view.responding().map(|(_, n)| u32::from(n.slots().len())).sum();
         Self {
             ready,
@@ -85,7 +86,7 @@ impl<'v, 'a> Health<'v, 'a> {
     }
 
     /// Whether a rebalancing round starts, continues or ends in this pass.
-    pub(super) fn is_in_round(&self) -> bool {
+    pub(super) fn is_rebalancing(&self) -> bool {
         let mut records = self.plan.balance_record.iter().chain(shards::balance_record(self.view));
         records.any(BalanceRecord::is_running_round)
             && layout_check::target_shard_count(self.view) == self.view.snapshot.desired.shards
@@ -105,7 +106,7 @@ impl<'v, 'a> Health<'v, 'a> {
         for member in self.view.all_members() {
             *members.entry(self.member_state(&user_rules, member).to_owned()).or_default() += 1;
         }
-        let lost = self.without_primary.iter().filter(|shard| !is_busy_for_a_moment(self.view, **shard));
+        let lost = self.without_primary.iter().filter(|shard| !is_briefly_busy(self.view, **shard));
         // A shard cannot lose its primary before the cluster has formed.
         let lost = if self.view.snapshot.recorded.formation_complete { lost.count() } else { 0 };
         // Members are expected to terminate while a cluster is being deleted, so that must not raise an

@@ -134,7 +134,7 @@ pub fn report(
         conditions,
     };
     let mut events = events::pass_events(&health, &status, done, &losses, previous);
-    events.extend(balance::round_event(&health, &status, previous));
+    events.extend(balance::rebalancing_event(&health, &status, previous));
     events.extend(verification::verification_event(&status, previous));
     events.extend(journal::journal_event(&status, previous));
     let gauges = Gauges {

@@ -121,7 +121,9 @@ fn operation_kind(
     if !health.without_slots.is_empty() {
         return OperationKind::ScalingOut;
     }
-    if health.is_in_round() && matches!(stage, Stage::MovingSlots | Stage::Agreeing | Stage::AssigningSlots) {
+    if health.is_rebalancing()
+        && matches!(stage, Stage::MovingSlots | Stage::Agreeing | Stage::AssigningSlots)
+    {
         return OperationKind::Rebalancing;
     }
     let spec_changed = previous.is_some_and(|p| p.observed_generation != Some(s.desired.generation));

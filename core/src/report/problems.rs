@@ -27,7 +27,7 @@ const SERVICE_TIMEOUT_MS: i64 = 10_000;
 
 /// How long a replica that runs an older version than its primary may take to sync before it is
 /// reported, in milliseconds.
-const SYNC_PATIENCE_MS: i64 = 20_000;
+const SYNC_GRACE_PERIOD_MS: i64 = 20_000;
 
 /// How long a slot may appear unowned during a rebalancing round, in milliseconds.
 const UNOWNED_MS: i64 = 1_000;
@@ -61,7 +61,7 @@ pub(super) fn is_healthy(health: &Health<'_, '_>) -> bool {
         && health.view.snapshot.recorded.restore.is_none()
         && health.problems.iter().all(|t| t.is_mild(health.view))
         && !health.done.iter().any(failed_to_keep_serving)
-        && (is_settled || only_a_round_is_left(health))
+        && (is_settled || is_only_rebalancing(health))
 }
 
 /// Whether resetting a fence or changing the node timeout failed. Both steps are routine, and only
@@ -72,9 +72,9 @@ fn failed_to_keep_serving(result: &StepResult) -> bool {
 
 /// Whether all remaining work belongs to a rebalancing round. Nodes briefly disagree while slots change
 /// owners.
-fn only_a_round_is_left(health: &Health<'_, '_>) -> bool {
+fn is_only_rebalancing(health: &Health<'_, '_>) -> bool {
     use StepKind::{ClearMigrationState, Configure, GuardFork, MigrateSlots, MigrateSlotsByKey};
-    let is_of_round = |p: &Proposal| {
+    let is_rebalancing_step = |p: &Proposal| {
         p.step.is_for_backup()
             || p.step.is_for_address()
             || p.step.keeps_serving()
@@ -86,13 +86,14 @@ fn only_a_round_is_left(health: &Health<'_, '_>) -> bool {
     let passes = |b: &Blocked| b.code == BlockReason::MigrationFailed || is_harmless(health.view, b);
     let s = health.view.snapshot;
     // The source may report a slot as gone before the target reports it as its own.
-    let is_moment = s.history.slots_unowned_since.is_none_or(|since| s.now.since(since) < UNOWNED_MS);
+    let is_transient = s.history.slots_unowned_since.is_none_or(|since| s.now.since(since) < UNOWNED_MS);
     let belongs = |stage| {
-        matches!(stage, Stage::MovingSlots | Stage::Agreeing) || (stage == Stage::AssigningSlots && is_moment)
+        matches!(stage, Stage::MovingSlots | Stage::Agreeing)
+            || (stage == Stage::AssigningSlots && is_transient)
     };
-    health.is_in_round()
+    health.is_rebalancing()
         && health.view.responding().all(|(_, node)| node.state_ok)
-        && health.plan.steps.iter().all(is_of_round)
+        && health.plan.steps.iter().all(is_rebalancing_step)
         && health.plan.waiting.iter().all(|wait| belongs(wait.stage))
         && health.plan.blocked.iter().all(passes)
 }
@@ -111,7 +112,7 @@ pub(super) fn all_problems(health: &Health<'_, '_>) -> Vec<Problem> {
     all.extend(refusals.filter_map(|blocked| persistent_problem(scheduling, blocked)));
     all.extend(failed.iter().filter_map(|failure| persistent_failure(scheduling, failure)));
     all.extend(stuck_pods(health.view));
-    all.extend(silent_nodes(health.view));
+    all.extend(unresponsive_nodes(health.view));
     all.extend(replicas_blocked_by_downgrade(health.view));
     all.extend(cluster_down(health));
     all.extend(refused_writes(health.view));
@@ -130,11 +131,11 @@ pub(super) fn all_problems(health: &Health<'_, '_>) -> Vec<Problem> {
 /// Reports nodes that return `CLUSTERDOWN` even though no primary is missing.
 fn cluster_down(health: &Health<'_, '_>) -> Option<Problem> {
     let s = health.view.snapshot;
-    let long = |uid| {
+    let is_overdue = |uid| {
         s.history.cluster_down_since.get(uid).is_some_and(|since| s.now.since(*since) > SERVICE_TIMEOUT_MS)
     };
     let down =
-        health.view.responding().filter(|(m, _)| long(&m.pod.uid)).map(|(m, _)| m.pod.name.to_string());
+        health.view.responding().filter(|(m, _)| is_overdue(&m.pod.uid)).map(|(m, _)| m.pod.name.to_string());
     let names: Vec<String> = down.collect();
     (s.recorded.formation_complete && health.without_primary.is_empty() && !names.is_empty()).then(|| {
         let message = format!(
@@ -171,7 +172,7 @@ fn replicas_blocked_by_downgrade(view: &ClusterView<'_>) -> Option<Problem> {
             .history
             .version_behind_primary_since
             .get(id)
-            .is_some_and(|since| view.snapshot.now.since(*since) > SYNC_PATIENCE_MS)
+            .is_some_and(|since| view.snapshot.now.since(*since) > SYNC_GRACE_PERIOD_MS)
     };
     let replicas = view
         .responding()
@@ -190,16 +191,18 @@ fn replicas_blocked_by_downgrade(view: &ClusterView<'_>) -> Option<Problem> {
 
 /// Reports running nodes that have been unresponsive or loading data for too long, with one problem per
 /// kind of failure.
-fn silent_nodes(view: &ClusterView<'_>) -> Vec<Problem> {
+fn unresponsive_nodes(view: &ClusterView<'_>) -> Vec<Problem> {
     let mut found: BTreeMap<ProbeFailure, Vec<String>> = BTreeMap::new();
     let past = &view.snapshot.history;
-    let long = |since: &Moment| view.snapshot.now.since(*since) > SERVICE_TIMEOUT_MS;
+    let is_overdue = |since: &Moment| view.snapshot.now.since(*since) > SERVICE_TIMEOUT_MS;
     for m in view.all_members().filter(|m| m.pod.phase == Phase::Running && !m.pod.terminating) {
         let kind = match m.observed {
-            _ if past.loading.get(&m.pod.uid).is_some_and(long) => ProbeFailure::Busy,
+            _ if past.loading.get(&m.pod.uid).is_some_and(is_overdue) => ProbeFailure::Busy,
             // This is never a transient startup state, so report it immediately.
             Observed::Unreachable(ProbeFailure::TooManyClients) => ProbeFailure::TooManyClients,
-            Observed::Unreachable(kind) if past.unreachable_since.get(&m.pod.uid).is_some_and(long) => *kind,
+            Observed::Unreachable(kind) if past.unreachable_since.get(&m.pod.uid).is_some_and(is_overdue) => {
+                *kind
+            }
             _ => continue,
         };
         found.entry(kind).or_default().push(m.pod.name.to_string());
@@ -322,7 +325,7 @@ impl From<BlockReason> for StatusReason {
 fn stuck_pods(view: &ClusterView<'_>) -> Vec<Problem> {
     let mut found: Vec<(Problem, usize)> = Vec::new();
     // If the server is running, the problem is in another of the Pod's containers.
-    let beside = |p: &Pod| p.phase == Phase::Running && p.problem.is_some();
+    let has_sidecar_problem = |p: &Pod| p.phase == Phase::Running && p.problem.is_some();
     let waiting = view
         .all_members()
         // An unschedulable prestarted Pod is simply deleted, and the rolling update continues without
@@ -330,7 +333,7 @@ fn stuck_pods(view: &ClusterView<'_>) -> Vec<Problem> {
         .filter(|m| !(m.is_prestarted() && m.pod.is_unschedulable()))
         .filter(|m| !is_for_optional_move(view, m.pod))
         .map(|m| m.pod)
-        .filter(|p| (p.phase == Phase::Pending || beside(p)) && !p.terminating);
+        .filter(|p| (p.phase == Phase::Pending || has_sidecar_problem(p)) && !p.terminating);
     for problem in waiting.filter_map(|pod| stuck_pod_problem(view, pod)) {
         match found.iter_mut().find(|(known, _)| known.reason == problem.reason) {
             Some((_, more)) => *more += 1,
@@ -380,9 +383,9 @@ fn stuck_pod_problem(view: &ClusterView<'_>, pod: &Pod) -> Option<Problem> {
         (_, StatusReason::PodUnschedulable) => "is unschedulable",
         _ => "cannot start",
     };
-    let words = if problem.message.is_empty() { problem.reason.as_str() } else { problem.message.as_str() };
-    let words = with_related_fields(words, &view.snapshot.desired.template.scheduling);
-    Some(Problem::new(reason, format!("Pod {} {what}: {words}", pod.name)))
+    let detail = if problem.message.is_empty() { problem.reason.as_str() } else { problem.message.as_str() };
+    let detail = with_related_fields(detail, &view.snapshot.desired.template.scheduling);
+    Some(Problem::new(reason, format!("Pod {} {what}: {detail}", pod.name)))
 }
 
 #[cfg(test)]
@@ -391,7 +394,7 @@ mod tests {
     use crate::model::StepKind;
 
     #[test]
-    fn a_key_that_is_too_large_is_reported_and_a_short_failure_is_not() {
+    fn reports_oversized_key_but_not_transient_failure() {
         let problem = |kind, error: &str| {
             persistent_failure(
                 &Scheduling::default(),

@@ -56,7 +56,8 @@ pub fn reason_of_error_reply(reply: &str) -> Option<StatusReason> {
 pub(super) fn refused_writes(v: &ClusterView<'_>) -> Vec<Problem> {
     let mut found: Vec<(WriteRefusal, Vec<&Member<'_>>)> = Vec::new();
     for (member, node) in v.shards().filter_map(|(shard, _)| v.primary(shard)) {
-        let Some(refusal) = node.write_refusal().filter(|r| !is_own_work(v, member, node, *r)) else {
+        let Some(refusal) = node.write_refusal().filter(|r| !is_caused_by_operator(v, member, node, *r))
+        else {
             continue;
         };
         match found
@@ -73,7 +74,12 @@ pub(super) fn refused_writes(v: &ClusterView<'_>) -> Vec<Problem> {
 
 /// Whether the operator itself caused the rejection: through a fence, or transiently during formation,
 /// a failover or a guarded fork.
-fn is_own_work(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport, refusal: WriteRefusal) -> bool {
+fn is_caused_by_operator(
+    v: &ClusterView<'_>,
+    member: &Member<'_>,
+    node: &NodeReport,
+    refusal: WriteRefusal,
+) -> bool {
     let s = v.snapshot;
     match refusal {
         WriteRefusal::Paused { .. } if is_marked_by_guard(&node.config) => true,

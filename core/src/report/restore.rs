@@ -207,7 +207,7 @@ pub(super) fn ignored_restore(s: &Snapshot) -> Option<String> {
 }
 
 /// Returns the event for a restore that finished in this pass.
-pub(super) fn opening_event(
+pub(super) fn restore_finished_event(
     status: &ValkeyClusterStatus,
     previous: Option<&ValkeyClusterStatus>,
 ) -> Option<EventNote> {

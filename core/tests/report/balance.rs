@@ -5,7 +5,7 @@ use valkey_cluster_core::api::status::OperationKind;
 use valkey_cluster_core::model::LeadershipState;
 use valkey_cluster_core::report::recorded_state;
 
-use super::clusters::{planned, said};
+use super::clusters::{planned, report_for};
 use super::passes::Passes;
 
 /// Three hot slots in shard 0, which rebalancing spreads across the shards.
@@ -39,7 +39,7 @@ fn assert_unbalanced(c: &Passes, reason: &str, expected: &str) {
 }
 
 fn notes(c: &Passes) -> Vec<String> {
-    let events = said(&c.snapshot, Some(&c.status)).events;
+    let events = report_for(&c.snapshot, Some(&c.status)).events;
     let balancing_events = events.iter().filter(|event| event.reason.starts_with("Balancing"));
     balancing_events.map(|event| format!("{}: {}", event.reason, event.note)).collect()
 }
@@ -289,7 +289,7 @@ fn disabling_balance_clears_status() {
         "node 2-0 primary=10922-16383 known",
     ]);
     assert!(c.status.balance.is_none());
-    assert!(said(&c.snapshot, None).load.is_none());
+    assert!(report_for(&c.snapshot, None).load.is_none());
 }
 
 /// Returns a cluster that has completed a rebalancing round.
@@ -305,7 +305,7 @@ fn rebalanced() -> Passes {
 fn unresponsive_primaries_keep_their_slots() {
     let mut c = rebalanced();
     c.change(&["node 0-0 silent=Timeout", "node 1-0 silent=Timeout"]);
-    let owners = said(&c.snapshot, Some(&c.status)).load.unwrap().owners;
+    let owners = report_for(&c.snapshot, Some(&c.status)).load.unwrap().owners;
     assert_eq!(owners.values().map(ToString::to_string).collect::<Vec<_>>(), BALANCED_LAYOUT);
     c.pass();
     assert_eq!(c.count_events("SlotsMovedByHand"), 0);

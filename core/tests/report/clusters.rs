@@ -85,19 +85,19 @@ pub(crate) fn pod(shard: u16, index: u16, phase: Phase) -> Pod {
 /// Returns a cluster whose Pods are all Pending.
 pub(crate) fn pending(replicas: u16) -> Snapshot {
     let mut s = empty(replicas);
-    for (shard, index) in places(replicas) {
+    for (shard, index) in member_positions(replicas) {
         s.kubernetes.pods.insert(pod_name(shard, index), pod(shard, index, Phase::Pending));
     }
     s
 }
 
-pub(crate) fn places(replicas: u16) -> impl Iterator<Item = (u16, u16)> {
+pub(crate) fn member_positions(replicas: u16) -> impl Iterator<Item = (u16, u16)> {
     (0..3).flat_map(move |shard| (0..=replicas).map(move |index| (shard, index)))
 }
 
 pub(crate) fn node(replicas: u16, shard: u16, index: u16) -> NodeReport {
     let slots_of = |shard: u16| Slots::share(shard, 3);
-    let peers = places(replicas).filter(|at| *at != (shard, index)).map(|(s, i)| {
+    let peers = member_positions(replicas).filter(|at| *at != (shard, index)).map(|(s, i)| {
         let peer = Peer {
             announced: None,
             ip: Some(ip(s, i)),
@@ -147,7 +147,7 @@ pub(crate) fn formed(replicas: u16) -> Snapshot {
     let mut s = empty(replicas);
     s.recorded.formation_started = true;
     s.recorded.formation_complete = true;
-    for (shard, index) in places(replicas) {
+    for (shard, index) in member_positions(replicas) {
         let mut running = pod(shard, index, Phase::Running);
         running.gate = Some(true);
         running.role_label = (index == 0).then_some(RoleLabel::Primary);
@@ -177,11 +177,11 @@ pub(crate) fn done(plan: &Plan) -> Vec<StepResult> {
     plan.steps.iter().map(|p| StepResult { proposal: p.clone(), outcome: Outcome::Done }).collect()
 }
 
-pub(crate) fn said(s: &Snapshot, previous: Option<&ValkeyClusterStatus>) -> Report {
+pub(crate) fn report_for(s: &Snapshot, previous: Option<&ValkeyClusterStatus>) -> Report {
     let plan = planned(s);
     report(s, &plan, &done(&plan), previous)
 }
 
 pub(crate) fn healthy() -> ValkeyClusterStatus {
-    said(&formed(1), None).status
+    report_for(&formed(1), None).status
 }

@@ -10,7 +10,7 @@ use valkey_cluster_core::model::{
 use valkey_cluster_core::view::ClusterView;
 use valkey_cluster_core::view::history::{record_snapshot, returned_nodes};
 
-use super::clusters::{change, formed, healthy, id, ip, planned, pod_name, pod_uid, said};
+use super::clusters::{change, formed, healthy, id, ip, planned, pod_name, pod_uid, report_for};
 
 /// Records the snapshot in the history, as a reconciliation does, then advances the clock by `ms`.
 fn pass(s: &mut Snapshot, ms: i64) {
@@ -28,7 +28,7 @@ fn link(s: &mut Snapshot, up: bool) {
 
 /// Returns the message of a condition, if the status has it.
 fn condition(s: &Snapshot, type_: &str) -> Option<String> {
-    let conditions = said(s, Some(&healthy())).status.conditions;
+    let conditions = report_for(s, Some(&healthy())).status.conditions;
     conditions.into_iter().find(|c| c.type_ == type_).map(|c| c.message)
 }
 
@@ -40,14 +40,14 @@ fn marks_as_stale(s: &Snapshot) -> bool {
 }
 
 #[test]
-fn only_syncs_that_fail_one_after_another_degrade_the_cluster() {
+fn only_consecutive_sync_failures_degrade() {
     let mut s = formed(1);
     pass(&mut s, 1000);
     link(&mut s, false);
     let reason_after = |s: &mut Snapshot, requested: u64, forks: u64| {
         change(s, 0, 0, |n| (n.syncs.requested, n.syncs.forks) = (requested, forks));
         pass(s, 1000);
-        said(s, Some(&healthy())).status.reason
+        report_for(s, Some(&healthy())).status.reason
     };
     assert_ne!(reason_after(&mut s, 1, 0), "SyncFails");
     assert_ne!(reason_after(&mut s, 2, 0), "SyncFails", "no sync was tried in between");
@@ -60,7 +60,7 @@ fn only_syncs_that_fail_one_after_another_degrade_the_cluster() {
 }
 
 #[test]
-fn a_sync_that_outlasts_the_grace_period_is_a_warning() {
+fn warns_if_sync_exceeds_grace_period() {
     let after = |ms: i64| {
         let mut s = formed(1);
         s.desired.template.termination_grace_period_seconds = 60;
@@ -80,7 +80,7 @@ fn a_sync_that_outlasts_the_grace_period_is_a_warning() {
 }
 
 #[test]
-fn settings_that_exceed_the_limit_are_a_warning() {
+fn warns_about_overcommitted_memory() {
     let mut s = formed(1);
     s.kubernetes.pods.values_mut().for_each(|pod| pod.memory_limit = Some(1 << 30));
     assert_eq!(condition(&s, "MemoryOvercommitted"), None);
@@ -90,7 +90,7 @@ fn settings_that_exceed_the_limit_are_a_warning() {
 }
 
 #[test]
-fn a_former_primary_is_stale_unless_it_has_handed_over() {
+fn former_primary_is_stale_after_unplanned_failover() {
     let mut after = formed(1);
     change(&mut after, 0, 0, |n| n.keys = 1);
     let mut handed_over = after.clone();
@@ -124,7 +124,7 @@ fn a_former_primary_is_stale_unless_it_has_handed_over() {
 }
 
 #[test]
-fn the_promotion_of_a_replica_that_was_behind_is_a_loss() {
+fn promoting_lagging_replica_reports_loss() {
     let warnings = |behind_ms: i64| {
         let mut s = formed(1);
         pass(&mut s, 1000);
@@ -133,13 +133,17 @@ fn the_promotion_of_a_replica_that_was_behind_is_a_loss() {
         pass(&mut s, 1000);
         s.valkey.nodes.insert(pod_uid(0, 0), Observed::Unreachable(ProbeFailure::Refused));
         change(&mut s, 0, 1, |n| n.role = Role::Primary { slots: Slots::share(0, 3) });
-        said(&s, Some(&healthy())).events.iter().filter(|e| e.warning && e.reason == "WritesLost").count()
+        report_for(&s, Some(&healthy()))
+            .events
+            .iter()
+            .filter(|e| e.warning && e.reason == "WritesLost")
+            .count()
     };
     assert_eq!((warnings(2_999), warnings(3_000)), (0, 1));
 }
 
 #[test]
-fn a_forgotten_node_is_looked_for_when_its_worker_returns() {
+fn probes_forgotten_node_when_worker_returns() {
     let mut s = formed(1);
     pass(&mut s, 1000);
     let worker: WorkerName = s.kubernetes.pods[&pod_name(0, 1)].worker.clone().unwrap();
@@ -168,7 +172,7 @@ fn a_forgotten_node_is_looked_for_when_its_worker_returns() {
 }
 
 #[test]
-fn the_node_timeout_allows_for_the_size_and_the_number_of_nodes() {
+fn node_timeout_scales_with_size_and_count() {
     let timeout = |shards: u16, gib: u64| {
         let desired = testkit::defaults::desired(shards, 1);
         valkey_cluster_core::model::node_timeout::node_timeout_ms(&desired, gib << 30)

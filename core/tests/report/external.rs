@@ -22,7 +22,7 @@ fn status(lines: &[&str], previous: Option<&ValkeyClusterStatus>) -> ValkeyClust
 }
 
 #[test]
-fn each_mode_has_its_endpoint() {
+fn reports_endpoint_for_each_mode() {
     for (line, endpoint) in [
         ("external closed SNI=443 used", "valkey-c.example.com:443"),
         (NODE_PORTS, "valkey-c.example.com:31000"),
@@ -34,7 +34,7 @@ fn each_mode_has_its_endpoint() {
 }
 
 #[test]
-fn the_endpoint_appears_last_and_stays_until_the_spec_drops_it() {
+fn endpoint_appears_when_ready_until_disabled() {
     let switching = status(
         &[NODE_PORTS, "peer 0-0 1-1 named=valkey-c-1-1.internal-c-nodes.default.svc.cluster.local"],
         None,
@@ -47,7 +47,7 @@ fn the_endpoint_appears_last_and_stays_until_the_spec_drops_it() {
 }
 
 #[test]
-fn a_refused_cluster_stays_ready_and_has_no_endpoint() {
+fn rejected_external_access_keeps_cluster_ready() {
     for (lines, reason) in [
         ([TLS, "external SNI"], "ExternalRefused"),
         (["tls given=a/l wanted=a/l inside-only", "external closed SNI"], "CertificateRefused"),
@@ -59,7 +59,7 @@ fn a_refused_cluster_stays_ready_and_has_no_endpoint() {
 }
 
 #[test]
-fn new_pods_behind_a_gateway_start_closed_even_if_no_node_is_left() {
+fn exposed_cluster_restarts_with_default_user_locked() {
     let mut s = world(&[TLS, "external closed SNI used opened"]);
     s.valkey.nodes.clear();
     let starts_open = |s: &Snapshot| {

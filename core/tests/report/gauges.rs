@@ -2,11 +2,11 @@
 
 use valkey_cluster_core::model::{Observed, ProbeFailure, Snapshot};
 
-use super::clusters::{formed, lose, pod_uid, said};
+use super::clusters::{formed, lose, pod_uid, report_for};
 
 #[test]
 fn deleted_cluster_reports_no_unhealthy_shards() {
-    let counts = |s: &Snapshot| ["lost", "short"].map(|state| said(s, None).gauges.shards[state]);
+    let counts = |s: &Snapshot| ["lost", "short"].map(|state| report_for(s, None).gauges.shards[state]);
     let mut s = formed(1);
     lose(&mut s, 1, 0);
     lose(&mut s, 2, 1);
@@ -17,7 +17,7 @@ fn deleted_cluster_reports_no_unhealthy_shards() {
 
 #[test]
 fn unresponsive_primary_is_lost_after_five_seconds() {
-    let lost = |s: &Snapshot| said(s, None).gauges.shards["lost"];
+    let lost = |s: &Snapshot| report_for(s, None).gauges.shards["lost"];
     let mut s = formed(1);
     s.valkey.nodes.insert(pod_uid(1, 0), Observed::Unreachable(ProbeFailure::Timeout));
     s.history.unreachable_since.insert(pod_uid(1, 0), s.now);

@@ -4,12 +4,12 @@ use valkey_cluster_core::api::State;
 use valkey_cluster_core::model::Snapshot;
 use valkey_cluster_core::model::modules::{Module, ModuleOptions};
 
-use super::clusters::{change, formed, healthy, places, said};
+use super::clusters::{change, formed, healthy, member_positions, report_for};
 
 /// Returns a notice's message, if present. Asserts that the cluster is Ready and that the notice comes
 /// with an event.
 fn notice(s: &Snapshot, type_: &str) -> Option<String> {
-    let report = said(s, Some(&healthy()));
+    let report = report_for(s, Some(&healthy()));
     assert_eq!(report.status.state, Some(State::Ready));
     let condition = report.status.conditions.into_iter().find(|c| c.type_ == type_);
     assert_eq!(report.events.iter().any(|event| event.reason == type_), condition.is_some());
@@ -20,7 +20,7 @@ fn with_module(name: &str, handles_io_errors: bool, args: &[&str]) -> Snapshot {
     let mut s = formed(1);
     let args = args.iter().map(ToString::to_string).collect();
     s.desired.template.modules = vec![Module { path: "/a.so".to_owned(), args }];
-    for (shard, index) in places(1) {
+    for (shard, index) in member_positions(1) {
         let options = ModuleOptions { handles_io_errors, handles_async_load: true };
         change(&mut s, shard, index, |n| n.modules.options = [(name.to_owned(), options)].into());
     }
@@ -54,7 +54,7 @@ fn reports_search_module_deadlock_bug() {
     let warns = |version: u32| {
         let mut s = with_module("search", true, &["--use-coordinator"]);
         change(&mut s, 0, 0, |n| n.modules.search_version = version);
-        let conditions = said(&s, Some(&healthy())).status.conditions;
+        let conditions = report_for(&s, Some(&healthy())).status.conditions;
         conditions
             .iter()
             .any(|c| c.type_ == "KnownFault" && c.message.contains("valkey-search 1.2.1 can hang"))

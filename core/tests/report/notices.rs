@@ -13,10 +13,10 @@ use valkey_cluster_core::report::recorded_state;
 use valkey_cluster_core::report::types::Report;
 use valkey_cluster_core::view::history::record_snapshot;
 
-use super::clusters::{change, formed, golden, healthy, id, places, pod_name, pod_uid, said};
+use super::clusters::{change, formed, golden, healthy, id, member_positions, pod_name, pod_uid, report_for};
 
 #[test]
-fn a_primary_that_is_busy_for_a_moment_is_not_lost() {
+fn briefly_busy_primary_is_not_lost() {
     let silent = |why, ms: i64| {
         let mut s = formed(1);
         s.now = Moment(START + 60_000);
@@ -24,7 +24,7 @@ fn a_primary_that_is_busy_for_a_moment_is_not_lost() {
         s.history.unreachable_since.insert(pod_uid(1, 0), s.now.plus_ms(-ms));
         s
     };
-    let report = |s: &Snapshot| said(s, Some(&healthy()));
+    let report = |s: &Snapshot| report_for(s, Some(&healthy()));
     for why in [ProbeFailure::Timeout, ProbeFailure::Busy] {
         let moment = report(&silent(why, 4_999));
         let condition = moment.status.conditions.iter().find(|c| c.type_ == "Ready").unwrap();
@@ -58,7 +58,7 @@ fn a_primary_that_is_busy_for_a_moment_is_not_lost() {
 }
 
 #[test]
-fn replicas_that_load_for_long_are_named() {
+fn reports_slow_loading_replicas() {
     let loads = |ms: i64| {
         let mut s = formed(1);
         s.now = Moment(START + 60_000);
@@ -71,7 +71,7 @@ fn replicas_that_load_for_long_are_named() {
             before.valkey.nodes.insert(pod_uid(0, 1), seen);
             record_snapshot(&mut s.history, &before);
         }
-        said(&s, Some(&healthy())).status
+        report_for(&s, Some(&healthy())).status
     };
     assert_ne!(loads(9_000).reason, "NodeBusy");
     let status = loads(11_000);
@@ -80,7 +80,7 @@ fn replicas_that_load_for_long_are_named() {
 }
 
 #[test]
-fn an_exporter_that_crashes_everywhere_hides_no_server_from_clients() {
+fn crashing_exporters_do_not_empty_service() {
     let mut s = formed(1);
     for pod in s.kubernetes.pods.values_mut() {
         pod.gate = Some(true);
@@ -95,7 +95,7 @@ fn an_exporter_that_crashes_everywhere_hides_no_server_from_clients() {
 }
 
 #[test]
-fn one_more_shard_without_a_primary_is_an_event_of_its_own() {
+fn each_lost_primary_emits_event() {
     let lost = |shards: &[u16]| {
         let mut s = formed(1);
         s.now = Moment(START + 60_000);
@@ -105,35 +105,35 @@ fn one_more_shard_without_a_primary_is_an_event_of_its_own() {
         s
     };
     let events = |r: &Report| r.events.iter().filter(|e| e.reason == "PrimaryLost").count();
-    let first = said(&lost(&[0]), Some(&healthy()));
-    let second = said(&lost(&[0, 1]), Some(&first.status));
-    let same = said(&lost(&[0, 1]), Some(&second.status));
+    let first = report_for(&lost(&[0]), Some(&healthy()));
+    let second = report_for(&lost(&[0, 1]), Some(&first.status));
+    let same = report_for(&lost(&[0, 1]), Some(&second.status));
     assert_eq!([&first, &second, &same].map(events), [1, 1, 0]);
 }
 
 #[test]
-fn known_faults_are_reported_before_an_upgrade_and_while_it_lasts() {
+fn reports_known_bugs_around_upgrade() {
     let mut s = formed(1);
     s.desired.template.image = "valkey:9.1.2".into();
-    for (shard, index) in places(1) {
+    for (shard, index) in member_positions(1) {
         change(&mut s, shard, index, |n| (n.version, n.keys) = (Version::new(8, 1, 1), 10));
     }
     let fault = |r: &Report| r.status.conditions.iter().find(|c| c.type_ == "KnownFault").cloned();
     assert!(recorded_state(&healthy()).known_faults.is_empty());
-    let first = said(&s, Some(&healthy()));
+    let first = report_for(&s, Some(&healthy()));
     let found = fault(&first).unwrap();
     assert!(found.message.contains("valkey:9.1.2: Valkey 9.1.0 to 9.1.2 crashes"), "{}", found.message);
     assert!(first.events.iter().any(|e| e.warning && e.reason == "KnownFault"));
     assert_eq!(recorded_state(&first.status).known_faults, ["valkey:9.1.2/stream-upgrade", "8.1.1/publish"]);
     assert!(
-        !said(&s, Some(&first.status)).events.iter().any(|e| e.reason == "KnownFault"),
+        !report_for(&s, Some(&first.status)).events.iter().any(|e| e.reason == "KnownFault"),
         "reported only once"
     );
 
-    for (shard, index) in places(1) {
+    for (shard, index) in member_positions(1) {
         change(&mut s, shard, index, |n| n.version = Version::new(9, 1, 2));
     }
-    let running = fault(&said(&s, Some(&first.status))).unwrap().message;
+    let running = fault(&report_for(&s, Some(&first.status))).unwrap().message;
     assert!(
         running.starts_with("Valkey 9.1.2 has a heap overflow") && !running.contains("crashes"),
         "{running}"
@@ -142,19 +142,19 @@ fn known_faults_are_reported_before_an_upgrade_and_while_it_lasts() {
     s.desired.template.image = "valkey:latest".into();
     change(&mut s, 0, 0, |n| n.version = Version::new(8, 1, 1));
     s.kubernetes.pods.get_mut(&pod_name(0, 0)).unwrap().revision = Revision::new("before");
-    assert!(fault(&said(&s, None)).unwrap().message.contains("crashes"));
-    assert_eq!(fault(&said(&formed(1), Some(&first.status))), None, "9.1.4 has none");
+    assert!(fault(&report_for(&s, None)).unwrap().message.contains("crashes"));
+    assert_eq!(fault(&report_for(&formed(1), Some(&first.status))), None, "9.1.4 has none");
 }
 
 #[test]
-fn a_library_that_was_changed_in_two_ways_is_named() {
+fn reports_conflicting_function_library() {
     let mut s = formed(1);
     s.valkey.functions.settled = true;
     for shard in 0..3 {
         let libraries = [("lib".to_owned(), shard.to_string())].into();
         s.valkey.functions.by_node.insert(id(shard, 0), NodeLibraries { libraries, deleted: false });
     }
-    let report = said(&s, Some(&healthy()));
+    let report = report_for(&s, Some(&healthy()));
     let condition = report.status.conditions.iter().find(|c| c.type_ == "FunctionsDiffer").unwrap();
     assert!(condition.message.contains("Function library lib"), "{}", condition.message);
     assert_eq!(report.status.state, healthy().state, "all clients are still served");
@@ -163,7 +163,7 @@ fn a_library_that_was_changed_in_two_ways_is_named() {
 /// Replica 2-1 was recreated with an older image, after clients wrote data that the older version
 /// cannot read.
 #[test]
-fn the_way_back_to_an_older_version_is_closed() {
+fn reports_blocked_downgrade() {
     let mut s = formed(1);
     change(&mut s, 2, 1, |n| {
         n.version = Version::new(8, 1, 1);
@@ -173,15 +173,15 @@ fn the_way_back_to_an_older_version_is_closed() {
         };
     });
     change(&mut s, 2, 0, |n| n.online_replicas.clear());
-    let see = |s: &mut Snapshot, ms: i64| {
+    let observe_at = |s: &mut Snapshot, ms: i64| {
         s.now = Moment(START + ms);
         let mut past = s.history.clone();
         record_snapshot(&mut past, s);
         s.history = past;
     };
-    see(&mut s, 0);
-    let closed = |s: &Snapshot| said(s, None).status.message.contains("newer version");
-    see(&mut s, 20_000);
+    observe_at(&mut s, 0);
+    let closed = |s: &Snapshot| report_for(s, None).status.message.contains("newer version");
+    observe_at(&mut s, 20_000);
     assert!(!closed(&s), "a full sync takes a while");
     // A restarted full sync does not count as success.
     change(&mut s, 2, 1, |n| {
@@ -190,24 +190,24 @@ fn the_way_back_to_an_older_version_is_closed() {
             link: ReplicationLink { up: false, syncing: true, offset: 0, idle_seconds: 0 },
         }
     });
-    see(&mut s, 20_001);
-    golden("20-no-way-back", &said(&s, None));
+    observe_at(&mut s, 20_001);
+    golden("20-no-way-back", &report_for(&s, None));
     change(&mut s, 2, 1, |n| n.version = Version::new(9, 1, 1));
-    see(&mut s, 20_002);
+    observe_at(&mut s, 20_002);
     assert!(!closed(&s), "same minor version");
 }
 
 /// A slow node is reported, and the cluster stays Ready, because the node still serves.
 #[test]
-fn a_slow_node() {
+fn slow_node_keeps_cluster_ready() {
     let mut s = formed(1);
     s.history.slow = [pod_uid(2, 0)].into();
-    let report = said(&s, Some(&healthy()));
+    let report = report_for(&s, Some(&healthy()));
     golden("22-slow", &report);
     let ready = report.status.conditions.iter().find(|c| c.type_ == "Ready").unwrap();
     assert_eq!(ready.status, "True");
     s.history.slow = [pod_uid(7, 0)].into();
-    assert_eq!(said(&s, Some(&healthy())).status, healthy(), "the slow Pod is gone");
+    assert_eq!(report_for(&s, Some(&healthy())).status, healthy(), "the slow Pod is gone");
 }
 
 /// Returns a cluster with a lost primary, a known fault and a password warning.
@@ -228,18 +228,18 @@ fn count_warnings(report: &Report) -> [usize; 3] {
 #[test]
 fn rewording_repeats_no_events() {
     let s = cluster_with_warnings();
-    let mut first = said(&s, None);
+    let mut first = report_for(&s, None);
     assert_eq!(count_warnings(&first), [1; 3]);
     for condition in &mut first.status.conditions {
         condition.message = "an earlier wording".into();
     }
-    assert_eq!(count_warnings(&said(&s, Some(&first.status))), [0; 3]);
+    assert_eq!(count_warnings(&report_for(&s, Some(&first.status))), [0; 3]);
 }
 
 #[test]
 fn older_status_repeats_no_events() {
     let s = cluster_with_warnings();
-    let mut status = said(&s, None).status;
+    let mut status = report_for(&s, None).status;
     status.reported = Reported::default();
-    assert_eq!(count_warnings(&said(&s, Some(&status))), [0; 3]);
+    assert_eq!(count_warnings(&report_for(&s, Some(&status))), [0; 3]);
 }

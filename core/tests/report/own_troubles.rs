@@ -5,7 +5,7 @@ use valkey_cluster_core::api::{State, ValkeyClusterStatus};
 use valkey_cluster_core::model::{NodeStep, Observed, Snapshot, SpecSource, Step};
 use valkey_cluster_core::view::history::record_snapshot;
 
-use super::clusters::{planned, said};
+use super::clusters::{planned, report_for};
 
 fn condition<'s>(status: &'s ValkeyClusterStatus, type_: &str) -> Option<&'s str> {
     status.conditions.iter().find(|c| c.type_ == type_ && c.status == "True").map(|c| c.message.as_str())
@@ -21,7 +21,7 @@ fn observe(s: &mut Snapshot) {
 fn invalid_spec_does_not_mask_lost_primary() {
     let mut s = parse_world(&["cluster 1x1 healthy", "dead 0-0 Refused"]).unwrap();
     s.desired.source = SpecSource::LastWorking("a typo".to_owned());
-    let status = said(&s, None).status;
+    let status = report_for(&s, None).status;
     assert_eq!((status.state, status.reason.as_str()), (Some(State::Failed), "InvalidSpec"));
     assert!(status.message.starts_with("a typo; also: No primary"), "{}", status.message);
 }
@@ -34,7 +34,7 @@ fn reports_expired_certificate_as_root_cause() {
         s.secrets.certificates.as_mut().unwrap().expires = Some(s.now);
         observe(&mut s);
         s.now = s.now.plus_ms(60_000);
-        let status = said(&s, None).status;
+        let status = report_for(&s, None).status;
         assert_eq!((status.state, status.reason.as_str()), (Some(State::Degraded), "CertificateRefused"));
         let text = serde_json::to_string(&status).unwrap();
         assert!(
@@ -47,9 +47,9 @@ fn reports_expired_certificate_as_root_cause() {
 #[test]
 fn tripped_fence_sets_condition_and_gauge() {
     let mut s = parse_world(&["cluster 1x1 healthy", "past expired", "node 0-1 silent=Timeout"]).unwrap();
-    assert_eq!(said(&s, None).gauges.tripped_fences, 0);
+    assert_eq!(report_for(&s, None).gauges.tripped_fences, 0);
     change_world(&mut s, &["node 0-0 config.min-replicas-to-write=1 config.min-replicas-max-lag=2"]).unwrap();
-    let report = said(&s, None);
+    let report = report_for(&s, None);
     assert!(condition(&report.status, "FenceTripped").unwrap().contains("valkey-c-0-0"));
     assert_eq!(report.gauges.tripped_fences, 1);
 }
@@ -73,7 +73,7 @@ fn reverted_change_backs_off_and_warns() {
         }
     }
     assert_eq!(attempts, 11, "in a minute");
-    let report = said(&s, None);
+    let report = report_for(&s, None);
     assert!(
         report.events.iter().any(|event| event.warning && event.note.contains("(hz) keeps being undone"))
     );
@@ -81,16 +81,16 @@ fn reverted_change_backs_off_and_warns() {
     change_world(&mut s, &["node 0-0 config.hz=20"]).unwrap();
     s.now = s.now.plus_ms(75_000);
     observe(&mut s);
-    assert_eq!(said(&s, None).status.state, Some(State::Ready));
+    assert_eq!(report_for(&s, None).status.state, Some(State::Ready));
 }
 
 #[test]
 fn slow_optional_move_does_not_degrade() {
     let moving = "pod 0-2 worker=w4 asked=w4 instead-of=0-1 age=30000 trouble=SlowStart";
     let mut s = parse_world(&["cluster 3x1 healthy", "worker w4 open", "pod 0-2 pending", moving]).unwrap();
-    assert_eq!(condition(&said(&s, None).status, "Degraded"), None);
+    assert_eq!(condition(&report_for(&s, None).status, "Degraded"), None);
     change_world(&mut s, &["dead 0-1 Refused"]).unwrap();
-    assert_eq!(said(&s, None).status.reason, "SlowStart", "now the Pod is needed");
+    assert_eq!(report_for(&s, None).status.reason, "SlowStart", "now the Pod is needed");
 }
 
 /// Returns a 96Mi cluster whose primary was resized to 512Mi.
@@ -133,7 +133,7 @@ fn lowers_maxmemory_only_without_evictions() {
     assert_eq!(new_maxmemory_of_primary(&light).as_deref(), Some("65431142"));
     let full = resized(&["node 0-0 config.maxmemory=348966092 used=150000000"]);
     assert_eq!(new_maxmemory_of_primary(&full), None);
-    assert!(condition(&said(&full, None).status, "MemoryOvercommitted").unwrap().contains("96 MiB"));
+    assert!(condition(&report_for(&full, None).status, "MemoryOvercommitted").unwrap().contains("96 MiB"));
 }
 
 #[test]

@@ -7,7 +7,7 @@ use valkey_cluster_core::plan::plan;
 use valkey_cluster_core::report::report;
 use valkey_cluster_core::view::history::record_snapshot;
 
-use super::clusters::{planned, said};
+use super::clusters::{planned, report_for};
 
 /// Returns a cluster in a rolling update, whose first replacement is syncing.
 fn upgrading() -> Snapshot {
@@ -21,7 +21,7 @@ fn prestarts(s: &Snapshot, attempts: &FailureBackoff) -> bool {
 }
 
 fn assert_no_problem(s: &Snapshot, done: &[StepResult]) {
-    let before = said(&upgrading(), None).status;
+    let before = report_for(&upgrading(), None).status;
     let report = report(s, &planned(s), done, Some(&before));
     let degraded = report.status.conditions.iter().find(|c| c.type_ == "Degraded" && c.status == "True");
     assert_eq!(degraded, None);

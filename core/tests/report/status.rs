@@ -15,59 +15,60 @@ use valkey_cluster_core::report::{invalid_spec_status, report};
 use valkey_cluster_core::view::history::record_snapshot;
 
 use super::clusters::{
-    change, empty, formed, golden, healthy, id, lose, pending, places, planned, pod_name, pod_uid, said,
+    change, empty, formed, golden, healthy, id, lose, member_positions, pending, planned, pod_name, pod_uid,
+    report_for,
 };
 
 #[test]
-fn a_new_cluster() {
+fn reports_new_cluster() {
     let mut s = empty(1);
     s.kubernetes.outdated_objects = [Object::Secret, Object::ConfigMap, Object::Service].into();
-    golden("01-new", &said(&s, None));
+    golden("01-new", &report_for(&s, None));
 }
 
 #[test]
-fn an_image_that_cannot_be_pulled() {
+fn reports_image_pull_failure() {
     let mut s = pending(1);
     for pod in s.kubernetes.pods.values_mut() {
         let (reason, message) =
             ("ErrImagePull".to_owned(), "docker.io/valkey/valkey:nope: not found".to_owned());
         pod.problem = Some(PodProblem { reason, message });
     }
-    let first = said(&s, None);
+    let first = report_for(&s, None);
     golden("02-image", &first);
     for pod in s.kubernetes.pods.values_mut() {
         pod.problem.as_mut().unwrap().reason = "ImagePullBackOff".into();
     }
-    let next = said(&s, Some(&first.status));
+    let next = report_for(&s, Some(&first.status));
     assert_eq!((next.status, next.events), (first.status, vec![]), "the kubelet alternates reasons");
 }
 
 #[test]
-fn a_pod_that_no_worker_can_take() {
+fn reports_unschedulable_pod() {
     let mut s = pending(1);
     let (reason, message) =
         ("Unschedulable".to_owned(), "0/3 nodes are available: 3 Insufficient memory.".to_owned());
     s.kubernetes.pods.get_mut(&pod_name(2, 1)).unwrap().problem = Some(PodProblem { reason, message });
-    golden("03-unschedulable", &said(&s, None));
+    golden("03-unschedulable", &report_for(&s, None));
 }
 
 #[test]
-fn pods_that_do_not_start_are_named_after_ten_seconds() {
+fn reports_pending_pods_after_ten_seconds() {
     let mut s = pending(0);
     s.now = Moment(START + 10_000);
-    assert!(said(&s, None).status.conditions.iter().all(|c| c.type_ != "Degraded"));
+    assert!(report_for(&s, None).status.conditions.iter().all(|c| c.type_ != "Degraded"));
     s.now = Moment(START + 10_001);
-    let first = said(&s, None);
+    let first = report_for(&s, None);
     golden("04-not-started", &first);
     s.now = Moment(START + 60_000);
-    assert_eq!(said(&s, Some(&first.status)).status, first.status, "no durations in messages");
+    assert_eq!(report_for(&s, Some(&first.status)).status, first.status, "no durations in messages");
 }
 
 #[test]
-fn nodes_get_to_know_each_other() {
+fn reports_joining_nodes() {
     let mut s = formed(1);
     s.recorded.formation_complete = false;
-    for (shard, index) in places(1) {
+    for (shard, index) in member_positions(1) {
         change(&mut s, shard, index, |n| {
             n.state_ok = false;
             n.peers.lines_mut().retain(|id, _| index == 0 && !id.as_str().ends_with('1'));
@@ -77,22 +78,22 @@ fn nodes_get_to_know_each_other() {
             }
         });
     }
-    golden("05-joining", &said(&s, None));
+    golden("05-joining", &report_for(&s, None));
 }
 
 #[test]
-fn the_formation_is_complete() {
+fn reports_completed_formation() {
     let mut s = formed(1);
     s.recorded.formation_complete = false;
-    golden("06-formed", &said(&s, None));
+    golden("06-formed", &report_for(&s, None));
 }
 
 #[test]
-fn a_settled_cluster_says_nothing_new() {
+fn stable_cluster_keeps_same_status() {
     let first = healthy();
     let mut later = formed(1);
     later.now = Moment(START + 3_600_000);
-    let next = said(&later, Some(&first));
+    let next = report_for(&later, Some(&first));
     assert_eq!(next.status, first);
     assert_eq!(next.events, vec![]);
     let read_back: ValkeyClusterStatus =
@@ -101,67 +102,67 @@ fn a_settled_cluster_says_nothing_new() {
 }
 
 #[test]
-fn a_primary_is_gone() {
+fn reports_lost_primary() {
     let mut s = formed(1);
     lose(&mut s, 1, 0);
     s.now = Moment(START + 1000);
-    golden("07-primary-lost", &said(&s, Some(&healthy())));
+    golden("07-primary-lost", &report_for(&s, Some(&healthy())));
 }
 
 #[test]
-fn a_replica_took_over() {
+fn reports_completed_failover() {
     let before = {
         let mut s = formed(1);
         lose(&mut s, 1, 0);
-        said(&s, Some(&healthy())).status
+        report_for(&s, Some(&healthy())).status
     };
     let mut s = formed(1);
     lose(&mut s, 1, 0);
     change(&mut s, 1, 1, |n| n.role = Role::Primary { slots: Slots::share(1, 3) });
     s.now = Moment(START + 2000);
-    golden("08-took-over", &said(&s, Some(&before)));
+    golden("08-took-over", &report_for(&s, Some(&before)));
 }
 
 #[test]
-fn a_replica_is_gone() {
+fn reports_lost_replica() {
     let mut s = formed(1);
     lose(&mut s, 2, 1);
     change(&mut s, 2, 0, |n| n.online_replicas.clear());
-    golden("09-replica-lost", &said(&s, Some(&healthy())));
+    golden("09-replica-lost", &report_for(&s, Some(&healthy())));
 }
 
 #[test]
-fn more_replicas_are_wanted() {
+fn reports_adding_replicas() {
     let mut s = formed(1);
     s.desired.replicas = 2;
     s.desired.generation = 2;
-    let first = said(&s, Some(&healthy()));
+    let first = report_for(&s, Some(&healthy()));
     golden("10-more-replicas", &first);
-    assert!(said(&s, Some(&first.status)).status.operation.unwrap().kind.to_string() == "ScalingOut");
+    assert!(report_for(&s, Some(&first.status)).status.operation.unwrap().kind.to_string() == "ScalingOut");
 }
 
 #[test]
-fn fewer_replicas_are_wanted() {
+fn reports_removing_replicas() {
     let mut s = formed(1);
     s.desired.replicas = 0;
     s.desired.generation = 2;
-    golden("11-fewer-replicas", &said(&s, Some(&healthy())));
+    golden("11-fewer-replicas", &report_for(&s, Some(&healthy())));
 }
 
 #[test]
-fn nothing_is_changed_while_paused() {
+fn reports_paused_cluster() {
     let mut s = formed(1);
     s.desired.replicas = 2;
     s.desired.generation = 2;
     s.desired.paused = true;
-    golden("12-paused", &said(&s, Some(&healthy())));
+    golden("12-paused", &report_for(&s, Some(&healthy())));
     let mut idle = formed(1);
     idle.desired.paused = true;
-    let status = said(&idle, Some(&healthy())).status;
+    let status = report_for(&idle, Some(&healthy())).status;
     assert_eq!(status.state.unwrap().to_string(), "Ready", "nothing is missing");
     assert_eq!((status.reason.as_str(), status.operation), ("Paused", None));
     lose(&mut idle, 1, 0);
-    let status = said(&idle, Some(&healthy())).status;
+    let status = report_for(&idle, Some(&healthy())).status;
     assert_eq!(status.reason, "PrimaryLost");
     assert!(status.message.ends_with("; Reconciliation is paused (spec.paused is true)"));
     assert_eq!(status.operation.unwrap().progress, "Paused", "a repair is pending");
@@ -169,9 +170,9 @@ fn nothing_is_changed_while_paused() {
 
 /// A problem with one user's password does not affect the other users' clients.
 #[test]
-fn a_wrong_user_leaves_the_cluster_ready() {
+fn invalid_user_keeps_cluster_ready() {
     let world = ["cluster 3x1 healthy", "all nodes has=app has=eve", "user app missing", "user eve"];
-    let status = said(&plan_world::parse_world(&world).unwrap(), None).status;
+    let status = report_for(&plan_world::parse_world(&world).unwrap(), None).status;
     let find = |type_: &str| status.conditions.iter().find(|c| c.type_ == type_).unwrap();
     assert_eq!((find("Ready").status.as_str(), find("UsersReady").status.as_str()), ("True", "False"));
     assert_eq!(
@@ -185,11 +186,11 @@ fn a_wrong_user_leaves_the_cluster_ready() {
 }
 
 #[test]
-fn an_odd_password_is_reported_once_and_the_users_are_ready() {
+fn warns_once_about_password_newline() {
     let mut s = plan_world::parse_world(&["cluster 3x1 healthy", "all nodes has=app", "user app"]).unwrap();
     s.secrets.password_warnings =
         [Warning { message: "spec.users: it ends with a newline".into(), id: "app/logins/a".into() }].into();
-    let first = said(&s, None);
+    let first = report_for(&s, None);
     let users = first.status.conditions.iter().find(|c| c.type_ == "UsersReady").unwrap();
     assert!(
         users.status == "True" && users.message.ends_with("; spec.users: it ends with a newline"),
@@ -197,40 +198,40 @@ fn an_odd_password_is_reported_once_and_the_users_are_ready() {
     );
     let warnings =
         |report: &Report| report.events.iter().filter(|e| e.reason == "PasswordEndsWithNewline").count();
-    assert_eq!((warnings(&first), warnings(&said(&s, Some(&first.status)))), (1, 0));
+    assert_eq!((warnings(&first), warnings(&report_for(&s, Some(&first.status)))), (1, 0));
     assert_eq!(first.status.state.unwrap().to_string(), "Ready");
 }
 
 /// `kubectl describe pod` shows the events of that Pod; an event about several Pods names all of
 /// them.
 #[test]
-fn events_name_the_pods_that_they_are_about() {
+fn events_reference_affected_pods() {
     let mut s = formed(1);
     change(&mut s, 1, 0, |n| n.online_replicas.clear());
     lose(&mut s, 1, 0);
     change(&mut s, 1, 1, |n| n.role = Role::Primary { slots: Slots::share(1, 3) });
-    let report = said(&s, Some(&healthy()));
+    let report = report_for(&s, Some(&healthy()));
     let led = report.events.iter().find(|e| e.reason == "FailoverCompleted").unwrap();
     assert_eq!(led.pod, Some((pod_name(1, 1), pod_uid(1, 1))));
     let created = report.events.iter().find(|e| e.reason == "PodCreated").unwrap();
     assert_eq!(created.pod, None, "the Pod does not exist yet");
-    let many = said(&plan_world::parse_world(&["cluster 100x1 new"]).unwrap(), None);
+    let many = report_for(&plan_world::parse_world(&["cluster 100x1 new"]).unwrap(), None);
     let created = many.events.iter().find(|e| e.reason == "PodCreated").unwrap();
     assert!(created.note.len() <= 1024 && created.note.ends_with(" more"), "{}", created.note);
     assert!(created.note.matches("valkey-").count() > 30, "{}", created.note);
 }
 
 #[test]
-fn a_setting_that_no_server_knows() {
+fn reports_unknown_setting() {
     let mut s = formed(1);
     s.desired.config.insert("maxmemry".into(), "1gb".into());
     s.desired.generation = 2;
-    golden("13-setting", &said(&s, Some(&healthy())));
+    golden("13-setting", &report_for(&s, Some(&healthy())));
 }
 
 /// All rejected settings are reported together, and the cluster stays Ready.
 #[test]
-fn settings_that_servers_refuse() {
+fn reports_all_rejected_settings() {
     let mut s = formed(1);
     let config = [
         ("maxmemory-policy", "lru"),
@@ -240,7 +241,7 @@ fn settings_that_servers_refuse() {
         ("nonsense", "1"),
     ];
     s.desired.config = config.map(|(k, v)| (k.to_owned(), v.to_owned())).into();
-    for (shard, index) in places(1) {
+    for (shard, index) in member_positions(1) {
         for (key, value) in &config[..4] {
             change(&mut s, shard, index, |n| drop(n.config.insert((*key).to_owned(), "0".to_owned())));
             let answer = (
@@ -250,38 +251,38 @@ fn settings_that_servers_refuse() {
             s.valkey.applied.insert((id(shard, index), (*key).to_owned()), answer);
         }
     }
-    let first = said(&s, Some(&healthy()));
+    let first = report_for(&s, Some(&healthy()));
     for (key, value) in config {
         assert!(first.status.message.contains(key) && first.status.message.contains(value), "{key}");
     }
     assert_eq!(first.status.reason, "SettingRefused");
     let ready = first.status.conditions.iter().find(|c| c.type_ == "Ready").unwrap();
     assert_eq!(ready.status, "True");
-    assert_eq!(said(&s, Some(&first.status)).status, first.status, "nothing changes from pass to pass");
+    assert_eq!(report_for(&s, Some(&first.status)).status, first.status, "nothing changes from pass to pass");
 }
 
 /// The message shows the limit rather than the usage, which changes constantly.
 #[test]
-fn a_primary_without_memory() {
+fn reports_full_memory() {
     let mut s = formed(1);
     let fill = |s: &mut Snapshot, used: u64, evicts: bool| {
         change(s, 1, 0, |n| n.memory = Some(Memory { used, limit: 43_620_761, evicts, ..Memory::default() }));
     };
     fill(&mut s, 43_700_000, false);
-    let first = said(&s, Some(&healthy()));
+    let first = report_for(&s, Some(&healthy()));
     golden("23-memory-full", &first);
     let before = s.clone();
     record_snapshot(&mut s.history, &before);
     fill(&mut s, 42_000_000, false);
-    assert_eq!(said(&s, Some(&first.status)).status, first.status, "buffers come and go");
+    assert_eq!(report_for(&s, Some(&first.status)).status, first.status, "buffers come and go");
     fill(&mut s, 30_000_000, false);
-    assert_eq!(said(&s, Some(&first.status)).status, healthy());
+    assert_eq!(report_for(&s, Some(&first.status)).status, healthy());
     fill(&mut s, 43_700_000, true);
-    assert_eq!(said(&s, Some(&first.status)).status, healthy(), "it evicts keys");
+    assert_eq!(report_for(&s, Some(&first.status)).status, healthy(), "it evicts keys");
 }
 
 #[test]
-fn a_quota_refuses_pods() {
+fn reports_quota_rejection() {
     let s = empty(0);
     let error = "pods \"valkey-c-0-0\" is forbidden: exceeded quota: pods, requested: pods=1";
     let mut attempts = FailureBackoff::default();
@@ -310,7 +311,7 @@ fn no_node_responds() {
         *seen = Observed::Unreachable(ProbeFailure::Timeout);
         s.history.unreachable_since.insert(uid.clone(), s.now.plus_ms(-5_000));
     }
-    let report = said(&s, Some(&healthy()));
+    let report = report_for(&s, Some(&healthy()));
     golden("15-silent", &report);
     assert_eq!(report.status.topology.len(), 3, "the topology is retained");
 }
@@ -318,7 +319,7 @@ fn no_node_responds() {
 /// A running but unresponsive replica is reported after ten seconds, with a distinct reason for each
 /// kind of failure. The message stays the same across passes.
 #[test]
-fn each_kind_of_silence_has_its_name() {
+fn each_probe_failure_has_distinct_reason() {
     let kinds = [
         (ProbeFailure::Refused, "NodeRefuses", "connection refused"),
         (ProbeFailure::Timeout, "NodeSilent", "request timed out"),
@@ -332,7 +333,7 @@ fn each_kind_of_silence_has_its_name() {
         s.valkey.nodes.insert(pod_uid(1, 1), Observed::Unreachable(kind));
         s.history.unreachable_since.insert(pod_uid(1, 1), s.now);
         let named = |s: &Snapshot| {
-            let status = said(s, Some(&healthy())).status;
+            let status = report_for(s, Some(&healthy())).status;
             let degraded = status.conditions.into_iter().find(|c| c.type_ == "Degraded");
             degraded.filter(|c| c.reason == reason && c.message.contains("valkey-c-1-1"))
         };
@@ -348,53 +349,53 @@ fn each_kind_of_silence_has_its_name() {
 
 /// The operator can reach the node, but the node cannot reach enough peers on the cluster bus.
 #[test]
-fn a_node_that_turns_clients_away() {
+fn reports_clusterdown_node() {
     let mut s = formed(1);
     change(&mut s, 1, 1, |n| n.state_ok = false);
-    let see = |s: &mut Snapshot, ms: i64| {
+    let observe_at = |s: &mut Snapshot, ms: i64| {
         s.now = Moment(START + ms);
         let mut past = s.history.clone();
         record_snapshot(&mut past, s);
         s.history = past;
     };
-    let reported = |s: &Snapshot| said(s, Some(&healthy())).status.message.contains("CLUSTERDOWN");
-    see(&mut s, 0);
-    see(&mut s, 10_000);
+    let reported = |s: &Snapshot| report_for(s, Some(&healthy())).status.message.contains("CLUSTERDOWN");
+    observe_at(&mut s, 0);
+    observe_at(&mut s, 10_000);
     assert!(!reported(&s), "may be transient");
-    see(&mut s, 10_001);
-    golden("21-clusterdown", &said(&s, Some(&healthy())));
+    observe_at(&mut s, 10_001);
+    golden("21-clusterdown", &report_for(&s, Some(&healthy())));
     let mut leaderless = s.clone();
     lose(&mut leaderless, 0, 0);
     assert!(!reported(&leaderless), "a lost primary explains it");
     change(&mut s, 1, 1, |n| n.state_ok = true);
-    see(&mut s, 10_002);
+    observe_at(&mut s, 10_002);
     change(&mut s, 1, 1, |n| n.state_ok = false);
-    see(&mut s, 20_000);
+    observe_at(&mut s, 20_000);
     assert!(!reported(&s), "it recovered in between");
 }
 
 #[test]
-fn pods_of_an_earlier_spec_are_reported() {
+fn reports_outdated_pods() {
     let mut s = formed(1);
     s.revision = Revision::new("r2");
-    let status = said(&s, Some(&healthy())).status;
+    let status = report_for(&s, Some(&healthy())).status;
     let operation = status.operation.unwrap();
     assert_eq!((operation.kind.to_string(), operation.done, operation.total), ("Upgrading".to_owned(), 0, 6));
     assert_eq!(status.state.unwrap().to_string(), "Reconciling");
     s.desired.paused = true;
-    let status = said(&s, Some(&healthy())).status;
+    let status = report_for(&s, Some(&healthy())).status;
     assert_eq!(status.state.unwrap().to_string(), "Ready");
     assert!(status.message.starts_with("Cluster is healthy; 6 pods run an outdated spec; Reconciliation"));
 }
 
 #[test]
-fn the_latch_never_opens() {
+fn formed_flag_never_resets() {
     let s = empty(1);
     let latch = Proposal::new(ApiStep::MarkFormed, Reason::Form, "slots are about to be assigned");
     let latched =
         report(&s, &Plan::default(), &[StepResult { proposal: latch, outcome: Outcome::Done }], None).status;
     assert!(latched.formed);
-    assert!(said(&s, Some(&latched)).status.formed);
+    assert!(report_for(&s, Some(&latched)).status.formed);
     assert!(latched.topology.is_empty(), "not complete yet");
 }
 
@@ -406,7 +407,7 @@ fn counters_only_grow() {
     for gone in [0, 2, 1] {
         lose(&mut s, gone, 1);
         change(&mut s, gone, 0, |n| n.online_replicas.clear());
-        previous = said(&s, Some(&previous)).status;
+        previous = report_for(&s, Some(&previous)).status;
         let Some(operation) = &previous.operation else { continue };
         let now = (operation.done, operation.total);
         assert!(now.0 >= last.0 && now.1 >= last.1, "{last:?} then {now:?}");
@@ -415,7 +416,7 @@ fn counters_only_grow() {
 }
 
 #[test]
-fn a_spec_that_cannot_be_planned_for() {
+fn reports_invalid_spec() {
     let mut cr = ValkeyCluster::new("c", ValkeyClusterSpec::default());
     cr.metadata.generation = Some(7);
     cr.status = Some(healthy());
@@ -425,17 +426,17 @@ fn a_spec_that_cannot_be_planned_for() {
     cr.status = Some(status.clone());
     assert_eq!(invalid_spec_status(&cr, sentence, Moment(START + 9000)), status, "idempotent");
     let gauges = valkey_cluster_core::report::types::Gauges::default();
-    golden("16-refused", &Report { status, events: vec![], gauges, ..said(&formed(1), None) });
+    golden("16-refused", &Report { status, events: vec![], gauges, ..report_for(&formed(1), None) });
 }
 
 /// Checks the Kubernetes API conventions: conditions have a time and the observed generation, and
 /// reasons are one word.
 #[test]
-fn conditions_keep_the_conventions() {
+fn conditions_follow_api_conventions() {
     let mut silent = formed(1);
     silent.valkey.nodes.values_mut().for_each(|seen| *seen = Observed::NotProbed);
     for s in [&empty(0), &pending(1), &formed(2), &silent] {
-        let status = said(s, None).status;
+        let status = report_for(s, None).status;
         assert!(status.conditions.len() >= 4);
         for c in &status.conditions {
             assert_eq!(c.observed_generation, Some(1), "{}", c.type_);
@@ -447,44 +448,44 @@ fn conditions_keep_the_conventions() {
 }
 
 #[test]
-fn nodes_declared_dead_are_answered_id_by_id() {
+fn reports_verdict_per_declared_dead_node() {
     let mut s = formed(1);
     // 1-0 and its Pod are gone, 2-0 replies, and no node lists the third id.
     s.requests.declared_dead = [id(1, 0), id(2, 0), id(9, 9)].into();
     let pod = s.kubernetes.pods.remove(&pod_name(1, 0)).unwrap();
     s.valkey.nodes.remove(&pod.uid);
     s.valkey.podless_nodes.insert(id(1, 0), Observed::Unreachable(ProbeFailure::Timeout));
-    for (shard, index) in places(1).filter(|at| *at != (1, 0)) {
+    for (shard, index) in member_positions(1).filter(|at| *at != (1, 0)) {
         change(&mut s, shard, index, |n| n.peers.lines_mut().get_mut(&id(1, 0)).unwrap().suspected = true);
     }
-    let first = said(&s, None);
+    let first = report_for(&s, None);
     golden("17-declared-dead", &first);
-    let again = said(&s, Some(&first.status));
+    let again = report_for(&s, Some(&first.status));
     let answers = ["NodeVouchedFor", "VouchRefused"];
     assert!(again.events.iter().all(|e| !answers.contains(&e.reason.as_str())), "it is reported once");
 }
 
 #[test]
-fn a_user_that_cannot_be_set_is_an_event_whatever_else_is_wrong() {
+fn rejected_user_always_emits_event() {
     let reported = |lines: &[&str], previous: Option<&ValkeyClusterStatus>| {
         let world = [&["cluster 3x1 healthy", "all nodes has=app"], lines].concat();
-        let report = said(&plan_world::parse_world(&world).unwrap(), previous);
+        let report = report_for(&plan_world::parse_world(&world).unwrap(), previous);
         let warnings = report.events.iter().filter(|e| e.warning && e.reason != "KnownFault");
         let notes: Vec<String> = warnings.map(|e| format!("{}: {}", e.reason, e.note)).collect();
         (notes, report.status)
     };
-    let (nothing, calm) = reported(&["user app"], None);
+    let (nothing, baseline) = reported(&["user app"], None);
     assert_eq!(nothing, [""; 0]);
     let no_password = "UserRefused: app has no password";
-    let (first, refused) = reported(&["user app missing"], Some(&calm));
+    let (first, refused) = reported(&["user app missing"], Some(&baseline));
     assert_eq!(first, [no_password], "not duplicated by the Degraded event");
     assert_eq!(reported(&["user app missing"], Some(&refused)).0, [""; 0], "not repeated");
-    let (worse, lost) = reported(&["user app missing", "dead 1-0 Refused"], Some(&calm));
+    let (worse, lost) = reported(&["user app missing", "dead 1-0 Refused"], Some(&baseline));
     assert_eq!(worse.len(), 2, "{worse:?}");
     assert!(worse[0].starts_with("PrimaryLost: ") && worse[1] == no_password, "{worse:?}");
     let both = reported(&["user app missing", "user eve missing", "dead 1-0 Refused"], Some(&lost)).0;
     assert_eq!(both, ["UserRefused: app has no password; eve has no password"], "the message changed");
-    let slow = reported(&["user app", "node 1-0 lacks=app"], Some(&calm)).0;
+    let slow = reported(&["user app", "node 1-0 lacks=app"], Some(&baseline)).0;
     assert_eq!(slow, [""; 0], "pending users are not a problem");
     assert_eq!(reported(&["user app"], Some(&refused)).0, [""; 0]);
 }

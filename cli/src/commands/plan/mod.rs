@@ -24,7 +24,7 @@ use crate::forecast::{Forecast, change, fields, forecast_change, forecast_creati
 use crate::in_pod::Nodes;
 use crate::kube_selection::KubeSelection;
 use crate::load::read_load;
-use crate::operator::Presence;
+use crate::operator::OperatorState;
 use crate::render;
 use crate::terminal::{Screen, print_line, print_note};
 
@@ -59,7 +59,7 @@ pub async fn run(
     let old = if is_new { None } else { Some(connection.cluster(name).await?) };
     let style = Screen::default().style();
     if let Some(cluster) = old.as_ref().filter(|_| manifest.is_none() && arguments.set.is_empty()) {
-        let inactive = Presence::read(connection).await.inactivity(style.now);
+        let inactive = OperatorState::read(connection).await.inactivity(style.now);
         print_line(&render::status::render_summary(cluster, inactive.as_deref(), &style).join("\n"));
         return Ok(true);
     }

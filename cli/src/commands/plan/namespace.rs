@@ -19,20 +19,20 @@ use crate::checks::{Finding, Level};
 use crate::connection::Connection;
 use crate::forecast::{Forecast, obstacles};
 use crate::namespace_cache::NamespaceCache;
-use crate::needs::quota::{Footprint, judge_quotas};
+use crate::needs::quota::{Footprint, check_quotas};
 use crate::needs::{self, spec_to_check};
 use crate::network_policies::match_peers;
-use crate::operator::Presence;
-use crate::trials::Trial;
+use crate::operator::OperatorState;
+use crate::trials::CheckResult;
 
 /// A spec and its prerequisites, either before or after the change.
-struct Side {
+struct SpecWithNeeds {
     desired: Desired,
     needs: Needs,
 }
 
-impl Side {
-    async fn read(cache: &NamespaceCache, operator: &Presence, cluster: &ValkeyCluster) -> Option<Self> {
+impl SpecWithNeeds {
+    async fn read(cache: &NamespaceCache, operator: &OperatorState, cluster: &ValkeyCluster) -> Option<Self> {
         let desired =
             spec_to_check(cluster, cache.services().await.as_deref().unwrap_or_default()).ok()?.spec;
         Some(Self { needs: needs::read_needs(cache, operator, &desired).await, desired })
@@ -45,41 +45,41 @@ pub(super) async fn try_namespace(
     connection: &Connection,
     old: Option<&ValkeyCluster>,
     new: &ValkeyCluster,
-    cost: &mut Forecast,
+    forecast: &mut Forecast,
 ) {
     let cache = &NamespaceCache::new(connection);
-    let operator = Presence::read(connection).await;
-    let Some(after) = Side::read(cache, &operator, new).await else { return };
+    let operator = OperatorState::read(connection).await;
+    let Some(after) = SpecWithNeeds::read(cache, &operator, new).await else { return };
     let before = match old {
-        Some(old) => Side::read(cache, &operator, old).await,
+        Some(old) => SpecWithNeeds::read(cache, &operator, old).await,
         None => None,
     };
     let before = before.as_ref();
-    if cost.resized > 0 {
-        try_resize(connection, cost).await;
+    if forecast.resized > 0 {
+        try_resize(connection, forecast).await;
     }
-    try_members(cache, before, &after, cost).await;
-    try_certificate(cache, before, &after.desired, cost).await;
-    try_network(connection, before, &after, cost).await;
-    add_findings(cost, find_foreign_selectors(cache, &after.desired, &after.needs).await);
-    try_quotas(connection, before, &after, cost).await;
-    try_backups(cache, before, &after, cost).await;
-    try_generated_secrets(cache, &after.desired, cost).await;
+    try_members(cache, before, &after, forecast).await;
+    try_certificate(cache, before, &after.desired, forecast).await;
+    try_network(connection, before, &after, forecast).await;
+    add_findings(forecast, find_foreign_selectors(cache, &after.desired, &after.needs).await);
+    try_quotas(connection, before, &after, forecast).await;
+    try_backups(cache, before, &after, forecast).await;
+    try_generated_secrets(cache, &after.desired, forecast).await;
     if old.is_none() {
-        add_results(cost, needs::try_restore(cache, &after.needs).await, None);
+        add_results(forecast, needs::try_restore(cache, &after.needs).await, None);
     }
 }
 
 /// Adds the results to the forecast. If `as_note` is set, rejections are downgraded to notes with that
 /// prefix.
-fn add_results(cost: &mut Forecast, trials: Vec<Trial<impl Display>>, as_note: Option<&str>) {
-    for trial in trials {
-        let (list, text) = match (trial, as_note) {
-            (Trial::Allowed, _) => continue,
-            (Trial::Refused(why), None) => (&mut cost.refused, why.to_string()),
-            (Trial::Refused(why), Some(start)) => (&mut cost.notes, format!("{start}: {why}")),
-            (Trial::Doubtful(why), _) => (&mut cost.notes, why.to_string()),
-            (Trial::NotTried(why), _) => (&mut cost.unchecked, why),
+fn add_results(forecast: &mut Forecast, trials: Vec<CheckResult<impl Display>>, as_note: Option<&str>) {
+    for outcome in trials {
+        let (list, text) = match (outcome, as_note) {
+            (CheckResult::Allowed, _) => continue,
+            (CheckResult::Refused(why), None) => (&mut forecast.refused, why.to_string()),
+            (CheckResult::Refused(why), Some(start)) => (&mut forecast.notes, format!("{start}: {why}")),
+            (CheckResult::Doubtful(why), _) => (&mut forecast.notes, why.to_string()),
+            (CheckResult::NotTried(why), _) => (&mut forecast.unchecked, why),
         };
         if !list.contains(&text) {
             list.push(text);
@@ -87,20 +87,20 @@ fn add_results(cost: &mut Forecast, trials: Vec<Trial<impl Display>>, as_note: O
     }
 }
 
-fn add_findings(cost: &mut Forecast, findings: Vec<Finding>) {
+fn add_findings(forecast: &mut Forecast, findings: Vec<Finding>) {
     for Finding { level, text, next, .. } in findings {
-        let list = if level == Level::Unchecked { &mut cost.unchecked } else { &mut cost.notes };
+        let list = if level == Level::Unchecked { &mut forecast.unchecked } else { &mut forecast.notes };
         list.push(if next.is_empty() { text } else { format!("{text}: {next}") });
     }
 }
 
 /// Checks that the names of the generated Secrets are not taken.
-async fn try_generated_secrets(cache: &NamespaceCache, desired: &Desired, cost: &mut Forecast) {
+async fn try_generated_secrets(cache: &NamespaceCache, desired: &Desired, forecast: &mut Forecast) {
     for (user, spec) in &desired.users {
         let Some(name) = spec.generated_secret() else { continue };
         let binding = Binding { desired, user, ca: None };
         if cache.secret(name).await.is_ok_and(|live| binding.state_of(&live) == GeneratedSecret::Foreign) {
-            cost.refused.push(format!(
+            forecast.refused.push(format!(
                 "the Secret {name} exists and was not generated for {user}; choose another passwordSecret.name"
             ));
         }
@@ -108,44 +108,51 @@ async fn try_generated_secrets(cache: &NamespaceCache, desired: &Desired, cost: 
 }
 
 /// Checks that Kubernetes can resize Pods.
-async fn try_resize(connection: &Connection, cost: &mut Forecast) {
+async fn try_resize(connection: &Connection, forecast: &mut Forecast) {
     match connection.client.list_core_api_resources("v1").await {
         Ok(served) if served.resources.iter().any(|resource| resource.name == "pods/resize") => {
-            cost.unchecked.push(
+            forecast.unchecked.push(
                 "whether each worker has room for the resize; if not, its Pods are replaced".to_owned(),
             );
         }
-        Ok(_) => cost.fall_back_to_rolling_update("resizing requires Kubernetes 1.33 or newer"),
-        Err(why) => cost.unchecked.push(format!("whether Kubernetes can resize Pods: {why}")),
+        Ok(_) => forecast.fall_back_to_rolling_update("resizing requires Kubernetes 1.33 or newer"),
+        Err(why) => forecast.unchecked.push(format!("whether Kubernetes can resize Pods: {why}")),
     }
 }
 
 /// Checks that the objects referenced by member Pods exist, and that new Pods would be admitted and
 /// scheduled.
-async fn try_members(cache: &NamespaceCache, before: Option<&Side>, after: &Side, cost: &mut Forecast) {
-    let references = |side: &Side| {
+async fn try_members(
+    cache: &NamespaceCache,
+    before: Option<&SpecWithNeeds>,
+    after: &SpecWithNeeds,
+    forecast: &mut Forecast,
+) {
+    let references = |side: &SpecWithNeeds| {
         let member = side.needs.pods.iter().find(|needed| needed.purpose == Purpose::Member);
         member.map(|member| member.references.clone())
     };
-    let creates_pods = cost.replaced + cost.added > 0;
+    let creates_pods = forecast.replaced + forecast.added > 0;
     if creates_pods || before.is_none_or(|before| references(before) != references(after)) {
-        add_results(cost, needs::try_member_references(cache, &after.needs).await, None);
+        add_results(forecast, needs::try_member_references(cache, &after.needs).await, None);
     }
-    if !creates_pods && cost.resized == 0 {
+    if !creates_pods && forecast.resized == 0 {
         return;
     }
     match needs::try_new_member(&cache.connection, &after.needs).await {
-        Trial::Allowed => {}
+        CheckResult::Allowed => {}
         // A resize must pass the same policies, but needs no quota for another Pod.
-        Trial::Refused(why) if !creates_pods && why.contains(EXCEEDED_QUOTA) => {}
-        Trial::Refused(why) | Trial::Doubtful(why) => {
-            cost.refused.push(format!("a new Pod cannot be created: {why}"));
+        CheckResult::Refused(why) if !creates_pods && why.contains(EXCEEDED_QUOTA) => {}
+        CheckResult::Refused(why) | CheckResult::Doubtful(why) => {
+            forecast.refused.push(format!("a new Pod cannot be created: {why}"));
         }
-        Trial::NotTried(why) => cost.unchecked.push(format!("whether a new Pod can be created: {why}")),
+        CheckResult::NotTried(why) => {
+            forecast.unchecked.push(format!("whether a new Pod can be created: {why}"))
+        }
     }
     match cache.connection.workers().await {
-        Ok(workers) => cost.refused.extend(obstacles::worker_obstacle(&after.desired, &workers)),
-        Err(why) => cost.unchecked.push(format!("whether the Pods can be scheduled: {why}")),
+        Ok(workers) => forecast.refused.extend(obstacles::worker_obstacle(&after.desired, &workers)),
+        Err(why) => forecast.unchecked.push(format!("whether the Pods can be scheduled: {why}")),
     }
 }
 
@@ -153,36 +160,41 @@ async fn try_members(cache: &NamespaceCache, before: Option<&Side>, after: &Side
 /// reported by the reference check.
 async fn try_certificate(
     cache: &NamespaceCache,
-    before: Option<&Side>,
+    before: Option<&SpecWithNeeds>,
     after: &Desired,
-    cost: &mut Forecast,
+    forecast: &mut Forecast,
 ) {
-    let demands = |desired: &Desired| {
+    let requirements = |desired: &Desired| {
         let domain = desired.access.external.as_ref().map(|external| external.domain.clone());
         (desired.template.tls.as_ref().and_then(|tls| tls.secret.clone()), desired.host_names.clone(), domain)
     };
-    let Some(name) = demands(after).0 else { return };
-    if before.is_some_and(|before| demands(&before.desired) == demands(after)) {
+    let Some(name) = requirements(after).0 else { return };
+    if before.is_some_and(|before| requirements(&before.desired) == requirements(after)) {
         return;
     }
     if let Ok(secret) = cache.secret(&name).await {
-        cost.refused.extend(obstacles::certificate_obstacle(after, &secret, Timestamp::now()));
+        forecast.refused.extend(obstacles::certificate_obstacle(after, &secret, Timestamp::now()));
     }
 }
 
-async fn try_network(connection: &Connection, before: Option<&Side>, after: &Side, cost: &mut Forecast) {
-    let is_same = |before: &Side| {
+async fn try_network(
+    connection: &Connection,
+    before: Option<&SpecWithNeeds>,
+    after: &SpecWithNeeds,
+    forecast: &mut Forecast,
+) {
+    let is_same = |before: &SpecWithNeeds| {
         before.needs.services == after.needs.services && before.needs.policies == after.needs.policies
     };
     if before.is_some_and(is_same) {
         return;
     }
-    add_results(cost, needs::try_network_objects(connection, &after.needs).await, None);
+    add_results(forecast, needs::try_network_objects(connection, &after.needs).await, None);
     if after.desired.allowed_clients.is_empty() {
         return;
     }
     add_findings(
-        cost,
+        forecast,
         check_peers(&after.desired, &match_peers(connection, &after.desired.allowed_clients).await),
     );
     if after.desired.access.external.is_none() {
@@ -191,33 +203,43 @@ async fn try_network(connection: &Connection, before: Option<&Side>, after: &Sid
     match connection.workers().await {
         Ok(workers) => {
             let advice = workers_are_not_admitted(&after.desired, &after.desired.allowed_clients, &workers);
-            cost.notes.extend(advice.map(|advice| advice.to_string()));
+            forecast.notes.extend(advice.map(|advice| advice.to_string()));
         }
-        Err(why) => cost.unchecked.push(format!("whether allowedClients allows the workers: {why}")),
+        Err(why) => forecast.unchecked.push(format!("whether allowedClients allows the workers: {why}")),
     }
 }
 
-async fn try_quotas(connection: &Connection, before: Option<&Side>, after: &Side, cost: &mut Forecast) {
-    let footprint = |side: &Side| Footprint::of(&side.desired, &side.needs);
+async fn try_quotas(
+    connection: &Connection,
+    before: Option<&SpecWithNeeds>,
+    after: &SpecWithNeeds,
+    forecast: &mut Forecast,
+) {
+    let footprint = |side: &SpecWithNeeds| Footprint::of(&side.desired, &side.needs);
     match needs::read_quotas(connection).await {
         Ok(quotas) => {
             let before = before.map(footprint).unwrap_or_default();
-            let verdict = judge_quotas(&quotas, &before, &footprint(after), cost.replaced > 0);
-            cost.refused.extend(verdict.refused);
-            cost.notes.extend(verdict.notes);
+            let verdict = check_quotas(&quotas, &before, &footprint(after), forecast.replaced > 0);
+            forecast.refused.extend(verdict.refused);
+            forecast.notes.extend(verdict.notes);
         }
-        Err(why) => cost.unchecked.push(format!("whether there is enough quota: {why}")),
+        Err(why) => forecast.unchecked.push(format!("whether there is enough quota: {why}")),
     }
 }
 
-async fn try_backups(cache: &NamespaceCache, before: Option<&Side>, after: &Side, cost: &mut Forecast) {
+async fn try_backups(
+    cache: &NamespaceCache,
+    before: Option<&SpecWithNeeds>,
+    after: &SpecWithNeeds,
+    forecast: &mut Forecast,
+) {
     let Some(backup) = &after.desired.backup else { return };
     let is_changed = before.is_none_or(|before| before.desired.backup != after.desired.backup);
     let trials = needs::try_backup(cache, &after.desired, &after.needs).await;
-    add_results(cost, trials, (!is_changed).then_some("the next backup will fail"));
+    add_results(forecast, trials, (!is_changed).then_some("the next backup will fail"));
     let version = known_faults::oldest_version_of_image(&after.desired.template.image);
-    cost.notes.extend(version.and_then(unknown_release_warning));
+    forecast.notes.extend(version.and_then(unknown_release_warning));
     if is_changed {
-        cost.unchecked.push(format!("whether {} accepts a backup", backup.storage));
+        forecast.unchecked.push(format!("whether {} accepts a backup", backup.storage));
     }
 }
