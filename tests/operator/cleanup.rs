@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::ResourceExt;
-use simulation::api_server::controller::{cluster, pod, secret, start_watches, watching_as};
+use simulation::api_server::controller::{
+    cluster, pod, secret, start_watches, start_watches_with_leadership,
+};
 use simulation::api_server::{ApiServer, Fault};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -114,7 +116,7 @@ async fn precondition_protects_modified_secret() {
     server.put(&secret(&a));
     let ctx = start_watches(&server, &Namespaces::All).await;
     // A new cluster of the same name takes over the Secret between the check and the deletion.
-    let (endpoint, mut once) = (server.second_door(), true);
+    let (endpoint, mut once) = (server.separate_handle(), true);
     server.fault(move |call| {
         if call.verb == "delete" && std::mem::take(&mut once) {
             let new = endpoint.put(&cluster("ns", "a"));
@@ -154,7 +156,7 @@ async fn cleanup_requires_lease() {
     server.put(&secret(&a));
     let api = kube::Api::namespaced(server.client("ns"), "ns");
     let (election, leadership) = Election::new(api, LeaseSettings::new("l", "i"), Metrics::new().unwrap());
-    let ctx = watching_as(&server, &Namespaces::All, leadership).await;
+    let ctx = start_watches_with_leadership(&server, &Namespaces::All, leadership).await;
     spawn_cleanup(&ctx);
     server.remove::<ValkeyCluster>("ns", "a");
     sleep(Duration::from_mins(1)).await;

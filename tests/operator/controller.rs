@@ -449,7 +449,7 @@ async fn omits_new_status_fields_for_old_crd() {
 async fn throttles_progress_updates() {
     let server = ApiServer::default();
     server.put(&worker("w1"));
-    server.keep_time();
+    server.use_real_timestamps();
     let before_any_status = Arc::new(server.put(&cluster("ns", "a")));
     let ctx = start_watches(&server, &Namespaces::All).await;
     let pass = async || {

@@ -128,7 +128,7 @@ async fn partitioned_leader_steps_down_before_takeover() {
     let old = candidate(&server, "old");
     sleep(Duration::from_secs(5)).await;
     // A second endpoint shares the objects but not the faults, so only the old leader is partitioned.
-    let other_endpoint = server.second_door();
+    let other_endpoint = server.separate_handle();
     let new = candidate(&other_endpoint, "new");
     sleep(Duration::from_secs(5)).await;
     server.fault(|_| Some(Fault::Silence));

@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::{Namespace, Pod};
 use kube::Api;
 use kube::api::{DeleteParams, ObjectMeta};
 use simulation::api_server::ApiServer;
-use simulation::api_server::controller::{cluster, pod, start_watches, watching_as};
+use simulation::api_server::controller::{cluster, pod, start_watches, start_watches_with_leadership};
 use tokio::time::sleep;
 use valkey_cluster_operator::controller::namespace_deletion;
 use valkey_cluster_operator::error::Error;
@@ -76,7 +76,7 @@ async fn pod_deletion_requires_lease() {
     server.put(&pod(&a, "valkey-a-0-0"));
     let api = kube::Api::namespaced(server.client("ns"), "ns");
     let (_election, leadership) = Election::new(api, LeaseSettings::new("l", "i"), Metrics::new().unwrap());
-    let ctx = watching_as(&server, &Namespaces::All, leadership).await;
+    let ctx = start_watches_with_leadership(&server, &Namespaces::All, leadership).await;
     sleep(Duration::from_millis(100)).await;
     let result =
         namespace_deletion::delete_pods_of_terminating_namespace(&ctx, &a, &mut ClusterMemory::default())

@@ -15,7 +15,7 @@ use valkey_cluster_operator::kubernetes::watch::Namespaces;
 async fn polls_faster_once_pods_run() {
     let server = ApiServer::default();
     server.put(&worker("w1"));
-    server.keep_time();
+    server.use_real_timestamps();
     let new = Arc::new(server.put(&cluster("ns", "a")));
     let ctx = start_watches(&server, &Namespaces::All).await;
     let pass = async || {

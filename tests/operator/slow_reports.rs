@@ -25,7 +25,7 @@ const SETTLE_TIME: Duration = Duration::from_secs(10);
 /// Returns an API server with a worker and the cluster `a`, which has three shards.
 async fn installation() -> (ApiServer, Arc<Ctx>) {
     let server = ApiServer::default();
-    server.keep_time();
+    server.use_real_timestamps();
     server.put(&worker("w1"));
     server.put(&cluster("ns", "a"));
     let ctx = start_watches(&server, &Namespaces::All).await;

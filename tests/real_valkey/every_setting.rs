@@ -7,7 +7,7 @@ use std::time::Instant;
 use serde_json::json;
 use simulation::sim::run::script::Who;
 use testkit::suite::is_full_suite;
-use testkit::valkey::programs_by_version;
+use testkit::valkey::binaries_by_version;
 use valkey_cluster_operator::api::config_keys::{Owner, owner};
 use valkey_cluster_operator::model::setting_names::canonical_name;
 use valkey_cluster_operator::model::setting_values::is_same_value;
@@ -117,7 +117,7 @@ async fn apply_and_check(world: &mut World, config: &Settings) {
 async fn every_setting_settles_or_is_reported() {
     let _serial = crate::SERIAL.lock().await;
     let versions = if is_full_suite() { usize::MAX } else { 1 };
-    for version in programs_by_version().into_keys().rev().take(versions) {
+    for version in binaries_by_version().into_keys().rev().take(versions) {
         let mut world =
             World::one_shard(Some(version), json!({"resources": {"limits": {"memory": "256Mi"}}})).await;
         world.restart_operator();

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use kube::ResourceExt;
 use simulation::sim::run::script::{Action, Who};
-use testkit::valkey::programs_by_version;
+use testkit::valkey::binaries_by_version;
 use valkey_cluster_operator::model::{NodeId, Version};
 use valkey_cluster_operator::valkey::{ConnectOptions, Connector, FredConnector, Reply};
 
@@ -28,7 +28,7 @@ const EPOCH: usize = 6;
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn promotes_replica_immediately_after_crash() {
     let _serial = crate::SERIAL.lock().await;
-    for version in programs_by_version().into_keys() {
+    for version in binaries_by_version().into_keys() {
         let mut world = World::three_shards(version);
         let [first, second, third] = shards_with_keys(&mut world).await;
         assert!(forced_failover_steps(&world).is_empty(), "no node is dead:\n{}", world.plan_log());
@@ -63,7 +63,7 @@ async fn promotes_replica_immediately_after_crash() {
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn promotes_replica_without_votes() {
     let _serial = crate::SERIAL.lock().await;
-    for version in programs_by_version().into_keys() {
+    for version in binaries_by_version().into_keys() {
         let mut world = World::three_shards(version);
         // Raise the timeout so that the replica is not marked as failing while it is suspended.
         world.user.edit(&Action::Config("cluster-node-timeout".into(), Some("10000".into()))).await;

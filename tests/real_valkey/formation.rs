@@ -13,7 +13,7 @@ use ledger::cluster_check::{ClusterCheck, Expected};
 use ledger::resp::Access;
 use simulation::sim::run::script::Who;
 use testkit::suite::{is_full_suite, time_slack};
-use testkit::valkey::programs_by_version;
+use testkit::valkey::binaries_by_version;
 use valkey_cluster_operator::model::Version;
 use valkey_cluster_operator::model::node_timeout::NODE_TIMEOUT_MS;
 
@@ -33,7 +33,7 @@ const MEMBERS: usize = 6;
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn forms_quickly_and_replaces_lost_replica() {
     let _serial = crate::SERIAL.lock().await;
-    for version in programs_by_version().into_keys() {
+    for version in binaries_by_version().into_keys() {
         let mut times = Vec::new();
         for _ in 0..if is_full_suite() { 20 } else { 1 } {
             let mut world = unformed_cluster(version).await;

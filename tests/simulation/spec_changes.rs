@@ -11,7 +11,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use simulation::sim::kubernetes;
 use simulation::sim::operator::mutant::Mutant;
-use simulation::sim::run::PATIENCE;
+use simulation::sim::run::SETTLE_TIMEOUT_TICKS;
 use simulation::sim::run::tally::Tally;
 use simulation::sim::state::start::Start;
 use simulation::sim::state::trace::Trace;
@@ -253,7 +253,7 @@ fn upgrade_ticks(seed: u64, max_disrupted: i32, operator: Mutant) -> i64 {
     w.resource.desired = desired(&ValkeyClusterSpec { image: "valkey:10".to_owned(), ..spec }, 2);
     let outdated: Vec<_> = w.kube.pods.values().map(|o| o.pod.uid.clone()).collect();
     while w.kube.pods.values().any(|o| outdated.contains(&o.pod.uid) && !o.pod.terminating) {
-        assert!(w.now - began < PATIENCE, "the upgrade does not end");
+        assert!(w.now - began < SETTLE_TIMEOUT_TICKS, "the upgrade does not end");
         w.step();
     }
     let ticks = w.now - began;

@@ -167,13 +167,16 @@ fn untyped_fields_reject_unknown_properties() {
 /// Checks the schema against the types: an object that the schema accepts can be parsed.
 #[test]
 fn schema_valid_objects_deserialize() {
-    let (schema, mut rng, mut wild) = (schema(), StdRng::seed_from_u64(1), 0);
+    let (schema, mut rng, mut has_arbitrary_content) = (schema(), StdRng::seed_from_u64(1), 0);
     for _ in 0..10_000 {
         let made = objects::generate_object(&schema, &mut |n| rng.random_range(0..n));
         targets::assert_readable(&made);
-        wild += usize::from(made.wild);
+        has_arbitrary_content += usize::from(made.has_arbitrary_content);
     }
-    assert!((1000..9000).contains(&wild), "{wild} objects have parts that the schema leaves open");
+    assert!(
+        (1000..9000).contains(&has_arbitrary_content),
+        "{has_arbitrary_content} objects have parts that the schema leaves open"
+    );
 }
 
 #[test]

@@ -112,7 +112,7 @@ async fn disconnect(node: &dyn Connection, which: Clients) -> Result<(), ValkeyE
 
 #[cfg(test)]
 mod tests {
-    use testkit::valkey::{PORT, Server, Subnet, real_programs};
+    use testkit::valkey::{PORT, Server, Subnet, server_binaries};
 
     use super::*;
     use crate::resources::Credentials;
@@ -141,7 +141,7 @@ mod tests {
     #[tokio::test]
     #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
     async fn readmission_restores_acls_on_real_servers() {
-        for program in real_programs() {
+        for program in server_binaries() {
             let mut subnet = Subnet::claim(PORT);
             let (server, node) = start(&program, &mut subnet).await;
             let before = commands::acl_list(node.as_ref()).await.unwrap();
@@ -158,7 +158,7 @@ mod tests {
     #[tokio::test]
     #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
     async fn stopped_consumer_records_job_on_real_servers() {
-        for program in real_programs() {
+        for program in server_binaries() {
             let mut subnet = Subnet::claim(PORT);
             let (server, node) = start(&program, &mut subnet).await;
             let consumer = log_in(&server, "app", "secret").await.unwrap();

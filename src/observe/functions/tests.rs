@@ -5,7 +5,7 @@
 
 use std::time::{Duration, Instant};
 
-use testkit::valkey::{PORT, Server, Subnet, real_programs};
+use testkit::valkey::{PORT, Server, Subnet, server_binaries};
 
 use super::*;
 use crate::model::PodUid;
@@ -100,7 +100,7 @@ fn changes(f: &Functions) -> Vec<(&str, Newest<'_>)> {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn detects_library_changes_on_real_servers() {
-    for program in real_programs() {
+    for program in server_binaries() {
         let mut pair = Pair::new(&program).await;
         assert_eq!(pair.observe_at(0).await, Functions::default());
         assert_eq!(pair.reads().await, 0, "a cluster without functions is not asked for them");

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::future::join_all;
-use testkit::valkey::{Config, PORT, Server, Subnet, real_programs};
+use testkit::valkey::{Config, PORT, Server, Subnet, server_binaries};
 use tokio::time::sleep;
 use valkey_cluster_transfer::{Access, Connection as Client};
 
@@ -108,7 +108,7 @@ async fn on_each_version(test: impl AsyncFn(Node, Node)) {
         wait_until("the primary serves", async || primary.write().is_ok()).await;
         test(primary, replica).await;
     };
-    join_all(real_programs().into_iter().map(run)).await;
+    join_all(server_binaries().into_iter().map(run)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

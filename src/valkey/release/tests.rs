@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use testkit::valkey::{Config, PORT, Server, Subnet, real_programs};
+use testkit::valkey::{Config, PORT, Server, Subnet, server_binaries};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
@@ -136,7 +136,7 @@ async fn forward(
 #[tokio::test]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn interrupted_release_keeps_pause_on_real_servers() {
-    for program in real_programs() {
+    for program in server_binaries() {
         let node = Node::start(&program).await;
         for last_segment in 1.. {
             let mut writer = node.paused_writer().await;
@@ -169,7 +169,7 @@ async fn interrupted_release_keeps_pause_on_real_servers() {
 #[tokio::test]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn releases_writes_with_old_acl_on_real_servers() {
-    for program in real_programs() {
+    for program in server_binaries() {
         let node = Node::start(&program).await;
         node.call(&["ACL", "SETUSER", OPERATOR_USER, "-client|unblock"]).await;
         let mut writer = node.paused_writer().await;
@@ -184,7 +184,7 @@ async fn releases_writes_with_old_acl_on_real_servers() {
 #[tokio::test]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn release_during_failover_keeps_pause_on_real_servers() {
-    for program in real_programs() {
+    for program in server_binaries() {
         let node = Node::start(&program).await;
         // This replica acknowledges nothing, so the failover lasts until it is aborted.
         let mut replica = TcpStream::connect(node.server.addr()).await.unwrap();
@@ -204,7 +204,7 @@ async fn release_during_failover_keeps_pause_on_real_servers() {
 #[tokio::test]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn shortens_pause_despite_noreplicas_on_real_servers() {
-    for program in real_programs() {
+    for program in server_binaries() {
         let node = Node::start(&program).await;
         node.call(&["CONFIG", "SET", "min-replicas-to-write", "1"]).await;
         pause_writes(node.admin.as_ref(), LONG_MS).await.unwrap();
@@ -217,7 +217,7 @@ async fn shortens_pause_despite_noreplicas_on_real_servers() {
 #[tokio::test]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn release_succeeds_after_demotion_on_real_servers() {
-    for program in real_programs() {
+    for program in server_binaries() {
         let (node, primary) = (Node::start(&program).await, Node::start(&program).await);
         let mut guard = Guard::connect(node.server.addr()).await;
         node.call(&["REPLICAOF", &primary.server.addr().ip().to_string(), &PORT.to_string()]).await;

@@ -66,7 +66,7 @@ impl World {
             Action::Show(w) => self.hide(*w, false),
             Action::Api(back) => {
                 lock(&self.faults).api_unreachable = !back;
-                self.api.cut_watches();
+                self.api.close_watches();
             }
             Action::Stale(..)
             | Action::StalePods(..)

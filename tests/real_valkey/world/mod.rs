@@ -19,7 +19,7 @@ use kube::ResourceExt;
 use simulation::api_server::ApiServer;
 use simulation::sim::run::script::{Action, Script, Who};
 use simulation::sim::state::start::Start;
-use testkit::valkey::programs_by_version;
+use testkit::valkey::binaries_by_version;
 use valkey_cluster_operator::model::{NodeReport, Observed, Phase, PodUid, Version};
 use valkey_cluster_operator::observe::kubernetes as read;
 use valkey_cluster_operator::observe::valkey::{Probe, ProbeLimits, observe_nodes};
@@ -70,10 +70,10 @@ impl World {
 
     fn without_operator(start: &Start, setting_names: Vec<String>) -> Self {
         let api = ApiServer::default();
-        api.keep_time();
+        api.use_real_timestamps();
         Self {
-            machines: Machines::new(api.second_door(), start, programs_by_version()),
-            user: User::new(&api.second_door(), start),
+            machines: Machines::new(api.separate_handle(), start, binaries_by_version()),
+            user: User::new(&api.separate_handle(), start),
             operators: Vec::new(),
             faults: Arc::default(),
             clients: Clients::start(),

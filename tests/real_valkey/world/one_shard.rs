@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use simulation::pod_server::with_host_paths;
 use simulation::sim::run::script::{Script, Who};
 use simulation::sim::state::start::Start;
-use testkit::valkey::{programs_by_version, server_dir};
+use testkit::valkey::{binaries_by_version, server_dir};
 use valkey_cluster_operator::api::{ValkeyCluster, ValkeyClusterStatus};
 use valkey_cluster_operator::model::Version;
 use valkey_cluster_operator::resources::valkey_conf::SOCKET;
@@ -24,7 +24,7 @@ impl World {
     /// Creates the cluster with these additional fields. No operator runs yet.
     pub(crate) async fn one_shard(version: Option<Version>, spec: Value) -> Self {
         let script: Script = "cluster 1x1 workers 3".parse().unwrap();
-        let version = version.or(programs_by_version().into_keys().max()).unwrap();
+        let version = version.or(binaries_by_version().into_keys().max()).unwrap();
         let world = Self::without_operator(&Start { version, ..script.start }, Vec::new());
         world.user.patch(json!({ "spec": spec })).await;
         world

@@ -54,7 +54,7 @@ impl Operator {
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let process = Process::new(Arc::clone(faults));
-        let (pass, endpoint) = (Arc::default(), server.second_door());
+        let (pass, endpoint) = (Arc::default(), server.separate_handle());
         let fault_state = Arc::clone(&process);
         endpoint.fault(move |call| fault_state.request_fault(call));
         runtime.spawn(run_operator(

@@ -107,7 +107,7 @@ fn mark_failed(s: &mut Snapshot, ids: &BTreeSet<NodeId>) {
             link.up = false;
         }
     }
-    let mut lines = whole_list(s);
+    let mut lines = full_peer_list(s);
     for id in ids {
         let (shard, index) = place(id);
         let dead = Peer { failed: true, connected: false, ..line(id) };
@@ -239,7 +239,7 @@ fn report(s: &Snapshot, shard: Shard, index: u16) -> NodeReport {
 }
 
 /// Builds the complete peer list from the nodes' own reports.
-fn whole_list(s: &Snapshot) -> BTreeMap<NodeId, Peer> {
+fn full_peer_list(s: &Snapshot) -> BTreeMap<NodeId, Peer> {
     let reports = s.valkey.nodes.values().filter_map(Observed::reported);
     let listed = |n: &NodeReport| {
         let replica_of = match &n.role {
@@ -252,7 +252,7 @@ fn whole_list(s: &Snapshot) -> BTreeMap<NodeId, Peer> {
 }
 
 fn list_all_nodes(s: &mut Snapshot) {
-    let lines = whole_list(s);
+    let lines = full_peer_list(s);
     share(s, &lines, 1);
 }
 

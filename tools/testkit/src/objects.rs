@@ -6,12 +6,12 @@ use serde_json::{Map, Value, json};
 
 /// A generated object.
 #[derive(Debug)]
-pub struct Made {
+pub struct GeneratedObject {
     /// The `ValkeyCluster`.
     pub object: Value,
     /// Whether the object has arbitrary content where the schema preserves unknown fields. Such content
     /// may be invalid in a Pod.
-    pub wild: bool,
+    pub has_arbitrary_content: bool,
 }
 
 /// Sample values for unconstrained strings.
@@ -48,17 +48,17 @@ const FIELDS: [&str; 24] = [
 
 /// Generates an object from the schema. `choose(n)` returns a number below `n`; 0 always selects
 /// the smallest possible value.
-pub fn generate_object(schema: &Value, choose: &mut dyn FnMut(usize) -> usize) -> Made {
-    let mut generator = Generator { choose, wild: false };
+pub fn generate_object(schema: &Value, choose: &mut dyn FnMut(usize) -> usize) -> GeneratedObject {
+    let mut generator = Generator { choose, has_arbitrary_content: false };
     let spec = schema.pointer("/properties/spec").map(|spec| generator.value(spec));
     let metadata = json!({"name": "made", "namespace": "ns", "uid": "u", "generation": 1});
     let object = json!({"apiVersion": "valkey.io/v1alpha1", "kind": "ValkeyCluster", "metadata": metadata, "spec": spec});
-    Made { object, wild: generator.wild }
+    GeneratedObject { object, has_arbitrary_content: generator.has_arbitrary_content }
 }
 
 struct Generator<'a> {
     choose: &'a mut dyn FnMut(usize) -> usize,
-    wild: bool,
+    has_arbitrary_content: bool,
 }
 
 impl Generator<'_> {
@@ -114,7 +114,7 @@ impl Generator<'_> {
         }
         if schema["x-kubernetes-preserve-unknown-fields"] == true {
             for _ in 0..(self.choose)(3) {
-                self.wild = true;
+                self.has_arbitrary_content = true;
                 let name = self.pick(&FIELDS).to_owned();
                 fields.insert(name, self.anything(5));
             }

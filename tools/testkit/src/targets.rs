@@ -78,27 +78,27 @@ impl Target {
 
 /// The most that a converted value may allocate, as a multiple of its size in the RDB. LZF expands up
 /// to 88 times, a packed field without an expiry time 3 times, and a growing `Vec` doubles.
-const MOST_GROWTH: usize = 88 * 3 * 2;
+const MAX_GROWTH: usize = 88 * 3 * 2;
 
 /// Maximum length of a parse error, in bytes. Such errors are logged on every reconciliation.
-const SENTENCE: usize = 1000;
+const MAX_ERROR_BYTES: usize = 1000;
 
-fn understood<T>(outcome: Result<T, ValkeyError>) -> Option<T> {
-    outcome.map_err(|error| assert!(error.to_string().len() < SENTENCE, "{error}")).ok()
+fn check_parsed<T>(outcome: Result<T, ValkeyError>) -> Option<T> {
+    outcome.map_err(|error| assert!(error.to_string().len() < MAX_ERROR_BYTES, "{error}")).ok()
 }
 
 /// Parses `CLUSTER NODES`.
 fn nodes(text: &str) {
-    let Some(lines) = understood(parse_cluster_nodes(text)) else { return };
+    let Some(lines) = check_parsed(parse_cluster_nodes(text)) else { return };
     let count = text.lines().filter(|line| !line.trim().is_empty()).count();
     assert_eq!(lines.len(), count, "each line is a node");
     for line in lines {
-        sound(&line.slots);
+        assert_valid_slots(&line.slots);
         assert!(line.open_slots.iter().all(|open| open.slot < SLOTS), "{:?}", line.open_slots);
     }
 }
 
-fn sound(slots: &Slots) {
+fn assert_valid_slots(slots: &Slots) {
     assert!(slots.len() <= SLOTS);
     assert!(slots.ranges().iter().all(|r| r.first <= r.last && r.last < SLOTS), "{slots}");
     assert!(slots.is_empty() || slots.to_string().parse::<Slots>().as_ref() == Ok(slots), "{slots}");
@@ -106,18 +106,18 @@ fn sound(slots: &Slots) {
 
 /// Parses `CLUSTER INFO`.
 fn cluster_info(text: &str) {
-    understood(ClusterInfo::parse(text));
+    check_parsed(ClusterInfo::parse(text));
 }
 
 /// Parses `INFO`.
 fn info(text: &str) {
-    let Some(info) = understood(Info::parse(text)) else { return };
-    understood(info.version());
-    understood(info.keys());
-    understood(info.uptime_ms());
-    understood(info.number::<i64>("server_time_usec"));
+    let Some(info) = check_parsed(Info::parse(text)) else { return };
+    check_parsed(info.version());
+    check_parsed(info.keys());
+    check_parsed(info.uptime_ms());
+    check_parsed(info.number::<i64>("server_time_usec"));
     let _ = (info.is_loading(), info.memory(), info.modules());
-    if let Some(replication) = understood(info.replication()) {
+    if let Some(replication) = check_parsed(info.replication()) {
         assert!(replication.online_replicas().len() <= text.lines().count());
     }
 }
@@ -147,10 +147,10 @@ fn migrations(text: &str) {
         (Reply::List(parts().map(flat).collect()), i64::MIN),
         (Reply::List(text.lines().map(word).collect()), 0),
     ] {
-        let Some(found) = understood(parse_slot_migrations(&reply, now)) else { continue };
+        let Some(found) = check_parsed(parse_slot_migrations(&reply, now)) else { continue };
         assert!(found.len() <= parts().count());
         for job in found {
-            sound(&job.slots);
+            assert_valid_slots(&job.slots);
             assert!(job.age_ms >= 0, "{}", job.age_ms);
         }
     }
@@ -161,10 +161,10 @@ fn slot_stats(text: &str) {
     let one = |line: &str| Reply::List(line.split(' ').map(word).collect());
     let all = Reply::List(text.lines().map(one).collect());
     for reply in [all, Reply::List(text.lines().map(word).collect()), word(text)] {
-        let counted = understood(parse_slot_stats(&reply));
-        let Some(found) = understood(parse_owned_slots(&reply)) else { continue };
+        let counted = check_parsed(parse_slot_stats(&reply));
+        let Some(found) = check_parsed(parse_owned_slots(&reply)) else { continue };
         assert!(counted.into_iter().flatten().all(|stats| found.contains(stats.slot)));
-        sound(&found);
+        assert_valid_slots(&found);
         assert!(usize::from(found.len()) <= text.lines().count());
     }
 }
@@ -185,14 +185,14 @@ fn field(line: &str) -> (String, Reply) {
 /// Parses `ACL LIST` and `ACL GETUSER`.
 fn acl(text: &str) {
     let map: BTreeMap<String, Reply> = text.lines().map(field).collect();
-    understood(AclUser::parse(&Reply::Map(map)));
+    check_parsed(AclUser::parse(&Reply::Map(map)));
     let lists = |line: &str| match line.split_once(' ') {
         Some((name, values)) => [word(name), Reply::List(values.split(' ').map(word).collect())],
         None => [word(line), Reply::Nil],
     };
-    understood(AclUser::parse(&Reply::List(text.lines().flat_map(lists).collect())));
+    check_parsed(AclUser::parse(&Reply::List(text.lines().flat_map(lists).collect())));
     let list = Reply::List(text.lines().map(|l| Reply::Text(l.to_owned())).collect());
-    for (name, line) in understood(parse_acl_list(&list)).unwrap_or_default() {
+    for (name, line) in check_parsed(parse_acl_list(&list)).unwrap_or_default() {
         assert!(!name.contains(' '), "{name:?}");
         let hashes = acl::password_digests(&line).count();
         assert!(hashes <= line.split_whitespace().count());
@@ -226,7 +226,7 @@ fn snapshot(text: &str) {
             Ok(())
         });
         assert!(bytes.starts_with(&copy), "the copy has other bytes");
-        assert!(payload.capacity() <= MOST_GROWTH * bytes.len() + 64, "a length has allocated memory");
+        assert!(payload.capacity() <= MAX_GROWTH * bytes.len() + 64, "a length has allocated memory");
         (entries, end.map(|()| copy.len()).map_err(|error| error.to_string()))
     };
     let skipped = read(bytes.len().max(1), false);
@@ -234,7 +234,7 @@ fn snapshot(text: &str) {
     // Only reading a value inspects its contents, so it can find corruption that skipping misses.
     let taken = read(7, true);
     assert!(taken == skipped || (taken.1.is_err() && skipped.0.starts_with(&taken.0)));
-    assert!(skipped.1.err().is_none_or(|sentence| sentence.len() < SENTENCE));
+    assert!(skipped.1.err().is_none_or(|message| message.len() < MAX_ERROR_BYTES));
     drop(rdb::convert_payload(&bytes));
 }
 
@@ -287,10 +287,10 @@ fn choices(text: &str) {
 
 /// Checks that a schema-valid object can be deserialized. It may only fail where the schema preserves
 /// unknown fields, and the error must then name the field.
-pub fn assert_readable(made: &objects::Made) {
+pub fn assert_readable(made: &objects::GeneratedObject) {
     let Err(error) = serde_json::from_value::<ValkeyCluster>(made.object.clone()) else { return };
     let error = error.to_string();
-    assert!(made.wild, "{error}: {}", made.object);
+    assert!(made.has_arbitrary_content, "{error}: {}", made.object);
     assert!(error.starts_with("spec.") && error.contains(": "), "{error}: {}", made.object);
 }
 
@@ -300,7 +300,7 @@ fn spec(text: &str) {
     let Ok(cr) = serde_json::from_str::<ValkeyCluster>(text) else { return };
     let desired = match api::desired(&cr) {
         Ok(desired) => desired,
-        Err(sentence) => return assert!(sentence.len() > 10, "{sentence:?}"),
+        Err(message) => return assert!(message.len() > 10, "{message:?}"),
     };
     assert_eq!(resources::pod_revision(&desired), resources::pod_revision(&desired));
     let files =

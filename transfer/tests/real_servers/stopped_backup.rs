@@ -3,7 +3,7 @@
 use std::process::{Child, Command};
 use std::time::Instant;
 
-use testkit::valkey::real_programs;
+use testkit::valkey::server_binaries;
 use valkey_cluster_core::model::transfer::{Consistency, NodeMemory, Task};
 
 use crate::support::{
@@ -31,7 +31,7 @@ fn fork_exits_before_writes_resume() {
         return;
     }
     std::thread::scope(|scope| {
-        for program in real_programs() {
+        for program in server_binaries() {
             scope.spawn(move || {
                 for (replicas, signal) in [(0, "STOP"), (1, "STOP"), (1, "KILL")] {
                     survives(&program, replicas, signal);

@@ -55,7 +55,7 @@ async fn run(program: &Path, table: &Table) -> Result<()> {
     let roots = block_in_place(|| valkey_roots(&Cache::open()?, &Progress::hidden()))?;
     let valkey = roots.last().context("there is no version of Valkey")?;
     let api = ApiServer::default();
-    api.keep_time();
+    api.use_real_timestamps();
     for number in 0..WORKERS {
         api.put(&worker(&worker_name(number)));
     }

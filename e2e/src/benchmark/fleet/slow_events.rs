@@ -41,7 +41,7 @@ async fn run(program: &Path, table: &Table) -> Result<()> {
 /// creation emits an event.
 async fn milliseconds_to_next_step(program: &Path, delay: Duration) -> Result<Figure> {
     let api = ApiServer::default();
-    api.keep_time();
+    api.use_real_timestamps();
     api.put(&worker("w1"));
     api.fault(move |call| (call.resource == "events" && call.verb != "list").then_some(Fault::Delay(delay)));
     let operator = OperatorProcess::start(program, &api).await?;

@@ -6,7 +6,7 @@
 
 use std::time::{Duration, Instant};
 
-use testkit::valkey::real_programs;
+use testkit::valkey::server_binaries;
 
 use super::*;
 use crate::execute::valkey::tests::{World, form};
@@ -59,7 +59,7 @@ async fn add_empty_server(w: &mut World, known: &[usize]) -> usize {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn functions_load_before_slots_on_real_servers() {
-    for program in real_programs() {
+    for program in server_binaries() {
         let mut w = World::new(&program);
         w.add(2);
         let nodes = w.until("two nodes respond", |n| n.len() == 2).await;

@@ -6,7 +6,7 @@
 
 use std::time::{Duration, Instant};
 
-use testkit::valkey::real_programs;
+use testkit::valkey::server_binaries;
 use tokio::time::timeout;
 
 use crate::execute::valkey::tests::World;
@@ -22,7 +22,7 @@ const KEYS: usize = 3000;
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn slots_move_on_real_servers() {
-    for program in real_programs() {
+    for program in server_binaries() {
         let (mut w, version) = World::formed(&program, &[]).await;
         write(&w).await;
         let slots: Slots = "0-99 3290-3310 5000".parse().unwrap();

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use testkit::valkey::real_programs;
+use testkit::valkey::server_binaries;
 
 use crate::execute::valkey::tests::World;
 use crate::execute::valkey::{AppliedValues, ConnectOptions};
@@ -44,7 +44,7 @@ const REJECTED: &[(&str, &str, &str)] = &[
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn setting_comparison_matches_real_servers() {
-    for program in real_programs() {
+    for program in server_binaries() {
         let mut w = World::new(&program);
         w.add(1);
         w.ids = w.until("the node responds", |n| n.len() == 1).await.iter().map(|n| n.id.clone()).collect();

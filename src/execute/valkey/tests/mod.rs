@@ -8,7 +8,7 @@ mod brief;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
-use testkit::valkey::{PORT, Server, Subnet, real_programs};
+use testkit::valkey::{PORT, Server, Subnet, server_binaries};
 
 use super::*;
 use crate::model::step::{DeletionPrecondition, FailoverBasis};
@@ -155,7 +155,7 @@ impl World {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn cluster_lifecycle_on_real_servers() {
-    for program in real_programs() {
+    for program in server_binaries() {
         let mut w = World::new(&program);
         w.add(4);
         let nodes = w.until("four nodes respond", |n| n.len() == 4).await;

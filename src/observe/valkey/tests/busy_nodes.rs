@@ -7,7 +7,7 @@ use std::net::{Ipv6Addr, SocketAddr, TcpListener};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use testkit::valkey::{Config, PORT, Server, Subnet, real_programs};
+use testkit::valkey::{Config, PORT, Server, Subnet, server_binaries};
 use tokio::io::AsyncWriteExt;
 use tokio::net::UnixStream;
 
@@ -56,7 +56,7 @@ async fn client(server: &Server) -> Box<dyn Connection> {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn observes_dumping_and_loading_nodes_on_real_servers() {
-    for program in real_programs() {
+    for program in server_binaries() {
         let mut subnet = Subnet::claim(PORT);
         let socket = ["--unixsocket", "socket", "--repl-diskless-sync-delay", "60"];
         let dumped = start_server(&program, &mut subnet, &credentials(), &socket);
@@ -105,7 +105,7 @@ fn start_on_ipv6(program: &str) -> (Server, u16) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn replicates_over_ipv6_on_real_servers() {
-    for program in real_programs() {
+    for program in server_binaries() {
         let ((primary, bus), (replica, _)) = (start_on_ipv6(&program), start_on_ipv6(&program));
         let id = wait_until(&primary, "the primary starts", |_| true).await.id;
         let other = wait_until(&replica, "the replica starts", |_| true).await.id;

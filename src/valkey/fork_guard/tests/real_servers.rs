@@ -6,7 +6,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::Command;
 use std::thread::JoinHandle;
 
-use testkit::valkey::{Config, PORT, Server, Subnet, real_programs};
+use testkit::valkey::{Config, PORT, Server, Subnet, server_binaries};
 use tokio::runtime::{Builder, Runtime};
 use valkey_cluster_transfer::{Access, Connection as Client};
 
@@ -175,7 +175,7 @@ fn assert_survives(program: &str, fault: Fault) {
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 fn guard_failure_keeps_writes_paused_on_real_servers() {
     std::thread::scope(|scope| {
-        for program in real_programs() {
+        for program in server_binaries() {
             scope.spawn(move || {
                 for fault in [Fault::Frozen, Fault::Partitioned, Fault::Killed, Fault::Terminated] {
                     assert_survives(&program, fault);

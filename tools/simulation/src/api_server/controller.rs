@@ -24,11 +24,15 @@ use super::ApiServer;
 
 /// Starts the watches, waits for their caches to sync, and returns the controller context.
 pub async fn start_watches(server: &ApiServer, namespaces: &Namespaces) -> Arc<Ctx> {
-    watching_as(server, namespaces, Leadership::always()).await
+    start_watches_with_leadership(server, namespaces, Leadership::always()).await
 }
 
 /// Like [`start_watches`], but with the given leader election state.
-pub async fn watching_as(server: &ApiServer, namespaces: &Namespaces, leadership: Leadership) -> Arc<Ctx> {
+pub async fn start_watches_with_leadership(
+    server: &ApiServer,
+    namespaces: &Namespaces,
+    leadership: Leadership,
+) -> Arc<Ctx> {
     let client = server.client("ns");
     let metrics = Metrics::new().unwrap();
     let (stores, wakes, drive) = watch::start_watches(&client, namespaces, &metrics);

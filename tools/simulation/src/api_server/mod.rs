@@ -97,7 +97,7 @@ impl ApiServer {
     /// Returns a handle for another process. It shares the objects, but has its own faults and request
     /// log.
     #[must_use]
-    pub fn second_door(&self) -> Self {
+    pub fn separate_handle(&self) -> Self {
         Self { shared: Arc::clone(&self.shared), client_state: Arc::default() }
     }
 
@@ -195,18 +195,18 @@ impl ApiServer {
     }
 
     /// Closes all watches. Clients can resume from their last resource version.
-    pub fn cut_watches(&self) {
+    pub fn close_watches(&self) {
         self.shared.watch_generation.send_modify(|watch_generation| *watch_generation += 1);
     }
 
     /// Closes all watches and compacts the history, which forces clients to relist.
     pub fn compact(&self) {
         *self.shared.compacted.lock().unwrap() = self.objects().version;
-        self.cut_watches();
+        self.close_watches();
     }
 
     /// Uses the real time for creation and deletion timestamps from now on.
-    pub fn keep_time(&self) {
+    pub fn use_real_timestamps(&self) {
         self.objects().uses_real_time = true;
     }
 

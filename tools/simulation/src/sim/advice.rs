@@ -15,7 +15,7 @@ use crate::sim::world::World;
 
 /// Ticks that a problem must persist before the user acts. Shorter than the time after which a cluster
 /// counts as quiet.
-const READING: i64 = 40;
+const READING_TICKS: i64 = 40;
 
 /// The factor by which the user raises a value if the advice gives no number. Large enough for every
 /// shortage in the scripts.
@@ -34,7 +34,7 @@ impl World {
         let before = advised.shown.take().filter(|(reason, _)| *reason == problem.reason);
         let (reason, since) =
             advised.shown.insert(before.unwrap_or((problem.reason.clone(), self.now))).clone();
-        if self.now - since < READING || advised.remedied.iter().any(|(done, _)| *done == reason) {
+        if self.now - since < READING_TICKS || advised.remedied.iter().any(|(done, _)| *done == reason) {
             return false;
         }
         let choice = advised.choice;

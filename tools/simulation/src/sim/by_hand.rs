@@ -53,7 +53,7 @@ impl World {
                 }
             }
         }
-        self.watch.upset_at = now;
+        self.watch.invalidated_at = now;
         self.wake();
     }
 }

@@ -133,7 +133,7 @@ impl Clients {
 
     /// Accepts losses in half-migrated slots when Valkey's automatic failover replaces this primary.
     /// Keys that it had imported but not yet replicated are lost like any other unreplicated write.
-    pub(crate) fn excuse_half_way(&mut self, valkey: &Valkey, old: &NodeId) {
+    pub(crate) fn excuse_half_migrated(&mut self, valkey: &Valkey, old: &NodeId) {
         let Some(node) = valkey.nodes.get(old) else { return };
         let known = |slot: &u16| self.acknowledged.contains_key(slot);
         let slots: Vec<u16> = node.open.keys().copied().filter(known).collect();

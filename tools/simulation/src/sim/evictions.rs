@@ -20,7 +20,7 @@ const RETRY_MS: i64 = 1000;
 const GIVE_UP_MS: i64 = 60_000;
 
 /// Returns each shard's desired `PodDisruptionBudget` for this snapshot.
-pub(crate) fn wanted_budgets(facts: &Snapshot) -> BTreeMap<Shard, PodDisruptionBudgetSpec> {
+pub(crate) fn desired_budgets(facts: &Snapshot) -> BTreeMap<Shard, PodDisruptionBudgetSpec> {
     let shards = disruption_budgets::protected_shards(facts).into_iter();
     shards.map(|shard| (shard, disruption_budgets::build_spec(&facts.desired, shard))).collect()
 }
@@ -28,12 +28,13 @@ pub(crate) fn wanted_budgets(facts: &Snapshot) -> BTreeMap<Shard, PodDisruptionB
 impl World {
     /// Starts trying to evict a Pod.
     pub(crate) fn request_eviction(&mut self, name: &PodName) {
-        self.kube.pods.get_mut(name).expect("the caller has just seen it").unwanted_since = Some(self.now);
+        self.kube.pods.get_mut(name).expect("the caller has just seen it").eviction_requested_at =
+            Some(self.now);
     }
 
     /// Whether any eviction is still being retried.
     pub(crate) fn has_waiting_eviction(&self) -> bool {
-        self.kube.pods.values().any(|o| o.unwanted_since.is_some() && !o.pod.terminating)
+        self.kube.pods.values().any(|o| o.eviction_requested_at.is_some() && !o.pod.terminating)
     }
 
     /// Requests the evictions that are due in this tick.
@@ -41,12 +42,12 @@ impl World {
         for object in self.kube.pods.values_mut() {
             let worker = object.pod.worker.as_ref().and_then(|name| self.kube.workers.get(name));
             if !worker.is_some_and(|w| w.worker.draining) {
-                object.unwanted_since.take_if(|since| self.now - *since > ticks(GIVE_UP_MS));
+                object.eviction_requested_at.take_if(|since| self.now - *since > ticks(GIVE_UP_MS));
             }
         }
         let is_due = |o: &&PodObject| {
             !o.pod.terminating
-                && o.unwanted_since.is_some_and(|since| (self.now - since) % ticks(RETRY_MS) == 1)
+                && o.eviction_requested_at.is_some_and(|since| (self.now - since) % ticks(RETRY_MS) == 1)
         };
         let due: Vec<PodName> = self.kube.pods.values().filter(is_due).map(|o| o.pod.name.clone()).collect();
         for name in due {

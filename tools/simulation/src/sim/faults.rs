@@ -47,7 +47,7 @@ impl World {
         self.note(&action.to_string());
         self.count(action);
         if !action.is_planned() {
-            self.watch.harmed_at = self.now;
+            self.watch.last_fault_at = self.now;
         }
         self.watch.rounds.busy_at = self.now;
         if !action.keeps_ready() {
@@ -163,7 +163,7 @@ impl World {
             }
             Action::CutTogether(first, second) => {
                 self.valkey.cut.extend([worker(*first), worker(*second)]);
-                self.valkey.cut_together.extend([worker(*first), worker(*second)]);
+                self.valkey.partitioned_together.extend([worker(*first), worker(*second)]);
             }
             Action::LargeSlots => self.valkey.has_large_slots = true,
             Action::LargeKey(slot) => self.set_large_key(*slot),
@@ -207,13 +207,13 @@ impl World {
         self.kube.add_worker(&format!("w{}", self.kube.workers.len() + 1), None, 100);
         // Existing replacements were placed before this worker existed, so their placement may not be
         // ideal.
-        self.watch.upset_at = self.now;
+        self.watch.invalidated_at = self.now;
     }
 
     fn set_one_way_partition(&mut self, direction: (WorkerName, WorkerName), is_partitioned: bool) {
         if is_partitioned {
-            self.valkey.one_way_cuts.insert(direction);
-        } else if self.valkey.one_way_cuts.remove(&direction) {
+            self.valkey.one_way_partitions.insert(direction);
+        } else if self.valkey.one_way_partitions.remove(&direction) {
             self.valkey.healed_at = self.now;
         }
     }
@@ -248,7 +248,7 @@ impl World {
         };
         // Existing replacements were placed on the assumption that different members would be removed.
         if matches!(action, Action::Image(name) if desired.template.image != *name) {
-            self.watch.upset_at = self.now;
+            self.watch.invalidated_at = self.now;
         }
         match action {
             Action::Shards(n) => desired.shards = *n,
@@ -269,11 +269,11 @@ impl World {
                 self.watch.purgeable |= !can_grow || self.watch.is_replacing_purged_pods;
                 let limit = Quantity(format!("{mib}Mi"));
                 desired.template.resources.limits = Some([("memory".to_owned(), limit)].into());
-                self.watch.upset_at = self.now;
+                self.watch.invalidated_at = self.now;
             }
             Action::Canary(limit) => {
                 desired.canary_shards = *limit;
-                self.watch.upset_at = self.now;
+                self.watch.invalidated_at = self.now;
             }
             Action::Failover(settings) => desired.failover = *settings,
             Action::Purge(yes) => desired.purge = *yes,
@@ -384,7 +384,7 @@ impl World {
         if let Some(object) = self.kube.workers.get_mut(&worker(w)) {
             // Existing replacements were placed when a different set of workers was schedulable.
             if object.worker.schedulable != is_schedulable {
-                self.watch.upset_at = self.now;
+                self.watch.invalidated_at = self.now;
             }
             object.worker.schedulable = is_schedulable;
             object.worker.draining = !is_schedulable;

@@ -34,7 +34,10 @@ impl World {
         let SecretChange::FinishRotation(digest) = change else { return Ok(()) };
         for node in self.valkey.nodes.values().filter(|node| node.cluster == 0 && node.leads()) {
             if !node.users.get(user).is_some_and(|line| password_digests(line).any(|known| known == digest)) {
-                self.watch.broken(self.now, format!("{} rejects the published password of {user}", node.id));
+                self.watch.record_violation(
+                    self.now,
+                    format!("{} rejects the published password of {user}", node.id),
+                );
             }
         }
         Ok(())

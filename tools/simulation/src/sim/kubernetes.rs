@@ -41,13 +41,13 @@ pub struct PodObject {
     /// When a terminating Pod's server exits.
     pub(crate) stops_at: Option<i64>,
     /// Whether its preStop hook has finished.
-    pub(crate) let_go: bool,
+    pub(crate) is_pre_stop_done: bool,
     /// When the object is removed from the API server.
     pub(crate) gone_at: Option<i64>,
     pub(crate) started_at: Option<i64>,
     pub(crate) process: Option<NodeId>,
     /// When its eviction was first requested.
-    pub(crate) unwanted_since: Option<i64>,
+    pub(crate) eviction_requested_at: Option<i64>,
 }
 
 impl PodObject {
@@ -57,7 +57,7 @@ impl PodObject {
 
     /// Whether the server is about to exit, whatever the operator does.
     pub(crate) fn is_ending(&self) -> bool {
-        self.let_go || (self.pod.terminating && self.gone_at.is_some())
+        self.is_pre_stop_done || (self.pod.terminating && self.gone_at.is_some())
     }
 }
 
@@ -111,7 +111,7 @@ pub(crate) struct WorkerObject {
 }
 
 /// A worker capacity large enough for all of a cluster's Pods.
-const ROOM: usize = 100;
+const AMPLE_CAPACITY: usize = 100;
 
 impl WorkerObject {
     /// Returns the worker as the operator observes it. A worker that is not Ready is unschedulable.
@@ -228,11 +228,11 @@ impl Kubernetes {
             even: new.even,
             starts_at: None,
             stops_at: None,
-            let_go: false,
+            is_pre_stop_done: false,
             gone_at: None,
             started_at: None,
             process: None,
-            unwanted_since: None,
+            eviction_requested_at: None,
         };
         self.pods.insert(new.name, object);
     }
@@ -252,9 +252,9 @@ impl Kubernetes {
 
     /// Finishes the preStop hook. The server exits within tenths of a second, and the Pod object is
     /// removed about 2 s later (observed on Kubernetes 1.33).
-    pub(crate) fn let_go(&mut self, name: &PodName, now: i64, rng: &mut StdRng) {
+    pub(crate) fn finish_pre_stop(&mut self, name: &PodName, now: i64, rng: &mut StdRng) {
         if let Some(object) = self.pods.get_mut(name).filter(|o| o.is_leaving() && !o.is_ending()) {
-            object.let_go = true;
+            object.is_pre_stop_done = true;
             object.stops_at = Some(now + rng.random_range(1..=4));
             if object.pod.terminating {
                 object.gone_at = Some(now + rng.random_range(5..=25));
@@ -282,7 +282,7 @@ impl Kubernetes {
 
     /// Returns the workers whose shutdown is complete, because all their Pods have stopped or the grace
     /// period has expired.
-    pub(crate) fn shut(&self, now: i64) -> Vec<WorkerName> {
+    pub(crate) fn finished_shutdowns(&self, now: i64) -> Vec<WorkerName> {
         let runs = |w: &WorkerName| {
             self.pods.values().any(|o| o.pod.worker.as_ref() == Some(w) && o.process.is_some())
         };
@@ -306,7 +306,7 @@ impl Kubernetes {
             }
             object.worker.unreachable_since =
                 if late { object.worker.unreachable_since.or(Some(Moment(now * TICK_MS))) } else { None };
-            let free = object.is_open() && !away && object.capacity >= ROOM;
+            let free = object.is_open() && !away && object.capacity >= AMPLE_CAPACITY;
             object.free_since = if free { object.free_since.or(Some(now)) } else { None };
         }
     }
@@ -341,7 +341,7 @@ impl Kubernetes {
             self.schedule(now, rng);
         }
         let unreachable = self.unreachable;
-        let mut asks = Vec::new();
+        let mut events = Vec::new();
         let away: BTreeSet<WorkerName> =
             self.workers.values().filter(|w| w.away_since.is_some()).map(|w| w.worker.name.clone()).collect();
         for (name, object) in &mut self.pods {
@@ -353,31 +353,31 @@ impl Kubernetes {
             }
             if object.pod.terminating {
                 if object.stops_at.take_if(|at| *at <= now).is_some() {
-                    asks.push(Kubelet::Stop(name.clone()));
+                    events.push(Kubelet::Stop(name.clone()));
                     object.gone_at = object.gone_at.or(Some(now + rng.random_range(5..=25)));
                 }
                 if !unreachable && object.gone_at.is_some_and(|at| at <= now) {
-                    asks.push(Kubelet::Gone(name.clone()));
+                    events.push(Kubelet::Gone(name.clone()));
                 }
                 continue;
             }
             if object.pod.disrupted && object.stops_at.take_if(|at| *at <= now).is_some() {
-                asks.push(Kubelet::Stop(name.clone()));
+                events.push(Kubelet::Stop(name.clone()));
                 continue;
             }
             if object.pod.phase == Phase::Pending && object.starts_at.is_some_and(|at| at <= now) {
                 if object.image.contains("missing") {
-                    object.pod.problem = Some(trouble("ImagePullBackOff", "Back-off pulling image"));
+                    object.pod.problem = Some(pod_problem("ImagePullBackOff", "Back-off pulling image"));
                 } else {
-                    asks.push(Kubelet::Start(name.clone()));
+                    events.push(Kubelet::Start(name.clone()));
                 }
             }
             let crashes = object.image.contains("crashing") && object.pod.phase == Phase::Running;
             if crashes && object.started_at.is_some_and(|at| now - at >= ticks(1000)) {
-                asks.push(Kubelet::Crash(name.clone()));
+                events.push(Kubelet::Crash(name.clone()));
             }
         }
-        asks
+        events
     }
 
     /// Whether the scheduling constraints of this Pod and the existing Pods allow this worker.
@@ -443,7 +443,7 @@ impl Kubernetes {
                     object.pod.problem = None;
                     object.starts_at = Some(now + rng.random_range(3..=12));
                 }
-                None => object.pod.problem = Some(trouble("Unschedulable", "0 workers are available")),
+                None => object.pod.problem = Some(pod_problem("Unschedulable", "0 workers are available")),
             }
         }
     }
@@ -468,6 +468,6 @@ pub(crate) struct NewPod {
     pub resources: Resources,
 }
 
-fn trouble(reason: &str, message: &str) -> PodProblem {
+fn pod_problem(reason: &str, message: &str) -> PodProblem {
     PodProblem { reason: reason.to_owned(), message: message.to_owned() }
 }

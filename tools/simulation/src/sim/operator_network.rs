@@ -11,7 +11,7 @@ use std::net::IpAddr;
 use valkey_cluster_operator::model::{Pod, PodUid, Snapshot};
 
 use crate::sim::run::script::{Action, TransferAction};
-use crate::sim::state::operator::{Away, Operator};
+use crate::sim::state::operator::{Operator, WatchCaches};
 use crate::sim::state::process::Process;
 use crate::sim::valkey::Node;
 use crate::sim::world::World;
@@ -29,10 +29,10 @@ impl World {
     }
 
     /// Returns what the watch caches would contain if the API server became unreachable now.
-    pub(crate) fn watch_caches(&self) -> Away {
+    pub(crate) fn watch_caches(&self) -> WatchCaches {
         let pods = self.kube.pods.iter().map(|(n, o)| (n.clone(), o.pod.clone())).collect();
         let workers = self.kube.workers.iter().map(|(n, w)| (n.clone(), w.seen())).collect();
-        Away { since: self.now, pods, workers }
+        WatchCaches { since: self.now, pods, workers }
     }
 
     /// Returns the operator process that is currently reconciling.
@@ -41,8 +41,8 @@ impl World {
     }
 
     /// Returns the frozen watch caches if the current operator process cannot reach the API server.
-    pub(crate) fn without_api(&self) -> Option<&Away> {
-        self.acting_process().cut_off.as_ref().or(self.away.as_ref())
+    pub(crate) fn without_api(&self) -> Option<&WatchCaches> {
+        self.acting_process().frozen_caches.as_ref().or(self.away.as_ref())
     }
 
     /// Whether an API server outage makes this action impossible.
@@ -85,7 +85,7 @@ impl World {
     }
 
     /// Observes the nodes using the frozen watch caches. Returns `None` if the API server is reachable.
-    pub(crate) fn look_without_api(&self, operator: &mut Operator) -> Option<Snapshot> {
+    pub(crate) fn observe_without_api(&self, operator: &mut Operator) -> Option<Snapshot> {
         let away = self.without_api()?;
         let mut seen = self.snapshot_with(away.pods.clone(), &operator.applied, &mut operator.history);
         seen.kubernetes.workers = away.workers.clone().into();
@@ -107,14 +107,14 @@ impl World {
     }
 
     /// Returns the process at an address, if the operator can reach it.
-    pub(crate) fn heard(&self, ip: IpAddr) -> Option<&Node> {
+    pub(crate) fn reachable_node(&self, ip: IpAddr) -> Option<&Node> {
         self.valkey.nodes.values().find(|n| n.ip == ip).filter(|n| self.talks_to(self.acting_process(), n))
     }
 
     /// Whether the address is on a worker that the operator cannot reach.
     pub(crate) fn is_hidden(&self, ip: IpAddr) -> bool {
-        if self.acting_process().cut_off.is_some() {
-            return self.heard(ip).is_none();
+        if self.acting_process().frozen_caches.is_some() {
+            return self.reachable_node(ip).is_none();
         }
         let hidden = &self.valkey.hidden;
         let has_ip = |o: &&crate::sim::kubernetes::PodObject| o.pod.ip == Some(ip);

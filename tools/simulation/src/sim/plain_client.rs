@@ -46,7 +46,7 @@ impl World {
 
     /// Removes the primary Service's route and locks clients out of the node. Randomly fails
     /// afterwards, to simulate an interrupted failover.
-    pub(crate) fn turn_clients_away(&mut self, from: &NodeId, facts: &Snapshot) -> Result<(), String> {
+    pub(crate) fn lock_out_clients(&mut self, from: &NodeId, facts: &Snapshot) -> Result<(), String> {
         if self.without_api().is_none() {
             let _ = self.route_service(ServiceTarget::Primary, None, facts);
         }
@@ -60,7 +60,10 @@ impl World {
         let client = &self.services.client;
         let has_late_route = client.route.as_ref() == Some(on) && client.synced_at < self.now;
         if is_replica && has_late_route && !self.valkey.nodes[on].leads() {
-            self.watch.broken(self.now, format!("{on} redirects a standalone client whose route is late"));
+            self.watch.record_violation(
+                self.now,
+                format!("{on} redirects a standalone client whose route is late"),
+            );
         }
         self.valkey.get_mut(on).users.remove(&marker_of("default"));
         self.close_clients(on);

@@ -78,7 +78,7 @@ impl World {
             }
             let limit = resources.requested.limits.get("memory").and_then(|text| parse_whole_units(text));
             if limit.unwrap_or(u64::MAX) < pod.memory_limit.unwrap_or(u64::MAX) {
-                self.watch.broken(self.now, format!("{} loses memory in place", pod.name));
+                self.watch.record_violation(self.now, format!("{} loses memory in place", pod.name));
             }
             (resources.applied, resources.condition) = (Some(resources.requested.clone()), None);
             pod.memory_limit = limit;

@@ -58,7 +58,7 @@ impl World {
         let is_taken = |ip: &IpAddr| self.services.released_at.get(ip).is_some_and(|at| self.now < *at);
         if let Some(ip) = known.ip.filter(is_taken) {
             if !known.is_awaited {
-                self.watch.broken(self.now, format!("{ip} is given up just before it is released"));
+                self.watch.record_violation(self.now, format!("{ip} is given up just before it is released"));
             }
             return Err("its previous address is not available".to_owned());
         }
@@ -90,7 +90,7 @@ impl World {
             |node: &&Node| ClusterView::new(facts).by_id(&node.id).is_some_and(|m| m.link().is_none());
         if let Some(primary) = left.filter(is_needed).filter(is_seen) {
             let why = format!("{ip} is led away from {}, which is a primary and announces it", primary.id);
-            self.watch.broken(self.now, why);
+            self.watch.record_violation(self.now, why);
         }
         self.services.writes += 1;
         let version = self.services.writes;

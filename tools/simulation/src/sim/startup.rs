@@ -20,7 +20,7 @@ use valkey_cluster_operator::resources::valkey_conf::valkey_conf;
 
 use crate::sim::state::demand::Counters;
 use crate::sim::state::load::Load;
-use crate::sim::state::memory::{Stream, Taken};
+use crate::sim::state::memory::{MemoryUsage, Stream};
 use crate::sim::valkey::memory::EARLIER_SETTINGS;
 use crate::sim::valkey::{Node, Replication};
 use crate::sim::world::World;
@@ -57,8 +57,8 @@ impl World {
     pub(crate) fn spawn(&mut self, cluster: u8, uid: PodUid, worker: WorkerName, ip: IpAddr) -> NodeId {
         let id = self.valkey.fresh_id(&mut self.rng);
         self.lineages += 1;
-        let mut config = self.first_config();
-        config.extend(self.first_files(&uid));
+        let mut config = self.initial_config();
+        config.extend(self.mount_initial_certificates(&uid));
         let node = Node {
             id: id.clone(),
             cluster,
@@ -97,7 +97,7 @@ impl World {
             elected_at: None,
             resumed_at: None,
             stale_since: None,
-            memory: Taken::default(),
+            memory: MemoryUsage::default(),
             counters: Counters::default(),
             fork: None,
             script_until: None,
@@ -111,7 +111,7 @@ impl World {
 
     /// Returns the settings in `valkey.conf`, including the post-formation node timeout. The spec's
     /// other settings are applied when the node joins.
-    pub(crate) fn first_config(&self) -> BTreeMap<String, String> {
+    pub(crate) fn initial_config(&self) -> BTreeMap<String, String> {
         let desired = &self.resource.desired;
         let failover_timeout = MANUAL_FAILOVER_TIMEOUT_MS.to_string();
         let mut config: BTreeMap<String, String> = [

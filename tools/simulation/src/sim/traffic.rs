@@ -83,7 +83,7 @@ impl World {
             let node = &self.valkey.nodes[id];
             let has_primary = node.of.as_ref().is_some_and(|of| self.valkey.nodes.contains_key(of));
             if !has_primary || self.kube.by_uid(&node.uid).is_some() {
-                self.watch.broken(self.now, format!("{id} is OOMKilled: {footprint}"));
+                self.watch.record_violation(self.now, format!("{id} is OOMKilled: {footprint}"));
             }
             self.die(id, Cause::Operator);
         }

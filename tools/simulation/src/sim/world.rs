@@ -24,10 +24,10 @@ use crate::sim::kubernetes::{Kubelet, Kubernetes, PodObject};
 use crate::sim::operator::mutant::Mutant;
 use crate::sim::run::tally::Tally;
 use crate::sim::state::advice::{Advised, Suggestions};
-use crate::sim::state::checks::Watch;
+use crate::sim::state::checks::CheckState;
 use crate::sim::state::fork_guard::GuardTask;
-use crate::sim::state::operator::Away;
 use crate::sim::state::operator::Operator;
+use crate::sim::state::operator::WatchCaches;
 use crate::sim::state::process::Process;
 use crate::sim::state::secrets::SystemSecret;
 use crate::sim::state::services::Services;
@@ -107,12 +107,12 @@ pub struct World {
     /// The fork guards, keyed by operator index and Pod UID.
     pub(crate) guards: BTreeMap<(usize, PodUid), GuardTask>,
     /// Set while the API server is unreachable.
-    pub(crate) away: Option<Away>,
+    pub(crate) away: Option<WatchCaches>,
     pub(crate) operator_faults: OperatorFaults,
     pub(crate) system_secret: SystemSecret,
     /// The version for images whose tag is not a full version.
     pub(crate) version: Version,
-    pub(crate) watch: Watch,
+    pub(crate) watch: CheckState,
     /// The log.
     pub trace: Trace,
     /// The number of faults and changes so far.
@@ -195,7 +195,7 @@ impl World {
             operator_faults: OperatorFaults::default(),
             system_secret: SystemSecret::default(),
             version: start.version,
-            watch: Watch::default(),
+            watch: CheckState::default(),
             trace,
             tally: Tally::default(),
             mutant: Mutant::None,
@@ -236,10 +236,10 @@ impl World {
         self.choose_between_copies();
         self.evictions();
         self.run_plain_client();
-        self.holds();
-        self.kubelets_bring_files();
+        self.run_pre_stop_hooks();
+        self.refresh_mounted_certificates();
         self.run_resizes();
-        for worker in self.kube.shut(self.now) {
+        for worker in self.kube.finished_shutdowns(self.now) {
             self.power_off(&worker);
             if self.kube.workers[&worker].shutdown.is_some_and(|s| s.boots) {
                 self.boot(&worker);
@@ -252,12 +252,12 @@ impl World {
                 Kubelet::Crash(name) => self.end(&name),
                 Kubelet::Stop(name) => {
                     if let Some(id) = self.process(&name).map(|n| n.id.clone()) {
-                        if self.kube.pods[&name].pod.terminating && !self.kube.pods[&name].let_go {
+                        if self.kube.pods[&name].pod.terminating && !self.kube.pods[&name].is_pre_stop_done {
                             self.valkey.hand_over_from_hook(&id, self.now, &mut self.rng);
                         }
                         self.valkey.hand_over(&id, self.now, &mut self.rng);
                     }
-                    if !self.kube.pods[&name].let_go {
+                    if !self.kube.pods[&name].is_pre_stop_done {
                         self.watch.cuts.grace_expired_at = self.now;
                     }
                     self.end(&name);
@@ -288,7 +288,7 @@ impl World {
         self.valkey.bus(self.now, &mut self.rng);
         self.valkey.elections(self.now, &mut self.rng);
         for old in std::mem::take(&mut self.valkey.left_behind) {
-            self.clients.excuse_half_way(&self.valkey, &old);
+            self.clients.excuse_half_migrated(&self.valkey, &old);
         }
         self.record_streams();
         // Check before the clients write, since a new write could mask a lost write.
@@ -297,11 +297,11 @@ impl World {
         let open: BTreeSet<&NodeId> = open.filter_map(|o| o.process.as_ref()).collect();
         self.clients.writing |= !open.is_empty();
         self.clients.write(&mut self.valkey, &open, self.now, &mut self.rng);
-        self.write_behind_cuts();
+        self.write_to_partitioned_primaries();
         self.record_streams();
         self.traffic();
         self.valkey.serve_demand();
-        self.look_at_load();
+        self.sample_load();
         // Replicate new writes within the same tick, so that a crash loses acknowledged data only if
         // the shard is short of copies.
         self.valkey.replication(self.now, &mut self.rng);
@@ -310,7 +310,7 @@ impl World {
 
     /// Finishes the preStop hook of each terminating Pod whose node has the release marker, or has
     /// neither slots nor peers.
-    fn holds(&mut self) {
+    fn run_pre_stop_hooks(&mut self) {
         let ends = |n: &Node, uid: &PodUid| {
             n.config.get(NODENAME).is_some_and(|v| *v == format!("{RELEASED}{uid}"))
                 || (n.view.is_empty() && n.slots.is_empty())
@@ -321,7 +321,7 @@ impl World {
             .map(|(name, _)| name.clone())
             .collect();
         for name in free {
-            self.kube.let_go(&name, self.now, &mut self.rng);
+            self.kube.finish_pre_stop(&name, self.now, &mut self.rng);
         }
     }
 
@@ -337,7 +337,7 @@ impl World {
         let Some(object) = self.kube.pods.get(name) else { return };
         if let Some(id) = object.process.clone() {
             let uid = &object.pod.uid;
-            let cause = if self.watch.deleted_by_operator(uid) || self.is_evicted_in_peace(uid) {
+            let cause = if self.watch.deleted_by_operator(uid) || self.is_cleanly_evicted(uid) {
                 Cause::Operator
             } else {
                 Cause::Environment
@@ -352,10 +352,10 @@ impl World {
             return;
         }
         if cause == Cause::Environment {
-            self.environment_takes(id);
+            self.excuse_losses_from(id);
         }
         let Some(node) = self.valkey.nodes.remove(id) else { return };
-        self.forgotten_with(&node);
+        self.record_abandoned_slots(&node);
         self.wake();
         self.kube.free(node.ip);
         let (at, now) = (self.moment(), self.now);
@@ -378,10 +378,10 @@ impl World {
             self.valkey.get_mut(id).dies_at = Some((i64::MAX, Cause::Environment));
         }
         for id in here {
-            self.environment_takes(&id);
+            self.excuse_losses_from(&id);
             if let Some(node) = self.valkey.nodes.remove(&id) {
-                self.valkey.dark.insert(node.ip);
-                self.forgotten_with(&node);
+                self.valkey.powered_off_ips.insert(node.ip);
+                self.record_abandoned_slots(&node);
             }
         }
     }
@@ -420,7 +420,7 @@ impl World {
         }
         let still_off = self.kube.workers.values().any(|o| o.off);
         if !still_off {
-            for ip in std::mem::take(&mut self.valkey.dark) {
+            for ip in std::mem::take(&mut self.valkey.powered_off_ips) {
                 self.kube.free(ip);
             }
         }
@@ -432,7 +432,7 @@ impl World {
         if !self.valkey.cut.remove(worker) {
             return;
         }
-        self.valkey.cut_together.remove(worker);
+        self.valkey.partitioned_together.remove(worker);
         self.valkey.rejecting.remove(worker);
         self.valkey.healed_at = self.now;
         let known: BTreeSet<NodeId> = self.kube.pods.values().filter_map(|o| o.process.clone()).collect();
@@ -443,7 +443,7 @@ impl World {
     }
 
     /// Records slots whose owner only this process knew.
-    fn forgotten_with(&mut self, gone: &Node) {
+    fn record_abandoned_slots(&mut self, gone: &Node) {
         let knows = |n: &Node| n.view.values().fold(n.slots.clone(), |all, e| all.or(&e.slots));
         let others = self.valkey.nodes.values().filter(|n| n.cluster == 0);
         let left = others.fold(knows(gone), |left, n| left.minus(&knows(n)));
@@ -452,8 +452,8 @@ impl World {
 
     /// Accepts the loss of data that exists only on this node, or on other nodes that are about to
     /// exit.
-    fn environment_takes(&mut self, id: &NodeId) {
-        (self.watch.upset_at, self.watch.harmed_at) = (self.now, self.now);
+    fn excuse_losses_from(&mut self, id: &NodeId) {
+        (self.watch.invalidated_at, self.watch.last_fault_at) = (self.now, self.now);
         // A released node is about to exit, because its preStop hook finishes at the next poll.
         let marked = |o: &PodObject| {
             let node = o.process.as_ref().and_then(|p| self.valkey.nodes.get(p));

@@ -6,7 +6,7 @@ use valkey_cluster_core::model::{Moment, NodeReport, Observed, Snapshot};
 use valkey_cluster_core::plan::analysis::users;
 
 use super::base::NOW;
-use super::words::Done;
+use super::words::ParseResult;
 
 /// Adds a user to the spec and to every node. With `missing`, the user's passwords cannot be found. A
 /// trailing `databases=0,1` restricts the user to those databases in the spec, but not yet on the
@@ -54,7 +54,7 @@ pub(super) fn passwords(s: &mut Snapshot, word: &str) {
 
 /// Changes the users that a node reports: `lacks=app`, `has=eve`, `takes=old,new`, `login=new`,
 /// `users=hidden`.
-pub(super) fn node_users(n: &mut NodeReport, key: &str, value: &str) -> Done {
+pub(super) fn node_users(n: &mut NodeReport, key: &str, value: &str) -> ParseResult {
     let (version, admitted) = (n.version, n.replication_enabled);
     let shown = n.users.get_or_insert_default();
     match key {

@@ -13,14 +13,14 @@ use valkey_cluster_core::model::{Moment, NodeReport, Observed, Pod, PodUid, Shar
 use valkey_cluster_core::plan::analysis::addresses::services::desired_targets;
 use valkey_cluster_core::view::ClusterView;
 
-use super::base::{NOW, acquaint, ip, node_id, pod_name, service_ip};
+use super::base::{NOW, ip, node_id, pod_name, rebuild_peer_lists, service_ip};
 use super::external::{reports, served};
-use super::words::{Done, pair, parse, place};
+use super::words::{ParseResult, pair, parse, place};
 
 type Place = (Shard, u16);
 
 /// Applies one word of an `addresses` line.
-pub(super) fn addresses(s: &mut Snapshot, word: &str) -> Done {
+pub(super) fn addresses(s: &mut Snapshot, word: &str) -> ParseResult {
     for node in reports(s) {
         for (key, value) in address_settings(None) {
             node.config.entry(key.to_owned()).or_insert(value);
@@ -68,7 +68,7 @@ fn add_service(s: &mut Snapshot, target: ServiceTarget) {
 }
 
 /// Applies one word of an `address` line.
-pub(super) fn address(s: &mut Snapshot, at: &str, word: &str) -> Done {
+pub(super) fn address(s: &mut Snapshot, at: &str, word: &str) -> ParseResult {
     let target = target(at)?;
     add_service(s, target);
     match pair(word) {
@@ -99,7 +99,7 @@ pub(super) fn address(s: &mut Snapshot, at: &str, word: &str) -> Done {
 
 /// Routes the Service to the member and makes the member announce its address. A member with a hostname
 /// also announces the Service's hostname.
-fn assign_address(s: &mut Snapshot, member: Place, target: ServiceTarget) -> Done {
+fn assign_address(s: &mut Snapshot, member: Place, target: ServiceTarget) -> ParseResult {
     add_service(s, target);
     *route(s, target)? = Route { to: member, holder: Some(holder(member)) };
     let node = node(s, member)?;
@@ -110,12 +110,12 @@ fn assign_address(s: &mut Snapshot, member: Place, target: ServiceTarget) -> Don
         node.config.insert(HOST_NAME.to_owned(), format!("{}.{domain}", pod_name(shard, index)));
     }
     s.history.clients.announced.remove(&node_id(member.0, member.1));
-    acquaint(s);
+    rebuild_peer_lists(s);
     Ok(())
 }
 
 /// Applies one word of a `clients` line. Times are in milliseconds ago.
-pub(super) fn clients(s: &mut Snapshot, at: &str, word: &str) -> Done {
+pub(super) fn clients(s: &mut Snapshot, at: &str, word: &str) -> ParseResult {
     let member = place(at)?;
     let node = node(s, member)?;
     if word == "refused" {
@@ -158,7 +158,7 @@ pub(super) fn clients(s: &mut Snapshot, at: &str, word: &str) -> Done {
 }
 
 /// Records that a probe has been failing for this many milliseconds.
-fn fail(s: &mut Snapshot, probe: Probe, ms: &str) -> Done {
+fn fail(s: &mut Snapshot, probe: Probe, ms: &str) -> ParseResult {
     s.history.clients.probes.record(probe.clone(), Some(false), ago(ms)?);
     s.history.clients.probes.record(probe, Some(false), Moment(NOW));
     Ok(())

@@ -13,7 +13,9 @@ use valkey_cluster_core::model::{
 
 use super::accounts::{passwords, user};
 use super::addresses::{address, addresses, clients};
-use super::base::{NOW, State, acquaint, ip, listed, member, node_id, one_more, pod_name, worker};
+use super::base::{
+    NOW, State, add_replica, ip, listed, member, node_id, pod_name, rebuild_peer_lists, worker,
+};
 use super::certificates::tls;
 use super::external::{external, service};
 use super::functions::functions;
@@ -21,12 +23,12 @@ use super::host_names::names;
 use super::load::{balance, layout, load, sizes};
 use super::memory::{change_lines_about, past, refused};
 use super::modules::spec_modules;
-use super::nodes::{node, silence};
+use super::nodes::{node, parse_probe_failure};
 use super::places::{request, spread};
-use super::words::{Done, pair, parse, place};
+use super::words::{ParseResult, pair, parse, place};
 use super::{in_sync, transfers};
 
-pub(super) fn line(s: &mut Snapshot, line: &str) -> Done {
+pub(super) fn line(s: &mut Snapshot, line: &str) -> ParseResult {
     let words: Vec<&str> = line.split_whitespace().collect();
     match words.as_slice() {
         ["spread", rest @ ..] => rest.iter().try_for_each(|w| spread(s, w)),
@@ -102,7 +104,7 @@ pub(super) fn line(s: &mut Snapshot, line: &str) -> Done {
         }
         ["pod", at, rest @ ..] => pod_line(s, place(at)?, rest),
         ["member", at] => {
-            one_more(s, place(at)?);
+            add_replica(s, place(at)?);
             Ok(())
         }
         ["node", at, rest @ ..] => {
@@ -113,9 +115,9 @@ pub(super) fn line(s: &mut Snapshot, line: &str) -> Done {
         ["peer", a, b, rest @ ..] => peer(s, place(a)?, place(b)?, rest),
         ["podless", id, rest @ ..] => podless_node(s, id, rest),
         ["dead", at, how] => dead(s, place(at)?, how),
-        ["unpodded", at] => unpodded(s, place(at)?),
+        ["unpodded", at] => remove_pod_object(s, place(at)?),
         ["known"] => {
-            acquaint(s);
+            rebuild_peer_lists(s);
             Ok(())
         }
         ["gone", at] => {
@@ -132,7 +134,7 @@ pub(super) fn line(s: &mut Snapshot, line: &str) -> Done {
     }
 }
 
-fn spec(s: &mut Snapshot, word: &str) -> Done {
+fn spec(s: &mut Snapshot, word: &str) -> ParseResult {
     let (key, value) = pair(word);
     match key {
         "shards" => s.desired.shards = parse(value)?,
@@ -156,7 +158,7 @@ fn spec(s: &mut Snapshot, word: &str) -> Done {
     Ok(())
 }
 
-fn status(s: &mut Snapshot, word: &str) -> Done {
+fn status(s: &mut Snapshot, word: &str) -> ParseResult {
     let (key, value) = pair(word);
     match key {
         "formed" => s.recorded.formation_started = parse(value)?,
@@ -175,7 +177,7 @@ fn status(s: &mut Snapshot, word: &str) -> Done {
     Ok(())
 }
 
-fn machine(s: &mut Snapshot, name: &str, word: &str) -> Done {
+fn machine(s: &mut Snapshot, name: &str, word: &str) -> ParseResult {
     let (key, value) = pair(word);
     let entry = Arc::make_mut(&mut s.kubernetes.workers)
         .entry(WorkerName::new(name))
@@ -203,7 +205,7 @@ fn machine(s: &mut Snapshot, name: &str, word: &str) -> Done {
     Ok(())
 }
 
-fn pod_line(s: &mut Snapshot, at: (Shard, u16), words: &[&str]) -> Done {
+fn pod_line(s: &mut Snapshot, at: (Shard, u16), words: &[&str]) -> ParseResult {
     let name = pod_name(at.0, at.1);
     if words == ["absent"] {
         let pod = s.kubernetes.pods.remove(&name).ok_or("no such Pod")?;
@@ -218,7 +220,7 @@ fn pod_line(s: &mut Snapshot, at: (Shard, u16), words: &[&str]) -> Done {
     words.iter().try_for_each(|w| pod(s, &name, w))
 }
 
-fn pod(s: &mut Snapshot, name: &PodName, word: &str) -> Done {
+fn pod(s: &mut Snapshot, name: &PodName, word: &str) -> ParseResult {
     let (key, value) = pair(word);
     let pod = s.kubernetes.pods.get_mut(name).ok_or("no such Pod")?;
     match key {
@@ -273,7 +275,7 @@ fn pod(s: &mut Snapshot, name: &PodName, word: &str) -> Done {
     Ok(())
 }
 
-fn peer(s: &mut Snapshot, own: (Shard, u16), peer: (Shard, u16), words: &[&str]) -> Done {
+fn peer(s: &mut Snapshot, own: (Shard, u16), peer: (Shard, u16), words: &[&str]) -> ParseResult {
     let report = s
         .valkey
         .nodes
@@ -318,7 +320,7 @@ fn peer(s: &mut Snapshot, own: (Shard, u16), peer: (Shard, u16), words: &[&str])
 }
 
 /// Removes a member's Pod object, while its node keeps responding.
-fn unpodded(s: &mut Snapshot, (shard, index): (Shard, u16)) -> Done {
+fn remove_pod_object(s: &mut Snapshot, (shard, index): (Shard, u16)) -> ParseResult {
     let uid = PodUid::new(format!("u{shard}-{index}"));
     s.kubernetes.pods.retain(|_, pod| pod.uid != uid);
     let seen = s.valkey.nodes.remove(&uid).ok_or("it has no node")?;
@@ -328,11 +330,11 @@ fn unpodded(s: &mut Snapshot, (shard, index): (Shard, u16)) -> Done {
 
 /// Kills a member's node. `how` is the failure that probing its address returns, and also determines
 /// whether its peers still see an open connection.
-fn dead(s: &mut Snapshot, at: (Shard, u16), how: &str) -> Done {
+fn dead(s: &mut Snapshot, at: (Shard, u16), how: &str) -> ParseResult {
     let id = node_id(at.0, at.1);
     let uid = PodUid::new(format!("u{}-{}", at.0, at.1));
-    s.valkey.nodes.insert(uid, Observed::Unreachable(silence(how)?));
-    s.valkey.podless_nodes.insert(id.clone(), Observed::Unreachable(silence(how)?));
+    s.valkey.nodes.insert(uid, Observed::Unreachable(parse_probe_failure(how)?));
+    s.valkey.podless_nodes.insert(id.clone(), Observed::Unreachable(parse_probe_failure(how)?));
     for seen in s.valkey.nodes.values_mut() {
         let Observed::Reported(n) = seen else { continue };
         if let Some(p) = n.peers.lines_mut().get_mut(&id) {
@@ -347,7 +349,7 @@ fn dead(s: &mut Snapshot, at: (Shard, u16), how: &str) -> Done {
     Ok(())
 }
 
-fn podless_node(s: &mut Snapshot, id: &str, words: &[&str]) -> Done {
+fn podless_node(s: &mut Snapshot, id: &str, words: &[&str]) -> ParseResult {
     let mut p = Peer {
         ip: None,
         replica_of: None,
@@ -390,7 +392,9 @@ fn podless_node(s: &mut Snapshot, id: &str, words: &[&str]) -> Done {
         Some("Now") => {
             drop(s.valkey.podless_nodes.insert(id.clone(), Observed::Reported(NodeReport { id, ..some })));
         }
-        Some(text) => drop(s.valkey.podless_nodes.insert(id, Observed::Unreachable(silence(text)?))),
+        Some(text) => {
+            drop(s.valkey.podless_nodes.insert(id, Observed::Unreachable(parse_probe_failure(text)?)))
+        }
     }
     Ok(())
 }

@@ -59,7 +59,7 @@ pub(super) fn cluster(line: &str) -> Result<Snapshot, String> {
         }
     }
     if state == State::Healthy {
-        acquaint(&mut s);
+        rebuild_peer_lists(&mut s);
         let mut past = ObservationHistory::default();
         record_snapshot(&mut past, &s);
         s.history = past;
@@ -169,13 +169,13 @@ pub(super) fn member(s: &mut Snapshot, shard: Shard, index: u16, state: State) {
 }
 
 /// Adds an in-sync replica that all nodes know about.
-pub(super) fn one_more(s: &mut Snapshot, (shard, index): (Shard, u16)) {
+pub(super) fn add_replica(s: &mut Snapshot, (shard, index): (Shard, u16)) {
     member(s, shard, index, State::Healthy);
     let primary = PodUid::new(format!("u{shard}-0"));
     if let Some(Observed::Reported(node)) = s.valkey.nodes.get_mut(&primary) {
         node.online_replicas.insert(ip(shard, index));
     }
-    acquaint(s);
+    rebuild_peer_lists(s);
 }
 
 fn report(s: &Snapshot, shard: Shard, index: u16, state: State) -> NodeReport {
@@ -215,7 +215,7 @@ fn report(s: &Snapshot, shard: Shard, index: u16, state: State) -> NodeReport {
 }
 
 /// Rebuilds every node's peer list from the other nodes' own reports.
-pub(super) fn acquaint(s: &mut Snapshot) {
+pub(super) fn rebuild_peer_lists(s: &mut Snapshot) {
     let reports: Vec<(IpAddr, NodeReport)> = s
         .kubernetes
         .pods

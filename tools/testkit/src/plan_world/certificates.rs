@@ -6,11 +6,11 @@ use valkey_cluster_core::model::{
 };
 
 use super::nodes::{node, parse_certificate_set, set_tls_mode};
-use super::words::{Done, pair};
+use super::words::{ParseResult, pair};
 
 /// Applies one word of a `tls` line. Every node uses the `given=` certificates, unless a `node` line
 /// overrides them.
-pub(super) fn tls(s: &mut Snapshot, word: &str) -> Done {
+pub(super) fn tls(s: &mut Snapshot, word: &str) -> ParseResult {
     s.desired
         .template
         .tls

@@ -13,11 +13,11 @@ use valkey_cluster_core::resources::start_settings::Running;
 use valkey_cluster_core::resources::{Credentials, build_password_secret, labels};
 use valkey_cluster_core::view::ClusterView;
 
-use super::base::{acquaint, service_ip};
-use super::words::{Done, pair, parse, place};
+use super::base::{rebuild_peer_lists, service_ip};
+use super::words::{ParseResult, pair, parse, place};
 
 /// Applies one word of an `external` line.
-pub(super) fn external(s: &mut Snapshot, word: &str) -> Done {
+pub(super) fn external(s: &mut Snapshot, word: &str) -> ParseResult {
     "cluster.local".clone_into(&mut s.desired.access.cluster_domain);
     match pair(word) {
         ("SNI", "") => set_mode(s, ExternalMode::Sni(6379)),
@@ -110,7 +110,7 @@ pub(super) fn served(target: ServiceTarget, kind: ServiceKind) -> ExistingServic
     }
 }
 
-fn add_services(s: &mut Snapshot, state: impl Fn(ServiceTarget, ServiceKind) -> ServiceState) -> Done {
+fn add_services(s: &mut Snapshot, state: impl Fn(ServiceTarget, ServiceKind) -> ServiceState) -> ParseResult {
     let wanted = desired_services(&ClusterView::new(s)).ok_or("no Services are wanted")?;
     s.kubernetes.services =
         wanted.targets.iter().map(|target| (*target, state(*target, wanted.kind))).collect();
@@ -118,7 +118,7 @@ fn add_services(s: &mut Snapshot, state: impl Fn(ServiceTarget, ServiceKind) -> 
 }
 
 /// Makes all nodes announce either their external hostnames and ports, or their internal hostnames.
-fn announce_everywhere(s: &mut Snapshot, is_external: bool) -> Done {
+fn announce_everywhere(s: &mut Snapshot, is_external: bool) -> ParseResult {
     let external = s.desired.access.external.clone().filter(|_| is_external);
     let inside = format!("{}.default.svc.cluster.local", labels::nodes_name("c"));
     for pod in s.kubernetes.pods.values() {
@@ -137,12 +137,12 @@ fn announce_everywhere(s: &mut Snapshot, is_external: bool) -> Done {
             node.config.extend(known);
         }
     }
-    acquaint(s);
+    rebuild_peer_lists(s);
     Ok(())
 }
 
 /// Applies one word of a `service` line.
-pub(super) fn service(s: &mut Snapshot, at: &str, word: &str) -> Done {
+pub(super) fn service(s: &mut Snapshot, at: &str, word: &str) -> ParseResult {
     let member = |(shard, index)| ServiceTarget::Member(shard, index);
     let target = if at == "external" { ServiceTarget::AnyMember } else { member(place(at)?) };
     let kind = s.desired.access.external.as_ref().and_then(|external| external.mode.service_kind());

@@ -4,7 +4,7 @@ use valkey_cluster_core::model::addresses::announcement::{ENDPOINT_TYPE, HOST_NA
 use valkey_cluster_core::model::{Observed, PodUid, Snapshot};
 use valkey_cluster_core::resources::labels;
 
-use super::base::acquaint;
+use super::base::rebuild_peer_lists;
 
 /// Sets the stage that the cluster has reached in switching to hostnames.
 pub(super) fn names(s: &mut Snapshot, state: &str) -> Result<(), String> {
@@ -21,7 +21,7 @@ pub(super) fn names(s: &mut Snapshot, state: &str) -> Result<(), String> {
     };
     let uids: Vec<PodUid> = s.valkey.nodes.keys().cloned().collect();
     uids.iter().try_for_each(|uid| self::refers(s, uid, refers))?;
-    acquaint(s);
+    rebuild_peer_lists(s);
     Ok(())
 }
 

@@ -6,9 +6,9 @@ use valkey_cluster_core::model::{ApiStep, FailureBackoff, NodeReport, Observed, 
 use valkey_cluster_core::plan::plan;
 
 use super::base::node_id;
-use super::words::{Done, parse, place};
+use super::words::{ParseResult, parse, place};
 
-pub(super) fn line(s: &mut Snapshot, words: &[&str]) -> Done {
+pub(super) fn line(s: &mut Snapshot, words: &[&str]) -> ParseResult {
     let id_at = |at: &str| place(at).map(|(shard, index)| node_id(shard, index));
     match words {
         ["recorded"] => record(s)?,
@@ -38,7 +38,7 @@ pub(super) fn line(s: &mut Snapshot, words: &[&str]) -> Done {
 }
 
 /// Applies the planned in-sync set changes, backdated by a minute.
-fn record(s: &mut Snapshot) -> Done {
+fn record(s: &mut Snapshot) -> ParseResult {
     for proposal in plan(s, &FailureBackoff::default()).steps {
         let Step::Api(ApiStep::RecordInSync(changes)) = proposal.step else { continue };
         for (shard, change) in changes {
@@ -52,7 +52,7 @@ fn record(s: &mut Snapshot) -> Done {
     Ok(())
 }
 
-fn lacks(s: &mut Snapshot, at: &str, bytes: u64, ms: i64) -> Done {
+fn lacks(s: &mut Snapshot, at: &str, bytes: u64, ms: i64) -> ParseResult {
     let (shard, index) = place(at)?;
     let position = |offset| StreamPosition { id: "confirmed".to_owned(), offset };
     let node = node_mut(s, &PodUid::new(format!("u{shard}-{index}")))?;

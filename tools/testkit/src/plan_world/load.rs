@@ -9,13 +9,13 @@ use valkey_cluster_core::model::balance::{
 use valkey_cluster_core::model::valkey_config::SLOT_STATISTICS;
 use valkey_cluster_core::model::{Observed, SLOTS, Shard, Slots, Snapshot};
 
-use super::words::{Done, pair, parse};
+use super::words::{ParseResult, pair, parse};
 
 const DEFAULTS: BalanceSettings =
     BalanceSettings { by: Measure::Traffic, is_automatic: true, tolerance_percent: 25, window_ms: 300_000 };
 
 /// Changes `spec.balance`. Nodes have slot statistics enabled, unless the case says otherwise.
-pub(super) fn balance(s: &mut Snapshot, word: &str) -> Done {
+pub(super) fn balance(s: &mut Snapshot, word: &str) -> ParseResult {
     let settings = s.desired.balance.get_or_insert(DEFAULTS);
     match pair(word) {
         ("off", "") => (s.desired.balance, s.valkey.load) = (None, LoadObservation::default()),
@@ -40,7 +40,7 @@ pub(super) fn balance(s: &mut Snapshot, word: &str) -> Done {
 }
 
 /// Changes the measured load. Slots that the line does not mention keep their values.
-pub(super) fn load(s: &mut Snapshot, what: &str, words: &[&str]) -> Done {
+pub(super) fn load(s: &mut Snapshot, what: &str, words: &[&str]) -> ParseResult {
     if let ("unknown", [ms]) = (what, words) {
         s.valkey.load = LoadObservation { since: s.now.plus_ms(-parse::<i64>(ms)?), latest: None };
         return Ok(());
@@ -73,7 +73,7 @@ pub(super) fn load(s: &mut Snapshot, what: &str, words: &[&str]) -> Done {
 }
 
 /// Changes the measured slot sizes. By default, all slots on a node have the same size.
-pub(super) fn sizes(s: &mut Snapshot, what: &str, words: &[&str]) -> Done {
+pub(super) fn sizes(s: &mut Snapshot, what: &str, words: &[&str]) -> ParseResult {
     let sizes = Arc::make_mut(&mut s.valkey.sizes.latest);
     match (what, words) {
         ("bytes", _) => sizes.bytes = changed(&sizes.bytes, words)?,
@@ -109,7 +109,7 @@ fn slots(text: &str) -> Result<Slots, String> {
 }
 
 /// Sets `status.balance`.
-pub(super) fn layout(s: &mut Snapshot, purpose: &str, words: &[&str]) -> Done {
+pub(super) fn layout(s: &mut Snapshot, purpose: &str, words: &[&str]) -> ParseResult {
     let purpose = match purpose {
         "Load" => LayoutPurpose::Load,
         "Scaling" => LayoutPurpose::Scaling,

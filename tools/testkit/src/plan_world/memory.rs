@@ -11,13 +11,13 @@ use valkey_cluster_core::model::{
 };
 
 use super::base::{NOW, ip, node_id, pod_name};
-use super::words::{Done, parse, place};
+use super::words::{ParseResult, parse, place};
 
 /// Applies a `past` line to the observation history: `lost`, `refused w1 [<ms ago>]`, `home 1-0 w2`,
 /// `headless <ms ago>`, `flight <id> <ms ago> [<first ms ago>]`, `silent 1-0 <ms ago>`,
 /// `name <pod> <ms ago>`, `sync <bytes> <ms>`, `stalled 0-0 1-0`, `deposed 1-0`, `behind 1-1`,
 /// `failures 1-0 <count> <ms ago>`, `guard 1-0 <state>`, `unacknowledged 1-0`.
-pub(super) fn past(s: &mut Snapshot, words: &[&str]) -> Done {
+pub(super) fn past(s: &mut Snapshot, words: &[&str]) -> ParseResult {
     let ago = |text: &str| Ok::<_, String>(Moment(NOW - parse::<i64>(text)?));
     match words {
         ["lost"] => s.history = ObservationHistory::default(),

@@ -8,12 +8,12 @@ use valkey_cluster_core::model::{
 use valkey_cluster_core::resources::tls::secret as files;
 
 use super::accounts::node_users;
-use super::base::{acquaint, node_id};
+use super::base::{node_id, rebuild_peer_lists};
 use super::host_names::refers;
 use super::modules::load_modules;
-use super::words::{Done, pair, parse, place};
+use super::words::{ParseResult, pair, parse, place};
 
-pub(super) fn silence(text: &str) -> Result<ProbeFailure, String> {
+pub(super) fn parse_probe_failure(text: &str) -> Result<ProbeFailure, String> {
     Ok(match text {
         "Refused" => ProbeFailure::Refused,
         "Timeout" => ProbeFailure::Timeout,
@@ -25,14 +25,14 @@ pub(super) fn silence(text: &str) -> Result<ProbeFailure, String> {
     })
 }
 
-pub(super) fn node(s: &mut Snapshot, uid: &PodUid, word: &str) -> Done {
+pub(super) fn node(s: &mut Snapshot, uid: &PodUid, word: &str) -> ParseResult {
     let (key, value) = pair(word);
     if key == "silent" {
-        s.valkey.nodes.insert(uid.clone(), Observed::Unreachable(silence(value)?));
+        s.valkey.nodes.insert(uid.clone(), Observed::Unreachable(parse_probe_failure(value)?));
         return Ok(());
     }
     if key == "known" {
-        acquaint(s);
+        rebuild_peer_lists(s);
         return Ok(());
     }
     if key == "refers" {
@@ -135,7 +135,7 @@ pub(super) fn node(s: &mut Snapshot, uid: &PodUid, word: &str) -> Done {
 }
 
 /// Parses `allkeys`, or `volatile:<percentage of keys with a TTL>`.
-fn policy(memory: &mut Memory, value: &str) -> Done {
+fn policy(memory: &mut Memory, value: &str) -> ParseResult {
     if let Some(share) = value.strip_prefix("volatile:") {
         (memory.is_volatile, memory.expiring_percent) = (true, parse(share)?);
     }
@@ -150,7 +150,7 @@ fn parse_migration_peer(value: &str) -> Result<(NodeId, Slots), String> {
     Ok((node_id(shard, index), parts.next().unwrap_or_default().replace(',', " ").parse()?))
 }
 
-pub(super) fn link(n: &mut NodeReport, value: &str) -> Done {
+pub(super) fn link(n: &mut NodeReport, value: &str) -> ParseResult {
     let Role::Replica { link, .. } = &mut n.role else { return Err("it is no replica".to_owned()) };
     *link = match value {
         "up" => ReplicationLink { up: true, syncing: false, ..*link },
@@ -162,7 +162,7 @@ pub(super) fn link(n: &mut NodeReport, value: &str) -> Done {
 }
 
 /// Sets whether clients, replication and the cluster bus use TLS; with `half` the bus does not.
-pub(super) fn set_tls_mode(n: &mut NodeReport, what: &str) -> Done {
+pub(super) fn set_tls_mode(n: &mut NodeReport, what: &str) -> ParseResult {
     let mode = match what {
         "plain" => TlsMode::Plain,
         "tls" | "half" => TlsMode::Tls,

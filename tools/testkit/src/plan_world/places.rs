@@ -3,9 +3,9 @@
 use valkey_cluster_core::model::{HandOverRequest, Snapshot, SpreadMode, Zone};
 
 use super::base::pod_name;
-use super::words::{Done, pair, place};
+use super::words::{ParseResult, pair, place};
 
-pub(super) fn request(s: &mut Snapshot, wanted: &str, words: &[&str]) -> Done {
+pub(super) fn request(s: &mut Snapshot, wanted: &str, words: &[&str]) -> ParseResult {
     let mut request = HandOverRequest { wanted: wanted.to_owned(), from: None, done: false };
     for word in words {
         match pair(word) {
@@ -18,7 +18,7 @@ pub(super) fn request(s: &mut Snapshot, wanted: &str, words: &[&str]) -> Done {
     Ok(())
 }
 
-pub(super) fn spread(s: &mut Snapshot, word: &str) -> Done {
+pub(super) fn spread(s: &mut Snapshot, word: &str) -> ParseResult {
     let (key, value) = pair(word);
     let scheduling = &mut s.desired.template.scheduling;
     if key == "pinned" {

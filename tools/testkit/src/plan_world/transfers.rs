@@ -15,10 +15,10 @@ use valkey_cluster_core::model::{
 };
 use valkey_cluster_core::plan::plan;
 
-use super::base::acquaint;
-use super::words::{Done, pair, parse};
+use super::base::rebuild_peer_lists;
+use super::words::{ParseResult, pair, parse};
 
-pub(super) fn line(s: &mut Snapshot, words: &[&str]) -> Done {
+pub(super) fn line(s: &mut Snapshot, words: &[&str]) -> ParseResult {
     match words {
         ["backup", "off"] => s.desired.backup = None,
         ["backup", "new-keys"] => s.secrets.backup_keys_version = Some("2".to_owned()),
@@ -83,7 +83,7 @@ pub(super) fn line(s: &mut Snapshot, words: &[&str]) -> Done {
 
 /// Sets the journal Pod's report. By default it follows every primary with slots, and `words` modify
 /// that.
-fn journal(s: &mut Snapshot, words: &[&str]) -> Done {
+fn journal(s: &mut Snapshot, words: &[&str]) -> ParseResult {
     let nodes = s.valkey.nodes.values().filter_map(Observed::reported);
     let followed =
         nodes.clone().filter(|node| !node.slots().is_empty()).map(|node| node.id.clone()).collect();
@@ -139,7 +139,7 @@ fn storage(claim: &str) -> Storage {
     Storage::on_volume(claim, "default/c")
 }
 
-fn backup(s: &mut Snapshot, words: &[&str]) -> Done {
+fn backup(s: &mut Snapshot, words: &[&str]) -> ParseResult {
     let settings = s.desired.backup.get_or_insert_with(|| BackupSettings {
         storage: storage("backups"),
         schedule: None,
@@ -177,7 +177,7 @@ fn pod_of(s: &mut Snapshot, kind: TransferKind) -> &mut Option<TransferPod> {
     }
 }
 
-fn transfer(s: &mut Snapshot, kind: TransferKind, word: &str) -> Done {
+fn transfer(s: &mut Snapshot, kind: TransferKind, word: &str) -> ParseResult {
     let mut pod = pod_of(s, kind).take().ok_or("no such Pod")?;
     let import = pod.task.as_ref().and_then(|task| task.following.clone()).map(|mut findings| {
         findings.readiness.cross_slot_commands += 1;
@@ -246,7 +246,7 @@ fn success(s: &Snapshot, pod: &TransferPod) -> Result<TransferResult, String> {
     }))
 }
 
-fn execute_planned(s: &mut Snapshot, is_chosen: impl Fn(&Step) -> bool) -> Done {
+fn execute_planned(s: &mut Snapshot, is_chosen: impl Fn(&Step) -> bool) -> ParseResult {
     let mut steps = plan(s, &FailureBackoff::default()).steps;
     steps.retain(|proposal| is_chosen(&proposal.step));
     for proposal in &steps {
@@ -292,7 +292,7 @@ pub fn execute(s: &mut Snapshot, step: &Step) -> bool {
         Step::Node(NodeStep::ReassignLostSlots { on, slots }) => {
             let node = node_of(s, on);
             (node.role, node.state_ok, node.epoch) = (Role::Primary { slots: slots.clone() }, true, 99);
-            acquaint(s);
+            rebuild_peer_lists(s);
         }
         _ => return false,
     }

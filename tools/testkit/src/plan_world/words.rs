@@ -2,7 +2,7 @@
 
 use valkey_cluster_core::model::Shard;
 
-pub(super) type Done = Result<(), String>;
+pub(super) type ParseResult = Result<(), String>;
 
 /// Splits `key=value`; the value of a word without `=` is empty.
 pub(super) fn pair(word: &str) -> (&str, &str) {

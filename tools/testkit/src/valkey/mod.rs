@@ -23,14 +23,14 @@ pub const PORT: u16 = 7000;
 
 /// Returns the `valkey-server` binaries in the colon-separated `VALKEY_SERVERS` variable. Tests that
 /// need them are ignored by default, rather than passing silently without a server.
-pub fn real_programs() -> Vec<String> {
+pub fn server_binaries() -> Vec<String> {
     let list = std::env::var("VALKEY_SERVERS").expect("VALKEY_SERVERS must list valkey-server programs");
     list.split(':').map(str::to_owned).collect()
 }
 
-/// Returns the [`real_programs`], keyed by version.
-pub fn programs_by_version() -> BTreeMap<Version, String> {
-    real_programs().into_iter().map(|program| (version_of(&program), program)).collect()
+/// Returns the [`server_binaries`], keyed by version.
+pub fn binaries_by_version() -> BTreeMap<Version, String> {
+    server_binaries().into_iter().map(|program| (version_of(&program), program)).collect()
 }
 
 fn version_of(program: &str) -> Version {

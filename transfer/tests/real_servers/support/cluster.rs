@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::process::Command;
 
-use testkit::valkey::{Config, PORT, Server, Subnet, programs_by_version, start_formation};
+use testkit::valkey::{Config, PORT, Server, Subnet, binaries_by_version, start_formation};
 use valkey_cluster_core::model::transfer::{self, Order, Origin, Task, Work};
 use valkey_cluster_core::model::{ClusterKey, Slots};
 use valkey_cluster_core::resources::system_users::{
@@ -23,7 +23,7 @@ const SETTINGS: &str =
 
 /// Returns the Valkey binary for a version prefix such as "8.1".
 pub(crate) fn valkey(line: &str) -> String {
-    let mut all = programs_by_version().into_iter();
+    let mut all = binaries_by_version().into_iter();
     all.find(|(version, _)| version.to_string().starts_with(line)).expect("a binary for each version").1
 }
 

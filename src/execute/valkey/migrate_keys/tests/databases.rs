@@ -7,7 +7,7 @@
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use testkit::valkey::real_programs;
+use testkit::valkey::server_binaries;
 
 use crate::execute::valkey::tests::World;
 use crate::model::{MigrationState, NodeStep, Slots};
@@ -25,7 +25,7 @@ fn programs() -> Vec<String> {
         let output = Command::new(program).arg("--version").output().unwrap().stdout;
         !String::from_utf8(output).unwrap().contains("v=8")
     };
-    let found: Vec<String> = real_programs().into_iter().filter(is_new).collect();
+    let found: Vec<String> = server_binaries().into_iter().filter(is_new).collect();
     assert!(!found.is_empty(), "one of the programs must be 9.0 or newer");
     found
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use testkit::valkey::real_programs;
+use testkit::valkey::server_binaries;
 
 use crate::execute::valkey::tests::World;
 use crate::model::{NodeStep, Outcome, Slots};
@@ -16,7 +16,7 @@ const KEYS: u64 = 1200;
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn interrupt_ends_replica_wait_on_real_servers() {
-    for program in real_programs() {
+    for program in server_binaries() {
         let (mut w, _) = World::formed(&program, &[]).await;
         let source = FredConnector.connect(w.servers[0].addr(), &ConnectOptions::default()).await.unwrap();
         let names: Vec<String> = (0..KEYS).map(|n| format!("{{b}}{n}")).collect();

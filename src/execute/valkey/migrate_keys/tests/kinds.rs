@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use testkit::valkey::real_programs;
+use testkit::valkey::server_binaries;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
@@ -181,7 +181,7 @@ const COUNTERS: [&str; 5] = ["{b}count", "{b}script1", "{b}script2", "{b}multi1"
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn migrates_mixed_workload_on_real_servers() {
-    for program in real_programs() {
+    for program in server_binaries() {
         let (w, version) = World::formed(&program, &[]).await;
         let (sizes, is_atomic) = (sizes(), version >= SLOT_MIGRATION_SINCE);
         eprintln!("{version}: {} MB in a list, {} keys", sizes.list >> 20, sizes.keys);

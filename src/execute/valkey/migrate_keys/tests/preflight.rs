@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use testkit::valkey::real_programs;
+use testkit::valkey::server_binaries;
 
 use crate::execute::valkey::tests::World;
 use crate::model::{NodeStep, Outcome};
@@ -25,7 +25,7 @@ async fn stays_closed(w: &World, because: &str) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn unmovable_slot_stays_closed_on_real_servers() {
-    for program in real_programs() {
+    for program in server_binaries() {
         let (mut w, _) = World::formed(&program, &[]).await;
         let access = ConnectOptions::default();
         let source = FredConnector.connect(w.servers[0].addr(), &access).await.unwrap();

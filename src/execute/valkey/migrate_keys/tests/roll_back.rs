@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use futures::future::join_all;
-use testkit::valkey::real_programs;
+use testkit::valkey::server_binaries;
 
 use crate::execute::valkey::tests::World;
 use crate::model::{NodeReport, NodeStep, Outcome};
@@ -95,7 +95,7 @@ async fn use_keys(w: &World, name: usize, stops: &AtomicBool) -> u64 {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn rolls_back_busy_slot_on_real_servers() {
-    for program in real_programs() {
+    for program in server_binaries() {
         let (w, client) = half_migrated(&program).await;
         client.call(&["SET", "{b}expires", "x", "PXAT", "99999999999999"]).await;
         // An interrupted `MIGRATE` leaves a key on both nodes.
@@ -122,7 +122,7 @@ async fn rolls_back_busy_slot_on_real_servers() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn failed_rollback_keeps_keys_readable_on_real_servers() {
-    for program in real_programs() {
+    for program in server_binaries() {
         let (w, client) = half_migrated(&program).await;
         let fails = async |most_bytes, because: &str| {
             let outcome = w.executor.run(&roll_back(&w, most_bytes)).await;
@@ -171,7 +171,7 @@ async fn close_slot_on_target_replica(w: &World, target: &dyn Connection) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn fails_over_with_open_slot_on_real_servers() {
-    for program in real_programs() {
+    for program in server_binaries() {
         let (w, client) = half_migrated(&program).await;
         hand_over(&w, 0, 2).await;
         close_slot_on_target_replica(&w, client.0[1].as_ref()).await;

@@ -70,11 +70,11 @@ impl World {
     fn can_reset(&self, number: usize, primary: &Node) -> bool {
         let (process, operator, faults) =
             (&self.processes[number], &self.operators[number], &self.operator_faults);
-        let is_impaired = operator.blind
+        let is_impaired = operator.has_empty_caches
             || operator.failures_until.is_some_and(|until| self.now < until)
             || faults.refuse + faults.lose + faults.slow > 0
             || faults.stale.or(faults.stale_pods).is_some();
-        let watched = process.cut_off.as_ref().or(self.away.as_ref());
+        let watched = process.frozen_caches.as_ref().or(self.away.as_ref());
         let is_known = self.kube.by_uid(&primary.uid).is_some_and(|object| {
             watched.is_none_or(|old| {
                 old.pods.get(&object.pod.name).is_some_and(|pod| pod.phase == Phase::Running)

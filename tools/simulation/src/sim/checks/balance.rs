@@ -39,7 +39,7 @@ impl World {
     /// evict keys or reject writes. Heavily skewed runs write only as much as fits their layout, so
     /// only a slot migration can cause this.
     pub(crate) fn overfilled_shard(&self) -> Option<String> {
-        let has_data = !self.transfers.is_restore_owed;
+        let has_data = !self.transfers.is_restore_pending;
         let load = self.valkey.load.filter(|load| has_data && load.skew_percent >= LARGE_SKEW_PERCENT)?;
         self.valkey.nodes.values().filter(|node| node.leads()).find_map(|node| {
             let all = node.capacity() * load.filled_percent / 100 * u64::from(self.first_shards);
@@ -77,10 +77,10 @@ impl World {
             let elapsed = self.now - self.watch.rounds.reached_at + ROUNDING_TICKS;
             let is_early = elapsed < ticks(COOLDOWN_WINDOWS * settings.window_ms);
             if before.is_some_and(|before| before.reached_at.is_none() || is_early) {
-                self.watch.broken(self.now, "a round starts within the pause".to_owned());
+                self.watch.record_violation(self.now, "a round starts within the pause".to_owned());
             }
             if !settings.is_automatic {
-                self.watch.broken(self.now, "a round starts in the mode Report".to_owned());
+                self.watch.record_violation(self.now, "a round starts in the mode Report".to_owned());
             }
             self.watch.rounds.last_start = Some(self.now);
             self.tally.one(tally::ROUNDS);
@@ -101,9 +101,9 @@ impl World {
 
     /// Whether a rebalancing round is in progress and nothing has disturbed the cluster since it began.
     /// Repeatedly failing migrations count as a disturbance.
-    pub(crate) fn has_only_a_round(&self, plan: &Plan) -> bool {
+    pub(crate) fn is_only_rebalancing(&self, plan: &Plan) -> bool {
         let watch = &self.watch;
-        let disturbed_at = watch.rounds.disturbed_at.max(watch.upset_at).max(watch.rounds.hindered_at);
+        let disturbed_at = watch.rounds.disturbed_at.max(watch.invalidated_at).max(watch.rounds.impaired_at);
         self.is_in_round()
             && watch.rounds.last_start.is_some_and(|began| began > disturbed_at)
             && plan.blocked.iter().all(|b| b.code != BlockReason::SlotsStuck)
@@ -116,7 +116,7 @@ impl World {
         if !is_idle {
             rounds.busy_at = self.now;
         }
-        let since = rounds.busy_at.max(rounds.hindered_at).max(self.watch.upset_at);
+        let since = rounds.busy_at.max(rounds.impaired_at).max(self.watch.invalidated_at);
         let before = self.resource.status.as_ref().filter(|_| self.resource.desired.balance.is_some())?;
         (self.now - since > self.measuring_ticks() + World::period(true) && before != status)
             .then(|| format!("a settled cluster writes its status: {before:?} becomes {status:?}"))

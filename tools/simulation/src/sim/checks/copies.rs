@@ -26,14 +26,14 @@ impl World {
 
     /// Whether this Pod was evicted with no fault shortly before or since. If so, stopping it must not
     /// lose data.
-    pub(crate) fn is_evicted_in_peace(&self, uid: &PodUid) -> bool {
-        self.watch.evicted.get(uid).is_some_and(|at| at - self.watch.harmed_at > REACTION_TICKS)
+    pub(crate) fn is_cleanly_evicted(&self, uid: &PodUid) -> bool {
+        self.watch.evicted.get(uid).is_some_and(|at| at - self.watch.last_fault_at > REACTION_TICKS)
     }
 
     /// Returns the last tick at which a fault or `spec.paused` kept the operator from observing or
     /// acting.
     fn undisturbed_since(&self) -> i64 {
-        self.watch.harmed_at.max(self.watch.upset_at).max(self.watch.paused_at)
+        self.watch.last_fault_at.max(self.watch.invalidated_at).max(self.watch.paused_at)
     }
 
     /// Tracks ongoing faults, and the stale copies that the operator has had time to detect.
@@ -41,20 +41,20 @@ impl World {
         let valkey = &self.valkey;
         let is_network_healthy = valkey.cut.is_empty()
             && valkey.hidden.is_empty()
-            && valkey.dark.is_empty()
-            && valkey.one_way_cuts.is_empty();
+            && valkey.powered_off_ips.is_empty()
+            && valkey.one_way_partitions.is_empty();
         let is_impaired = !self.has_acting_leader()
             || self.operator_faults.refuse > 0
             || !is_network_healthy
             || valkey.nodes.values().any(Node::is_blocked);
         if is_impaired {
-            self.watch.harmed_at = self.now;
+            self.watch.last_fault_at = self.now;
         }
         if self.resource.desired.paused {
             self.watch.paused_at = self.now;
         }
         if is_impaired || self.resource.desired.paused || self.operator_faults.lose > 0 {
-            self.watch.rounds.hindered_at = self.now;
+            self.watch.rounds.impaired_at = self.now;
         }
         // A rebalancing round may begin while a released Pod is terminating. Forgetting its node is not
         // part of the round, so it counts as a disturbance.

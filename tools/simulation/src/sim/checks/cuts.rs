@@ -7,7 +7,7 @@ use valkey_cluster_operator::model::{NodeId, Slots};
 
 use crate::sim::clients::written_slots;
 use crate::sim::run::tally;
-use crate::sim::state::checks::CutOffWrite;
+use crate::sim::state::checks::PartitionedWrite;
 use crate::sim::state::operator::Operator;
 use crate::sim::valkey::Node;
 use crate::sim::world::World;
@@ -25,16 +25,16 @@ const LONGEST_OVERLAP_MS: i64 = 2_500;
 const SAFE_STALL_MS: i64 = 2_000;
 
 /// Ticks that a healthy operator may take to notice a change and react.
-const NOTICED: i64 = 30;
+const REACTION_TICKS: i64 = 30;
 
 impl World {
     /// Sends a client write to every partitioned primary that still accepts writes.
-    pub(crate) fn write_behind_cuts(&mut self) {
+    pub(crate) fn write_to_partitioned_primaries(&mut self) {
         if !self.clients.writing || self.valkey.cut.is_empty() {
             return;
         }
-        let is_cut_off = |n: &&Node| n.cluster == 0 && self.valkey.cut.contains(&n.worker);
-        let open = self.valkey.nodes.values().filter(is_cut_off).filter(|n| n.accepts_writes(self.now));
+        let is_partitioned = |n: &&Node| n.cluster == 0 && self.valkey.cut.contains(&n.worker);
+        let open = self.valkey.nodes.values().filter(is_partitioned).filter(|n| n.accepts_writes(self.now));
         let open =
             open.filter_map(|n| Some((n.id.clone(), written_slots().find(|slot| n.slots.contains(*slot))?)));
         let has_journal = self.wants_journal();
@@ -46,8 +46,12 @@ impl World {
             if has_journal && !node.open.contains_key(&slot) {
                 *node.data.entry(slot).or_insert(0) += 1;
             }
-            let write =
-                CutOffWrite { slot, position: node.write_history.end.clone(), at: self.now, lost_at: None };
+            let write = PartitionedWrite {
+                slot,
+                position: node.write_history.end.clone(),
+                at: self.now,
+                lost_at: None,
+            };
             self.watch.cuts.writes.insert(id, write);
             self.clients.acknowledged_writes += 1;
         }
@@ -85,12 +89,12 @@ impl World {
         let Some(armed) = self.processes.iter().find_map(|process| process.fences.get(primary)) else {
             return self.valkey.has_blocked_clients;
         };
-        let is_new_behind_cut = |(id, at): (&NodeId, &i64)| {
+        let is_new_and_partitioned = |(id, at): (&NodeId, &i64)| {
             *at >= armed.renewed_at
                 && self.valkey.nodes.get(id).is_some_and(|node| self.valkey.is_absent(node))
         };
         armed.fence.expires_after_ms.is_some()
-            && self.watch.guarantees.promoted_at.iter().any(is_new_behind_cut)
+            && self.watch.guarantees.promoted_at.iter().any(is_new_and_partitioned)
     }
 
     /// Whether a primary that the spec assumes dead is still running, and so counts towards an isolated majority.
@@ -151,10 +155,10 @@ impl World {
     }
 
     /// Returns the first violation of the network partition guarantees.
-    pub(crate) fn cut_violation(&mut self) -> Option<String> {
+    pub(crate) fn partition_violation(&mut self) -> Option<String> {
         self.unfenced_primary()
             .or_else(|| self.lasting_overlap())
-            .or_else(|| self.unreported_cut_off_writes())
+            .or_else(|| self.unreported_partition_losses())
             .or_else(|| self.needless_fence())
             .or_else(|| self.needless_outage())
     }
@@ -195,7 +199,7 @@ impl World {
 
     /// Returns an error if a primary lost writes on rejoining the cluster, and the status does not
     /// report the loss although the operator has had time to detect it.
-    fn unreported_cut_off_writes(&mut self) -> Option<String> {
+    fn unreported_partition_losses(&mut self) -> Option<String> {
         for (id, mut write) in std::mem::take(&mut self.watch.cuts.writes) {
             if write.lost_at.is_none() {
                 let Some(node) = self.valkey.nodes.get(&id) else { continue };
@@ -206,7 +210,7 @@ impl World {
                     _ if self.valkey.is_absent(node) => {}
                     Some(owner) if owner.has_written_up_to(&write.position) => continue,
                     Some(_) => {
-                        self.tally.one(tally::CUT_OFF_LOSSES);
+                        self.tally.one(tally::PARTITION_LOSSES);
                         write.lost_at = Some(self.now);
                     }
                     None => {}
@@ -220,7 +224,7 @@ impl World {
                 if self.reports_loss_of(&write) || self.could_not_see(&id, lost_at) {
                     continue;
                 }
-                if self.now - lost_at.max(self.watch.cuts.hindered_at) > NOTICED {
+                if self.now - lost_at.max(self.watch.cuts.impaired_at) > REACTION_TICKS {
                     return Some(format!(
                         "{id} has returned with lost writes to slot {}, and no loss is reported",
                         write.slot
@@ -232,7 +236,7 @@ impl World {
         None
     }
 
-    fn reports_loss_of(&self, write: &CutOffWrite) -> bool {
+    fn reports_loss_of(&self, write: &PartitionedWrite) -> bool {
         let last = self.resource.status.as_ref().and_then(|status| status.last_loss.as_ref());
         last.is_some_and(|loss| {
             let is_later = loss.time.0.as_second() >= write.at * TICK_MS / 1000;
@@ -246,7 +250,7 @@ impl World {
     fn could_not_see(&self, id: &NodeId, lost_at: i64) -> bool {
         let cuts = &self.watch.cuts;
         let has_ended =
-            !self.valkey.nodes.contains_key(id) && self.now - lost_at.max(cuts.hindered_at) <= ticks(1000);
+            !self.valkey.nodes.contains_key(id) && self.now - lost_at.max(cuts.impaired_at) <= ticks(1000);
         let is_known = |operator: &Operator| {
             let losses = &operator.history.observations.losses;
             losses.absent.contains_key(id) || !losses.found.is_empty()
@@ -261,7 +265,7 @@ impl World {
     /// Returns an error if a fence stops a primary although the operator and the network are healthy.
     fn needless_fence(&mut self) -> Option<String> {
         let (valkey, faults) = (&self.valkey, &self.operator_faults);
-        let is_whole = valkey.cut.is_empty() && valkey.hidden.is_empty() && valkey.dark.is_empty();
+        let is_whole = valkey.cut.is_empty() && valkey.hidden.is_empty() && valkey.powered_off_ips.is_empty();
         let has_faults = faults.refuse + faults.lose + faults.slow > 0
             || faults.stale.is_some()
             || faults.stale_pods.is_some();
@@ -275,9 +279,9 @@ impl World {
             || !valkey.hidden.is_empty()
             || has_busy_node
         {
-            self.watch.cuts.hindered_at = self.now;
+            self.watch.cuts.impaired_at = self.now;
         }
-        if !is_whole || is_backing_off || !valkey.one_way_cuts.is_empty() {
+        if !is_whole || is_backing_off || !valkey.one_way_partitions.is_empty() {
             self.watch.cuts.disturbed_at = self.now;
         }
         let is_safe = self.resource.desired.failover.is_safe;
@@ -288,17 +292,17 @@ impl World {
         let fenced = valkey.nodes.values().filter(is_fenced);
         self.watch.cuts.fenced_as_replica_at.extend(fenced.map(|n| (n.id.clone(), self.now)));
         let cuts = &self.watch.cuts;
-        if self.now - cuts.hindered_at.max(cuts.disturbed_at) <= 2 * NOTICED {
+        if self.now - cuts.impaired_at.max(cuts.disturbed_at) <= 2 * REACTION_TICKS {
             return None;
         }
         // With `Safe`, the failure of a replica stalls writes until the operator has recorded it.
-        let failed_at = self.watch.harmed_at.max(cuts.grace_expired_at);
+        let failed_at = self.watch.last_fault_at.max(cuts.grace_expired_at);
         if is_safe && self.now - failed_at <= ticks(SAFE_STALL_MS) {
             return None;
         }
         // A replica that is promoted with a fence rejects writes until it has a replica, or the fence is lowered.
         let is_new =
-            |n: &Node| cuts.fenced_as_replica_at.get(&n.id).is_some_and(|at| self.now - at <= NOTICED);
+            |n: &Node| cuts.fenced_as_replica_at.get(&n.id).is_some_and(|at| self.now - at <= REACTION_TICKS);
         let mut primaries = valkey.nodes.values().filter(|n| n.cluster == 0 && n.leads());
         let stopped = primaries.find(|n| n.lacks_replicas(self.now) && !is_new(n))?;
         Some(format!("the fence of {} stops its writes without a reason", stopped.id))

@@ -47,7 +47,7 @@ impl World {
             .or_else(|| self.unenforced_fence())
             .or_else(|| self.stop_without_operator());
         if let Some(why) = violation {
-            self.watch.broken(self.now, why);
+            self.watch.record_violation(self.now, why);
         }
     }
 
@@ -104,7 +104,8 @@ impl World {
             && self.resource.desired.records_in_sync_sets()
             && !self.valkey.nodes[replica].data.is_empty()
         {
-            self.watch.broken(self.now, format!("{replica} is promoted although it is not in sync"));
+            self.watch
+                .record_violation(self.now, format!("{replica} is promoted although it is not in sync"));
         }
     }
 
@@ -210,7 +211,7 @@ impl World {
         if guarantees.missing.get(&slot).is_some_and(|branch| branch.streams.contains(&position.id)) {
             let why =
                 format!("WAITAOF: confirms on {}, which lacks confirmed writes to slot {slot}", position.id);
-            self.watch.broken(self.now, why);
+            self.watch.record_violation(self.now, why);
             return false;
         }
         let before = guarantees.confirmed.get(&slot).map_or(0, |write| write.value);
@@ -226,7 +227,8 @@ impl World {
     /// only recently.
     pub(crate) fn check_confirmation_with_old_key(&mut self) {
         if self.watch.guarantees.ticks_with_key > ticks(KEY_REACTION_MS) {
-            self.watch.broken(self.now, "WAITAOF: confirms a write that needs a replaced key".to_owned());
+            self.watch
+                .record_violation(self.now, "WAITAOF: confirms a write that needs a replaced key".to_owned());
         }
     }
 
@@ -250,7 +252,7 @@ impl World {
             if is_stale || loaded.get(slot) < Some(&write.value) {
                 let why =
                     format!("WAITAOF: a refill lacks the confirmed write {} to slot {slot}", write.value);
-                return self.watch.broken(self.now, why);
+                return self.watch.record_violation(self.now, why);
             }
             write.position = None;
         }
@@ -260,7 +262,7 @@ impl World {
     pub(crate) fn check_empty_start(&mut self, slots: &Slots) {
         let refills = self.resource.desired.backup.as_ref().is_some_and(|backup| backup.refills);
         if refills && self.watch.guarantees.knew_backup {
-            self.watch.broken(
+            self.watch.record_violation(
                 self.now,
                 format!("Refill: slots {slots} start empty, although the status knew a backup"),
             );

@@ -19,14 +19,14 @@ use crate::sim::valkey::{Node, as_shown_by_server};
 use crate::sim::world::World;
 
 /// Ticks for which two nodes may claim the same slot while an election result propagates.
-const SETTLING: i64 = 30;
+const SETTLING_TICKS: i64 = 30;
 
 impl World {
     /// Checks the invariants. Called after each tick.
     pub(crate) fn check(&mut self) {
         self.watch_copies();
         if let Some(why) = self.violation() {
-            self.watch.broken(self.now, why);
+            self.watch.record_violation(self.now, why);
         }
     }
 
@@ -42,13 +42,13 @@ impl World {
             return Some(format!("{} owns slots before the latch is written", n.id));
         }
         let met = |n: &Node| {
-            let stranger = |id: &NodeId| self.watch.strangers.contains(id);
-            n.view.iter().any(|(id, e)| !e.handshake && stranger(id) != stranger(&n.id))
+            let is_foreign = |id: &NodeId| self.watch.foreign_nodes.contains(id);
+            n.view.iter().any(|(id, e)| !e.handshake && is_foreign(id) != is_foreign(&n.id))
         };
         if let Some(n) = self.valkey.nodes.values().find(|n| met(n)) {
             return Some(format!("{} has met a node of another cluster", n.id));
         }
-        if let Some(why) = self.mistrust() {
+        if let Some(why) = self.untrusted_certificate() {
             return Some(why);
         }
         if let Some(why) = self.locked_out() {
@@ -59,10 +59,12 @@ impl World {
         {
             return Some(why);
         }
-        if let Some(why) = self.lies().or_else(|| self.stale_primary()).or_else(|| self.stalled_slot()) {
+        if let Some(why) =
+            self.false_readiness().or_else(|| self.stale_primary()).or_else(|| self.stalled_slot())
+        {
             return Some(why);
         }
-        if self.resource.whole { self.owners().or_else(|| self.cut_violation()) } else { None }
+        if self.resource.whole { self.owners().or_else(|| self.partition_violation()) } else { None }
     }
 
     fn low_timeout(&mut self) -> Option<String> {
@@ -73,19 +75,19 @@ impl World {
         let newcomer = |n: &Node| n.of.is_none() && n.slots.is_empty() && n.data.is_empty();
         let away = |w: &WorkerName| self.valkey.cut.contains(w) || self.valkey.hidden.contains(w);
         let out_of_reach =
-            |n: &Node| away(&n.worker) || n.is_blocked() || self.now - self.valkey.healed_at < SETTLING;
+            |n: &Node| away(&n.worker) || n.is_blocked() || self.now - self.valkey.healed_at < SETTLING_TICKS;
         let harmless = |n: &Node| self.resource.whole && (newcomer(n) || out_of_reach(n));
-        let hasty = |n: &&Node| low.contains(&n.timeout_ms()) && !n.view.is_empty();
-        let found = self.ours().find(|n| hasty(n) && !harmless(n));
+        let has_low_timeout = |n: &&Node| low.contains(&n.timeout_ms()) && !n.view.is_empty();
+        let found = self.ours().find(|n| has_low_timeout(n) && !harmless(n));
         let found = found.map(|n| (n.id.clone(), n.timeout_ms(), n.slots.is_empty() && self.resource.whole));
-        let Some((id, timeout, passes)) = found else {
-            self.watch.hasty_since = None;
+        let Some((id, timeout, is_tolerated)) = found else {
+            self.watch.low_timeout_since = None;
             return None;
         };
-        let since = *self.watch.hasty_since.get_or_insert(self.now);
+        let since = *self.watch.low_timeout_since.get_or_insert(self.now);
         // A pass with a stale snapshot can also briefly lower the timeout on a slot owner.
-        let passes = passes || self.now - self.watch.upset_at <= SETTLING;
-        if passes && self.now - since <= SETTLING {
+        let is_tolerated = is_tolerated || self.now - self.watch.invalidated_at <= SETTLING_TICKS;
+        if is_tolerated && self.now - since <= SETTLING_TICKS {
             return None;
         }
         (keys && !low.contains(&i64::from(self.current_spec().node_timeout_ms())))
@@ -128,7 +130,7 @@ impl World {
         let since = *self.watch.overlap_since.get_or_insert(now);
         if !settling {
             self.watch.overlap_since = None;
-        } else if now - since > SETTLING {
+        } else if now - since > SETTLING_TICKS {
             return twice.map(|id| format!("{id} claims slots that another node owns, for 3 s"));
         }
         None
@@ -137,9 +139,9 @@ impl World {
     /// Returns an error if deleting this member would concentrate a shard's copies on one worker,
     /// although another worker has had capacity since before the newest copy was created. That means
     /// the operator either misplaced a copy or chose the wrong member to remove.
-    pub(crate) fn crowds(&self, shard: Shard, going: &PodName) -> Option<String> {
+    pub(crate) fn poor_spread_after_deletion(&self, shard: Shard, leaving: &PodName) -> Option<String> {
         let places = |copies: &[&PodObject]| copies.iter().filter_map(|o| o.pod.worker.clone()).collect();
-        let after = self.copies(shard, Some(going));
+        let after = self.copies(shard, Some(leaving));
         let (before, left): (BTreeSet<WorkerName>, BTreeSet<WorkerName>) =
             (places(&self.copies(shard, None)), places(&after));
         let last = after.iter().map(|o| o.pod.created.0 / TICK_MS).max()?;
@@ -153,7 +155,7 @@ impl World {
             || before.len() < 2
             || zones
             || elsewhere
-            || self.watch.upset_at.max(self.valkey.healed_at) >= last
+            || self.watch.invalidated_at.max(self.valkey.healed_at) >= last
         {
             return None;
         }
@@ -163,7 +165,7 @@ impl World {
         let free = self.kube.workers.values().find(was_free)?;
         let names: Vec<_> = after.iter().map(|o| o.pod.name.as_str()).collect();
         Some(format!(
-            "deleting {going} leaves {} on one worker, and {} was free",
+            "deleting {leaving} leaves {} on one worker, and {} was free",
             names.join(" and "),
             free.worker.name
         ))
@@ -178,8 +180,8 @@ impl World {
     }
 
     /// Returns the first difference between the cluster and its spec. There must be none once the plan
-    /// is quiet. `going` tolerates terminating Pods and a rebalancing round in progress.
-    pub(crate) fn unfinished(&self, plan: &Plan, going: bool) -> Option<String> {
+    /// is quiet. `leaving` tolerates terminating Pods and a rebalancing round in progress.
+    pub(crate) fn unfinished(&self, plan: &Plan, leaving: bool) -> Option<String> {
         let desired = &self.resource.desired;
         if let Some((slot, known, best)) = self.clients.unreadable(&self.valkey) {
             return Some(format!("slot {slot}: {known} was acknowledged, its owner has {best}"));
@@ -187,10 +189,10 @@ impl World {
         if !self.resource.whole {
             return Some("the formation was never seen complete".to_owned());
         }
-        if let Some(why) = self.wrong_certificates(going) {
+        if let Some(why) = self.wrong_certificates(leaving) {
             return Some(why);
         }
-        let leaves = |n: &Node| going && self.kube.by_uid(&n.uid).is_none_or(PodObject::is_leaving);
+        let leaves = |n: &Node| leaving && self.kube.by_uid(&n.uid).is_none_or(PodObject::is_leaving);
         if let Some(why) = self.unequal_copy(leaves) {
             return Some(why);
         }
@@ -200,11 +202,11 @@ impl World {
             return Some(format!("slots {} have no owner", Slots::all().minus(&owned)));
         }
         for shard in (0..desired.shards).map(Shard) {
-            if let Some(why) = self.shard_unfinished(shard, going) {
+            if let Some(why) = self.shard_unfinished(shard, leaving) {
                 return Some(why);
             }
         }
-        let mut pods = self.kube.pods.values().filter(|o| !(going && o.is_leaving()));
+        let mut pods = self.kube.pods.values().filter(|o| !(leaving && o.is_leaving()));
         if let Some(o) = pods.find(|o| !desired.wants(o.pod.shard)) {
             return Some(format!("{} is of a shard that is not wanted", o.pod.name));
         }
@@ -212,7 +214,7 @@ impl World {
         for node in self.ours().filter(|n| !leaves(n)) {
             let listed: BTreeSet<NodeId> = node.view.keys().cloned().chain([node.id.clone()]).collect();
             let unknown = ids.iter().any(|id| !listed.contains(id));
-            if unknown || (listed != ids && !going) {
+            if unknown || (listed != ids && !leaving) {
                 return Some(format!("{} lists {listed:?} and the cluster has {ids:?}", node.id));
             }
             if node.timeout_ms() != timeout_ms {
@@ -224,7 +226,7 @@ impl World {
             if let Some(why) = self.wrong_statistics(node) {
                 return Some(why);
             }
-            let may_move = going && self.is_in_round();
+            let may_move = leaving && self.is_in_round();
             if !node.open.is_empty() && !may_move {
                 return Some(format!("{} has slots half way", node.id));
             }
@@ -237,7 +239,7 @@ impl World {
         }
         let members: Vec<&Node> = self.ours().collect();
         if let Some(why) =
-            self.wrong_address(&members).or_else(|| self.unfinished_rollout()).filter(|_| !going)
+            self.wrong_address(&members).or_else(|| self.unfinished_rollout()).filter(|_| !leaving)
         {
             return Some(why);
         }
@@ -247,8 +249,8 @@ impl World {
         let stays_ready = |b: &Blocked| {
             self.is_retry_in_round(b) || b.failure.as_ref().is_some_and(|failure| failure.is_for_address)
         };
-        let passes = |b: &Blocked| self.expected(b.code) || (going && stays_ready(b));
-        if let Some(b) = plan.blocked.iter().find(|b| !passes(b)) {
+        let is_tolerated = |b: &Blocked| self.expected(b.code) || (leaving && stays_ready(b));
+        if let Some(b) = plan.blocked.iter().find(|b| !is_tolerated(b)) {
             return Some(format!("still blocked: {}", b.message));
         }
         let unready = self.resource.status.as_ref().filter(|s| plan.blocked.is_empty() && !says_ready(s));
@@ -275,7 +277,7 @@ impl World {
     /// Returns a setting whose value differs from the spec, or from the default if the spec omits it.
     /// Spec values that the server rejects are ignored.
     fn unsettled<'a>(&self, node: &'a Node) -> Option<(&'a String, &'a String)> {
-        let (first, config) = (self.first_config(), &self.resource.desired.config);
+        let (first, config) = (self.initial_config(), &self.resource.desired.config);
         let wanted =
             |key: &String| config.get(key).map(|v| as_shown_by_server(v)).or_else(|| first.get(key).cloned());
         let free = ["maxmemory", "maxmemory-policy", "timeout", SERVE_STALE_DATA, MIN_REPLICAS, MAX_LAG];
@@ -325,9 +327,9 @@ impl World {
         }
     }
 
-    fn shard_unfinished(&self, shard: Shard, going: bool) -> Option<String> {
+    fn shard_unfinished(&self, shard: Shard, leaving: bool) -> Option<String> {
         let desired = &self.resource.desired;
-        let stays = |o: &&PodObject| o.pod.shard == shard && !(going && o.is_leaving());
+        let stays = |o: &&PodObject| o.pod.shard == shard && !(leaving && o.is_leaving());
         let pods: Vec<_> = self.kube.pods.values().filter(stays).collect();
         if pods.len() != desired.copies() {
             return Some(format!("shard {shard} has {} Pods instead of {}", pods.len(), desired.copies()));
@@ -344,7 +346,7 @@ impl World {
         }
         let nodes = pods.iter().filter_map(|o| self.process(&o.pod.name));
         let owned = nodes.fold(Slots::none(), |all, n| all.or(&n.slots));
-        if let Some(why) = self.wrong_slots(shard, &owned).filter(|_| !(going && self.is_in_round())) {
+        if let Some(why) = self.wrong_slots(shard, &owned).filter(|_| !(leaving && self.is_in_round())) {
             return Some(why);
         }
         if let Some(o) = pods.iter().find(|o| {

@@ -11,7 +11,7 @@ use valkey_cluster_operator::model::{DataLayout, NodeId, Phase, PodName, PodUid,
 use valkey_cluster_operator::plan::members::prestart::MAX_PRESTARTED;
 
 use crate::sim::kubernetes::PodObject;
-use crate::sim::state::checks::{Acting, Flight};
+use crate::sim::state::checks::{Acting, InFlightFailover};
 use crate::sim::ticks;
 use crate::sim::valkey::Node;
 use crate::sim::world::World;
@@ -27,8 +27,10 @@ impl World {
     /// Every impaired shard counts against the budget, whatever the cause. The check is skipped if this
     /// shard was already impaired, or if the operator cannot reach all its copies. During a drain,
     /// shards that are only waiting for capacity do not count.
-    pub(crate) fn disrupts(&mut self, shard: Shard) {
-        let Some(Acting { sees_now: true, why, .. }) = self.watch.turns.acting else { return };
+    pub(crate) fn check_disruption(&mut self, shard: Shard) {
+        let Some(Acting { has_current_snapshot: true, why, .. }) = self.watch.operations.acting else {
+            return;
+        };
         let planned = matches!(why, Reason::Upgrade | Reason::Evacuate | Reason::Placement);
         if !planned || self.impaired(shard) || self.is_partly_hidden(shard) {
             return;
@@ -36,50 +38,55 @@ impl World {
         let served = self.resource.served.iter().copied().filter(|s| self.resource.desired.wants(*s));
         let excused = |s: Shard| {
             let waits = why == Reason::Evacuate && self.waits_for_room(s);
-            waits || self.is_claimed_twice(s) || self.has_given_all(s)
+            waits || self.is_claimed_twice(s) || self.has_migrated_all_slots(s)
         };
-        let spends = |s: &Shard| self.impaired(*s) && !excused(*s);
-        let others: BTreeSet<Shard> = served.filter(spends).collect();
+        let uses_budget = |s: &Shard| self.impaired(*s) && !excused(*s);
+        let others: BTreeSet<Shard> = served.filter(uses_budget).collect();
         let most = usize::from(self.resource.desired.max_disrupted_shards);
         if others.len() >= most && !self.keys_are_dropped() {
             let why = format!("shard {shard} is disrupted ({why:?}) beside {others:?}, and {most} may be");
-            self.watch.broken(self.now, why);
+            self.watch.record_violation(self.now, why);
         }
     }
 
     /// Checks that a Pod is prestarted only while no shard lacks a member, and within the limit on
     /// surge Pods.
-    pub(crate) fn prestarts(&mut self, name: &PodName) {
-        let Some(Acting { sees_now: true, .. }) = self.watch.turns.acting else { return };
+    pub(crate) fn check_prestart(&mut self, name: &PodName) {
+        let Some(Acting { has_current_snapshot: true, .. }) = self.watch.operations.acting else { return };
         let desired = &self.resource.desired;
         let waiting = self.kube.pods.values().filter(|o| self.is_prestarted(o)).count();
         let replacing = desired.shards().filter(|s| self.remaining(*s) > desired.copies()).count();
-        let why = if let Some(shard) = desired.shards().find(|s| self.staying(*s).len() < desired.copies()) {
+        let why = if let Some(shard) =
+            desired.shards().find(|s| self.active_members(*s).len() < desired.copies())
+        {
             format!("{name} is prestarted while shard {shard} lacks a member")
         } else if waiting + replacing >= usize::from(desired.max_disrupted_shards) + MAX_PRESTARTED {
             format!("{name} is prestarted beside {waiting} others and {replacing} replacements")
         } else {
             return;
         };
-        self.watch.broken(self.now, why);
+        self.watch.record_violation(self.now, why);
     }
 
     /// Checks that a prestarted Pod joins only as the single replacement of its shard, and within
     /// the disruption budget.
-    pub(crate) fn joins(&mut self, name: &PodName) {
-        let Some(Acting { sees_now: true, why, .. }) = self.watch.turns.acting else { return };
+    pub(crate) fn check_join(&mut self, name: &PodName) {
+        let Some(Acting { has_current_snapshot: true, why, .. }) = self.watch.operations.acting else {
+            return;
+        };
         let Some(shard) = self.kube.pods.get(name).filter(|o| self.is_prestarted(o)).map(|o| o.pod.shard)
         else {
             return;
         };
         // Skip members that the operator cannot reach, since a repair has already replaced them.
-        let is_heard = |n: &&Node| !n.is_blocked() && self.heard(n.ip).is_some_and(|other| other.id == n.id);
-        let heard = self.staying(shard).into_iter().flatten().filter(is_heard);
+        let is_heard =
+            |n: &&Node| !n.is_blocked() && self.reachable_node(n.ip).is_some_and(|other| other.id == n.id);
+        let heard = self.active_members(shard).into_iter().flatten().filter(is_heard);
         let is_second = heard.filter(|n| !is_retired(n)).count() > self.resource.desired.copies();
         if why != Reason::Upgrade || is_second {
-            self.watch.broken(self.now, format!("{name} joins before its turn ({why:?})"));
+            self.watch.record_violation(self.now, format!("{name} joins before its turn ({why:?})"));
         }
-        self.disrupts(shard);
+        self.check_disruption(shard);
     }
 
     /// Whether the Pod was created ahead of its turn, is not terminating, and does not have replication
@@ -95,14 +102,14 @@ impl World {
 
     /// Counts the active members that are not retired.
     fn remaining(&self, shard: Shard) -> usize {
-        self.staying(shard).into_iter().filter(|n| !n.is_some_and(is_retired)).count()
+        self.active_members(shard).into_iter().filter(|n| !n.is_some_and(is_retired)).count()
     }
 
     /// Whether the shard has no active primary, too few in-sync replicas, or the wrong number of active
     /// members.
     fn impaired(&self, shard: Shard) -> bool {
         let desired = &self.resource.desired;
-        let led = self.staying(shard).into_iter().flatten().any(Node::leads);
+        let led = self.active_members(shard).into_iter().flatten().any(Node::leads);
         let synced = self.in_sync(shard, None);
         let synced = synced.iter().filter(|id| !self.valkey.nodes[*id].retiring()).count();
         !led || synced < usize::from(desired.replicas) || self.remaining(shard) != desired.copies()
@@ -117,7 +124,7 @@ impl World {
 
     /// Whether all of the shard's slots have moved to other shards. The status only reflects this after
     /// the next pass.
-    fn has_given_all(&self, shard: Shard) -> bool {
+    fn has_migrated_all_slots(&self, shard: Shard) -> bool {
         let pods = self.kube.pods.values();
         let leading =
             pods.filter(|o| self.process(&o.pod.name).is_some_and(Node::leads)).map(|o| o.pod.shard);
@@ -132,7 +139,7 @@ impl World {
 
     /// Returns the node of each active member, meaning neither stopping nor prestarted. The entry is
     /// `None` if the server has not started.
-    fn staying(&self, shard: Shard) -> Vec<Option<&Node>> {
+    fn active_members(&self, shard: Shard) -> Vec<Option<&Node>> {
         let pods = self.kube.pods.values().filter(|o| o.pod.shard == shard && !o.is_leaving());
         let stays = pods.filter(|o| !matches!(o.pod.phase, Phase::Finished { .. }) && !self.is_prestarted(o));
         stays.map(|o| self.process(&o.pod.name)).collect()
@@ -142,7 +149,7 @@ impl World {
     fn waits_for_room(&self, shard: Shard) -> bool {
         let desired = &self.resource.desired;
         let pods = self.kube.pods.values().filter(|o| o.pod.shard == shard && !o.is_leaving());
-        self.staying(shard).len() == desired.copies() + 1
+        self.active_members(shard).len() == desired.copies() + 1
             && self.in_sync(shard, None).len() >= usize::from(desired.replicas)
             && pods.into_iter().any(|o| o.pod.is_unschedulable())
     }
@@ -158,24 +165,24 @@ impl World {
     /// elections compete for votes. Automatic and forced failovers do not count, nor do planned
     /// failovers by another operator, which this operator cannot know about.
     pub(crate) fn begins_hand_over(&mut self, shard: Shard, granted: bool) {
-        let Some(Acting { operator, .. }) = self.watch.turns.acting else { return };
+        let Some(Acting { operator, .. }) = self.watch.operations.acting else { return };
         let now = self.now;
-        let flights = &mut self.watch.turns.flights;
-        flights.retain(|f| f.until > now);
-        let other = flights.iter().find(|f| f.operator == operator).map(|f| f.shard);
+        let failovers = &mut self.watch.operations.failovers;
+        failovers.retain(|f| f.until > now);
+        let other = failovers.iter().find(|f| f.operator == operator).map(|f| f.shard);
         // A planned failover that gets no majority pauses writes until it times out.
         let until = now + if granted { 1 } else { ticks(MANUAL_FAILOVER_TIMEOUT_MS.into()) };
-        flights.push(Flight { operator, shard, until });
+        failovers.push(InFlightFailover { operator, shard, until });
         if let Some(other) = other {
             let why = format!("shard {shard} hands over while the hand-over of shard {other} is under way");
-            self.watch.broken(now, why);
+            self.watch.record_violation(now, why);
         }
     }
 
     /// Checks that a primary has only one retired replica at a time. Unreachable replicas are exempt,
     /// because their state is unknown and they do not count as in-sync copies.
-    pub(crate) fn retires(&mut self, id: &NodeId) {
-        let Some(Acting { sees_now: true, .. }) = self.watch.turns.acting else { return };
+    pub(crate) fn check_retirement(&mut self, id: &NodeId) {
+        let Some(Acting { has_current_snapshot: true, .. }) = self.watch.operations.acting else { return };
         let Some(shard) =
             self.kube.pods.values().find(|o| o.process.as_ref() == Some(id)).map(|o| o.pod.shard)
         else {
@@ -188,24 +195,24 @@ impl World {
                 && !n.is_marked_stale()
                 && n.of == *of
                 && n.slots.is_empty()
-                && self.heard(n.ip).is_some_and(|other| other.id == n.id)
+                && self.reachable_node(n.ip).is_some_and(|other| other.id == n.id)
         };
-        if let Some(other) = self.staying(shard).into_iter().flatten().find(leaves) {
+        if let Some(other) = self.active_members(shard).into_iter().flatten().find(leaves) {
             let why = format!("{id} of shard {shard} is retired while {} is on its way out", other.id);
-            self.watch.broken(self.now, why);
+            self.watch.record_violation(self.now, why);
         }
     }
 
     /// Checks that a pass deletes at most one retired replica per shard. Stale replicas do not count.
-    pub(crate) fn removes(&mut self, uid: &PodUid, shard: Shard) {
-        let Some(Acting { operator, .. }) = self.watch.turns.acting else { return };
+    pub(crate) fn check_single_removal(&mut self, uid: &PodUid, shard: Shard) {
+        let Some(Acting { operator, .. }) = self.watch.operations.acting else { return };
         if self.valkey.nodes.values().any(|n| n.uid == *uid && n.is_marked_stale()) {
             return;
         }
         let this = (self.now, operator, shard);
-        if self.watch.turns.removed.replace(this) == Some(this) {
+        if self.watch.operations.removed.replace(this) == Some(this) {
             let why = format!("{uid} is the second copy of shard {shard} that is removed at one moment");
-            self.watch.broken(self.now, why);
+            self.watch.record_violation(self.now, why);
         }
     }
 }

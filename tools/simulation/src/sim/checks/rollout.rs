@@ -30,7 +30,10 @@ impl World {
             && updated >= usize::from(limit)
             && !has_image(shard).contains(&true)
         {
-            self.watch.broken(self.now, format!("shard {shard} gets {image} beyond the canary of {limit}"));
+            self.watch.record_violation(
+                self.now,
+                format!("shard {shard} gets {image} beyond the canary of {limit}"),
+            );
         }
     }
 

@@ -27,13 +27,13 @@ impl World {
         if self.transfers.request.is_some()
             && self.transfers.folders.values().all(|folder| folder.data.is_empty())
         {
-            self.watch.broken(self.now, "a stalled migration has held back a backup".to_owned());
+            self.watch.record_violation(self.now, "a stalled migration has held back a backup".to_owned());
         }
         let revision = Self::revision(&self.resource.desired);
         // The operator does not upgrade a shard that it is removing.
         let stays = |shard| self.resource.desired.wants(shard);
         if self.kube.pods.values().any(|object| stays(object.pod.shard) && object.pod.revision != revision) {
-            self.watch.broken(self.now, "a stalled migration has held back an upgrade".to_owned());
+            self.watch.record_violation(self.now, "a stalled migration has held back an upgrade".to_owned());
         }
     }
 }

@@ -9,40 +9,40 @@ use valkey_cluster_operator::model::{BlockReason, Blocked, Snapshot, SpecSource}
 use valkey_cluster_operator::report::types::Report;
 use valkey_cluster_operator::report::{can_write_status, recorded_state, report};
 
-use crate::sim::operator::{ASKED_AGAIN, Pass};
+use crate::sim::operator::{EXPENSIVE_CHECK_INTERVAL, Pass};
 use crate::sim::run::tally;
-use crate::sim::state::checks::About;
+use crate::sim::state::checks::BlockedStepKey;
 use crate::sim::ticks;
 use crate::sim::world::World;
 
 /// Ticks for which a transiently blocked step may go unreported.
-const CURED: i64 = 900;
+const MAX_UNREPORTED_TICKS: i64 = 900;
 
 /// Ticks for which the status may still say Ready while the cluster is degraded. Longer than the
 /// interval between passes.
-const STALE: i64 = 30;
+const MAX_FALSE_READY_TICKS: i64 = 30;
 
 /// Ticks between two checks for an outdated Ready condition.
-const LOOKED_AT: i64 = 5;
+const READY_CHECK_TICKS: i64 = 5;
 
 /// Ticks within which every wait must end or be reported, not counting data transfer time and the grace
 /// period.
-const NAMED: i64 = 2000;
+const MAX_WAIT_TICKS: i64 = 2000;
 
 /// The slowest acceptable data transfer, in bytes per second.
 const SLOWEST_COPY: u64 = 2_000_000;
 
 /// Maximum number of problems that the `Degraded` condition lists, most severe first.
-const SHOWN: usize = 3;
+const MAX_LISTED_PROBLEMS: usize = 3;
 
 impl World {
     /// Writes a pass's status, as the real operator does, and checks it.
-    pub(crate) fn publish(&mut self, snapshot: &Snapshot, pass: &Pass, sees_now: bool) {
+    pub(crate) fn publish(&mut self, snapshot: &Snapshot, pass: &Pass, has_current_snapshot: bool) {
         let done = &pass.results;
         let Report { status, events, problems, refusal_remedies, .. } =
             report(snapshot, &pass.plan, done, self.resource.status.as_ref());
         self.summarise_events(&events);
-        let is_full = problems.len() >= SHOWN;
+        let is_full = problems.len() >= MAX_LISTED_PROBLEMS;
         let was = self.resource.status.as_ref().is_some_and(says_ready);
         let is_idle = pass.fresh && pass.plan.quiet() && pass.plan.blocked.is_empty();
         let needless = self.needless_write(&status, is_idle);
@@ -59,18 +59,22 @@ impl World {
             }
         }
         let missing =
-            self.unreported(&status, pass, is_full).or_else(|| self.waits_unnamed(&status, snapshot));
+            self.unreported(&status, pass, is_full).or_else(|| self.unreported_wait(&status, snapshot));
         // Checking the whole world is expensive, so do it only periodically and on a transition to
         // Ready.
-        let asked = !was || self.tally.of(tally::PASSES).is_multiple_of(ASKED_AGAIN);
-        let honest = if asked && sees_now && says_ready(&status) { self.not_ready(pass) } else { None };
-        let shaken = (!says_ready(&status) && self.has_only_a_round(&pass.plan)).then(|| {
+        let asked = !was || self.tally.of(tally::PASSES).is_multiple_of(EXPENSIVE_CHECK_INTERVAL);
+        let wrongly_ready =
+            if asked && has_current_snapshot && says_ready(&status) { self.not_ready(pass) } else { None };
+        let wrongly_unready = (!says_ready(&status) && self.is_only_rebalancing(&pass.plan)).then(|| {
             format!("only a round is under way, and the status says {}: {}", status.reason, status.message)
         });
-        if let Some(why) =
-            missing.or(honest).or(shaken).or(needless).or_else(|| Self::unreported_loss(pass, &events))
+        if let Some(why) = missing
+            .or(wrongly_ready)
+            .or(wrongly_unready)
+            .or(needless)
+            .or_else(|| Self::unreported_loss(pass, &events))
         {
-            self.watch.broken(self.now, why);
+            self.watch.record_violation(self.now, why);
         }
     }
 
@@ -110,7 +114,7 @@ impl World {
         let silent: Vec<&Blocked> =
             pass.plan.blocked.iter().filter(|b| !is_full && !is_quoted(status, b)).collect();
         if let Some(b) =
-            silent.iter().find(|b| (ready && !self.is_retry_in_round(b)) || !cures_itself(b.code))
+            silent.iter().find(|b| (ready && !self.is_retry_in_round(b)) || !is_transient(b.code))
         {
             return Some(format!("{:?} is refused, and the status does not say so: {}", b.code, b.message));
         }
@@ -124,15 +128,19 @@ impl World {
         // Another problem explains why these steps wait.
         let silent = if degraded { Vec::new() } else { silent };
         let before = std::mem::take(&mut self.watch.unreported.refused);
-        let since = |about: &About| before.get(about).copied().unwrap_or(now);
+        let since = |about: &BlockedStepKey| before.get(about).copied().unwrap_or(now);
         self.watch.unreported.refused = silent.iter().map(about).map(|a| (a.clone(), since(&a))).collect();
-        let (about, _) = self.watch.unreported.refused.iter().find(|(_, since)| now - **since > CURED)?;
-        Some(format!("{about:?} is refused for {} s, and the status says nothing of it", CURED / 10))
+        let (about, _) =
+            self.watch.unreported.refused.iter().find(|(_, since)| now - **since > MAX_UNREPORTED_TICKS)?;
+        Some(format!(
+            "{about:?} is refused for {} s, and the status says nothing of it",
+            MAX_UNREPORTED_TICKS / 10
+        ))
     }
 
     /// Returns an error if the status message and the Pods have not changed for longer than any stage
     /// may take, yet no problem is reported.
-    fn waits_unnamed(&mut self, status: &ValkeyClusterStatus, snapshot: &Snapshot) -> Option<String> {
+    fn unreported_wait(&mut self, status: &ValkeyClusterStatus, snapshot: &Snapshot) -> Option<String> {
         let unchanged = &mut self.watch.unreported.unchanged;
         if says_ready(status) || degraded(status) || snapshot.desired.paused {
             *unchanged = None;
@@ -150,27 +158,32 @@ impl World {
         } else {
             0
         };
-        (self.now - since > NAMED + copy + grace)
+        (self.now - since > MAX_WAIT_TICKS + copy + grace)
             .then(|| format!("the status names no problem, and has said for minutes: {}", status.message))
     }
 
     /// Returns an error if the status still says Ready after the operator has had time to observe
     /// unowned slots or missing replicas. A pass with a stale snapshot restarts the timer.
-    pub(crate) fn lies(&mut self) -> Option<String> {
-        if self.now % LOOKED_AT != 0 {
+    pub(crate) fn false_readiness(&mut self) -> Option<String> {
+        if self.now % READY_CHECK_TICKS != 0 {
             return None;
         }
         if !self.has_acting_leader() {
-            self.watch.unreported.false_since = None;
+            self.watch.unreported.wrongly_ready_since = None;
         }
         let ready = self.resource.status.as_ref().is_some_and(says_ready);
         let Some(why) = ready.then(|| self.not_serving()).flatten() else {
-            self.watch.unreported.false_since = None;
+            self.watch.unreported.wrongly_ready_since = None;
             return None;
         };
-        let since = *self.watch.unreported.false_since.get_or_insert(self.now);
-        let late = self.now - since.max(self.watch.upset_at) > STALE;
-        late.then(|| format!("the status has said for {} s that it is ready, and yet: {why}", STALE / 10))
+        let since = *self.watch.unreported.wrongly_ready_since.get_or_insert(self.now);
+        let late = self.now - since.max(self.watch.invalidated_at) > MAX_FALSE_READY_TICKS;
+        late.then(|| {
+            format!(
+                "the status has said for {} s that it is ready, and yet: {why}",
+                MAX_FALSE_READY_TICKS / 10
+            )
+        })
     }
 
     /// Returns an error if the cluster is not actually ready. A paused cluster only has to be serving.
@@ -205,7 +218,7 @@ fn is_quoted(status: &ValkeyClusterStatus, blocked: &Blocked) -> bool {
 }
 
 /// Whether the block clears by itself, once another step completes or on the next retry.
-fn cures_itself(code: BlockReason) -> bool {
+fn is_transient(code: BlockReason) -> bool {
     matches!(
         code,
         BlockReason::WouldLoseCopy

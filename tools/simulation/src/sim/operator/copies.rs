@@ -39,8 +39,10 @@ impl World {
     }
 
     pub(crate) fn shut_down(&mut self, id: &NodeId, at: IpAddr) -> Result<(), Stale> {
-        let node =
-            self.heard(at).filter(|n| n.cluster == 0).ok_or_else(|| format!("node {id} does not answer"))?;
+        let node = self
+            .reachable_node(at)
+            .filter(|n| n.cluster == 0)
+            .ok_or_else(|| format!("node {id} does not answer"))?;
         self.mutant.guarded("shut_down", guard::check_shutdown(&read_facts(node), id), || ())?;
         self.die(&node.id.clone(), Cause::Operator);
         Ok(())

@@ -30,7 +30,7 @@ impl World {
         for (process, operator) in self.processes.iter_mut().zip(&mut self.operators) {
             if process.is_stopped {
                 process.is_stopped = false;
-                operator.blind = self.away.is_some() || process.cut_off.is_some();
+                operator.has_empty_caches = self.away.is_some() || process.frozen_caches.is_some();
             }
         }
         self.wake();
@@ -57,7 +57,7 @@ impl World {
     fn exit(&mut self, number: usize) {
         self.note_clean_exit(number);
         let mut ended = std::mem::take(&mut self.operators[number]);
-        if self.runs(&self.processes[number]) && !ended.blind {
+        if self.runs(&self.processes[number]) && !ended.has_empty_caches {
             self.last_pass(number, &mut ended);
         }
         self.operators[number] = self.successor(number, ended);

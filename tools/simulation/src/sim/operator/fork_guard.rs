@@ -37,7 +37,7 @@ impl World {
         mut limits: ForkLimits,
         sync: SyncPermission,
     ) -> Result<(), GuardFailure> {
-        let key = (self.watch.turns.acting.map_or(0, |acting| acting.operator), on.uid.clone());
+        let key = (self.watch.operations.acting.map_or(0, |acting| acting.operator), on.uid.clone());
         if self.mutant == Mutant::Protection(PACING) {
             (limits.memory, limits.replica_buffer, limits.cautious) = (1 << 60, 1 << 60, false);
         }
@@ -100,7 +100,7 @@ impl World {
         if now < task.acts_at.max(task.frozen_until) {
             return;
         }
-        if self.heard(ip).is_none() {
+        if self.reachable_node(ip).is_none() {
             if now - task.acts_at.max(task.frozen_until) > REPLY_TIMEOUT_MS {
                 task.give_up();
             }

@@ -19,7 +19,7 @@ pub(crate) type Stale = String;
 impl World {
     /// Returns the target node's state, if it responds with the expected node ID.
     pub(crate) fn identity(&self, on: &Target) -> Result<NodeFacts, Stale> {
-        let node = self.heard(on.ip).filter(|n| n.cluster == 0);
+        let node = self.reachable_node(on.ip).filter(|n| n.cluster == 0);
         let facts = read_facts(node.ok_or_else(|| format!("{} does not answer", on.pod))?);
         self.mutant.guarded("identity", guard::check_identity(&facts, on), || ())?;
         Ok(facts)
@@ -52,7 +52,7 @@ impl World {
     }
 
     /// Collects the facts that the forced failover guard needs.
-    pub(crate) fn scene(
+    pub(crate) fn failover_facts(
         &self,
         on: &Target,
         witnesses: &[Target],
@@ -68,7 +68,7 @@ impl World {
                 .map(crate::sim::operator::observe::replication_link)
         };
         let others = witnesses.iter().filter_map(|t| self.identity(t).ok());
-        let address_owner = match at.and_then(|ip| self.heard(ip)) {
+        let address_owner = match at.and_then(|ip| self.reachable_node(ip)) {
             None => AddressOwner::Free,
             Some(n) if n.id == *dead => AddressOwner::Itself,
             Some(_) => AddressOwner::Another,
@@ -87,7 +87,7 @@ impl World {
             let verdict = guard::check_forget(&facts, id, all_empty);
             if self.mutant.guarded("forget", verdict, || Some(()))?.is_some() {
                 let listed = facts.others.iter().find(|n| n.id == *id).and_then(|n| n.ip);
-                let alive = listed.and_then(|ip| self.heard(ip)).is_some_and(|n| n.id == *id);
+                let alive = listed.and_then(|ip| self.reachable_node(ip)).is_some_and(|n| n.id == *id);
                 let verdict = if alive { Err(format!("node {id} is alive")) } else { Ok(()) };
                 self.mutant.guarded("forget: it answers", verdict, || ())?;
                 todo.push(facts.own.id);
@@ -109,7 +109,7 @@ impl World {
             .get(name)
             .filter(|o| o.pod.uid == *uid && (allows_terminating || !o.pod.terminating));
         let object = object.ok_or_else(|| format!("{name} is gone, or another Pod has the name"))?;
-        let node = object.pod.ip.and_then(|ip| self.heard(ip)).filter(|n| n.cluster == 0);
+        let node = object.pod.ip.and_then(|ip| self.reachable_node(ip)).filter(|n| n.cluster == 0);
         match (only_if, node.map(read_facts)) {
             (DeletionPrecondition::Unreachable, _) => {
                 let lost = object.pod.worker.as_ref().and_then(|w| self.kube.workers.get(w));
@@ -132,14 +132,18 @@ impl World {
             }
             (only_if, facts) => {
                 let facts = facts.ok_or("its node could not be queried")?;
-                self.may_go(only_if, &facts)
+                self.check_removal(only_if, &facts)
             }
         }
     }
 
     /// Checks the precondition for deleting a Pod or letting it terminate, using reports from the node
     /// and its primary.
-    pub(crate) fn may_go(&self, only_if: DeletionPrecondition, facts: &NodeFacts) -> Result<(), Stale> {
+    pub(crate) fn check_removal(
+        &self,
+        only_if: DeletionPrecondition,
+        facts: &NodeFacts,
+    ) -> Result<(), Stale> {
         match only_if {
             DeletionPrecondition::NotRunning
             | DeletionPrecondition::Unreachable
@@ -164,7 +168,7 @@ impl World {
                     verdict
                 };
                 let (primary, ip) = verdict?;
-                let source = self.heard(ip).filter(|n| n.cluster == 0);
+                let source = self.reachable_node(ip).filter(|n| n.cluster == 0);
                 let source = source.ok_or_else(|| format!("its primary {primary} could not be queried"))?;
                 let verdict = guard::check_holds_data(&read_facts(source), &primary);
                 self.mutant.guarded("holds_data", verdict, || ())?;

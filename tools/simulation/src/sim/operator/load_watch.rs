@@ -55,7 +55,7 @@ impl World {
     }
 
     /// Takes the load samples that are due.
-    pub(crate) fn look_at_load(&mut self) {
+    pub(crate) fn sample_load(&mut self) {
         for number in 0..self.operators.len() {
             let due = self.operators[number].load.take_if(|watch| watch.next_sample_at <= self.now);
             let Some(mut watch) = due else { continue };
@@ -81,7 +81,8 @@ impl World {
     }
 
     fn read_primary(&self, ip: IpAddr) -> Option<Reading> {
-        let node = self.heard(ip).filter(|n| n.cluster == 0 && self.system_secret.opens(&n.users))?;
+        let node =
+            self.reachable_node(ip).filter(|n| n.cluster == 0 && self.system_secret.can_log_in(&n.users))?;
         Some(self.valkey.reading(node, self.now))
     }
 }

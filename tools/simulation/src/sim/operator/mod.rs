@@ -32,10 +32,10 @@ use crate::sim::ticks;
 use crate::sim::world::World;
 
 /// Maximum age of a stale read, in observations.
-const MEMORY: usize = 20;
+const MAX_STALE_AGE: usize = 20;
 
 /// The interval between expensive checks, such as planning twice, in passes.
-pub(crate) const ASKED_AGAIN: u64 = 8;
+pub(crate) const EXPENSIVE_CHECK_INTERVAL: u64 = 8;
 
 /// A finished pass.
 #[derive(Clone, PartialEq, Debug)]
@@ -52,8 +52,8 @@ impl World {
     pub(crate) fn pass(&mut self, number: usize) -> Pass {
         let mut operator = std::mem::take(&mut self.operators[number]);
         self.acting = number;
-        operator.blind &= self.without_api().is_some();
-        if operator.blind || !self.runs(self.acting_process()) {
+        operator.has_empty_caches &= self.without_api().is_some();
+        if operator.has_empty_caches || !self.runs(self.acting_process()) {
             operator.next_pass = self.now + World::period(true);
             self.operators[number] = operator;
             return Pass { plan: Plan::default(), results: Vec::new(), crashed: false, fresh: false };
@@ -73,15 +73,16 @@ impl World {
         let plan = self.mutant.plan(&snapshot, &operator.history.failures);
         self.same_facts_same_plan(&snapshot, &operator.history.failures, &plan);
         if let Some(why) = self.unrecorded_move(&snapshot, &plan) {
-            self.watch.broken(self.now, why);
+            self.watch.record_violation(self.now, why);
         }
         self.processes[number].orders.clone_from(&plan.fences);
         self.processes[number].known_lost.clone_from(&snapshot.history.unacknowledged);
         self.processes[number].planned_without_lease_at = (!may_hold_fences(&snapshot)).then_some(self.now);
         self.disarm_without_order(number);
-        let sees_now = fresh && self.operator_faults.slow == 0;
-        let (results, crashed) = self.execute_plan((number, sees_now), &plan, &snapshot, &mut operator);
-        self.watch.turns.acting = None;
+        let has_current_snapshot = fresh && self.operator_faults.slow == 0;
+        let (results, crashed) =
+            self.execute_plan((number, has_current_snapshot), &plan, &snapshot, &mut operator);
+        self.watch.operations.acting = None;
         if crashed {
             operator = self.successor(number, operator);
         } else {
@@ -95,7 +96,7 @@ impl World {
         self.operators[number] = operator;
         let pass = Pass { plan, results, crashed, fresh };
         if !crashed && self.without_api().is_none() && snapshot.leadership == LeadershipState::Leader {
-            self.publish(&snapshot, &pass, sees_now);
+            self.publish(&snapshot, &pass, has_current_snapshot);
         }
         self.tally.one(tally::PASSES);
         self.tally.many(tally::STEPS, pass.results.len() as u64);
@@ -110,7 +111,7 @@ impl World {
 
     /// Terminates an operator process and returns its replacement.
     pub(crate) fn successor(&mut self, number: usize, ended: Operator) -> Operator {
-        self.watch.turns.forget(number);
+        self.watch.operations.forget(number);
         self.watch.rounds.busy_at = self.now;
         self.watch.cuts.restarted_at = self.now;
         self.guards.retain(|(operator, _), _| *operator != number);
@@ -118,27 +119,27 @@ impl World {
         Operator {
             past: ended.past,
             next_pass: self.now + 1,
-            blind: self.away.is_some() || self.processes[number].cut_off.is_some(),
+            has_empty_caches: self.away.is_some() || self.processes[number].frozen_caches.is_some(),
             ..Operator::default()
         }
     }
 
     fn observe(&mut self, operator: &mut Operator) -> (Arc<Snapshot>, bool) {
-        if let Some(seen) = self.look_without_api(operator) {
+        if let Some(seen) = self.observe_without_api(operator) {
             // Later stale reads must not return node reports from before the outage.
             operator.past.clear();
             return (Arc::new(seen), false);
         }
         let fresh = Arc::new(self.snapshot(&operator.applied, &mut operator.history));
         operator.past.push_front(Arc::clone(&fresh));
-        operator.past.truncate(MEMORY);
+        operator.past.truncate(MAX_STALE_AGE);
         let back = |age: usize, past: &VecDeque<Arc<Snapshot>>| past.get(age.min(past.len() - 1)).cloned();
         if let Some((age, left)) = take_one(&mut self.operator_faults.stale)
             && let Some(old) = back(age, &operator.past)
         {
             self.operator_faults.stale = (left > 0).then_some((age, left));
             self.tally.one(tally::STALE);
-            self.watch.upset_at = self.now;
+            self.watch.invalidated_at = self.now;
             // A stale cache does not affect the process's own writes or its in-memory state.
             let (old, fresh) = (Snapshot::clone(&old), Arc::unwrap_or_clone(fresh));
             let old = Snapshot {
@@ -157,7 +158,7 @@ impl World {
         {
             self.operator_faults.stale_pods = (left > 0).then_some((age, left));
             self.tally.one(tally::STALE_PODS);
-            self.watch.upset_at = self.now;
+            self.watch.invalidated_at = self.now;
             let pods = old.kubernetes.pods.clone();
             let seen = self.snapshot_with(pods, &operator.applied, &mut operator.history);
             return (Arc::new(seen), false);
@@ -169,13 +170,13 @@ impl World {
     /// reordered. This doubles the cost of a pass, so only some passes are checked.
     fn same_facts_same_plan(&mut self, snapshot: &Snapshot, attempts: &FailureBackoff, first: &Plan) {
         let is_backing_off = first.blocked.iter().any(|blocked| blocked.code == BlockReason::BackingOff);
-        match self.tally.of(tally::PASSES) % (2 * ASKED_AGAIN) {
+        match self.tally.of(tally::PASSES) % (2 * EXPENSIVE_CHECK_INTERVAL) {
             0 if self.mutant.plan(snapshot, attempts) != *first => {
-                self.watch.broken(self.now, "the same facts gave two plans".to_owned());
+                self.watch.record_violation(self.now, "the same facts gave two plans".to_owned());
             }
             // Skip this during a backoff, because reordering changes the keys that failures and
             // repeated steps are stored under.
-            ASKED_AGAIN if *attempts == FailureBackoff::default() && !is_backing_off => {
+            EXPENSIVE_CHECK_INTERVAL if *attempts == FailureBackoff::default() && !is_backing_off => {
                 let reversed = with_reversed_uids(snapshot);
                 let again = self.mutant.plan(&reversed, attempts);
                 let (here, there) =
@@ -183,7 +184,7 @@ impl World {
                 if here != there {
                     let why =
                         format!("the same facts in another order gave another plan: {here:#?} {there:#?}");
-                    self.watch.broken(self.now, why);
+                    self.watch.record_violation(self.now, why);
                 }
             }
             _ => {}
@@ -194,7 +195,7 @@ impl World {
     /// within each lane is preserved.
     fn execute_plan(
         &mut self,
-        (number, sees_now): (usize, bool),
+        (number, has_current_snapshot): (usize, bool),
         plan: &Plan,
         facts: &Snapshot,
         operator: &mut Operator,
@@ -230,7 +231,8 @@ impl World {
             if slow {
                 self.tick();
             }
-            self.watch.turns.acting = Some(Acting { operator: number, sees_now, why: proposal.why });
+            self.watch.operations.acting =
+                Some(Acting { operator: number, has_current_snapshot, why: proposal.why });
             let outcome = self.execute(&proposal.step, facts, &mut operator.applied);
             let ends = outcome != Outcome::Done && !proposal.step.may_fail_alone();
             if matches!(outcome, Outcome::Failed(_)) {

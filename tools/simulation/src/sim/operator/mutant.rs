@@ -140,18 +140,18 @@ impl Mutant {
     }
 
     /// Returns a guard's result. If the guard fails but this mutant disables it, returns the result of
-    /// `anyhow` instead.
+    /// `fallback` instead.
     pub(crate) fn guarded<T, E>(
         self,
         name: &str,
-        said: Result<T, E>,
-        anyhow: impl FnOnce() -> T,
+        verdict: Result<T, E>,
+        fallback: impl FnOnce() -> T,
     ) -> Result<T, E> {
         assert!(GUARDS.contains(&name), "{name} is not listed");
         if self == Mutant::None || !matches!(self, Mutant::Guard(off) if off == name) {
-            return said;
+            return verdict;
         }
-        said.or_else(|_| Ok(anyhow()))
+        verdict.or_else(|_| Ok(fallback()))
     }
 }
 

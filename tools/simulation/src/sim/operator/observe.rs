@@ -26,7 +26,7 @@ use valkey_cluster_operator::view::ClusterView;
 use valkey_cluster_operator::view::history::returned_nodes;
 
 use crate::sim::TICK_MS;
-use crate::sim::evictions::wanted_budgets;
+use crate::sim::evictions::desired_budgets;
 use crate::sim::state::operator::Applied;
 use crate::sim::valkey::{Node, Valkey};
 use crate::sim::world::World;
@@ -97,7 +97,7 @@ impl World {
         add_rollout(&mut snapshot);
         self.observe_services(&mut snapshot);
         self.probe_addresses(&mut snapshot);
-        if self.kube.budgets != wanted_budgets(&snapshot) {
+        if self.kube.budgets != desired_budgets(&snapshot) {
             snapshot.kubernetes.outdated_objects.insert(Object::Budget);
         }
         if snapshot
@@ -199,7 +199,7 @@ impl World {
             Some(n) if !self.talks_to(self.acting_process(), n) => {
                 Observed::Unreachable(ProbeFailure::Timeout)
             }
-            Some(n) if n.cluster != 0 || !self.system_secret.opens(&n.users) => {
+            Some(n) if n.cluster != 0 || !self.system_secret.can_log_in(&n.users) => {
                 Observed::Unreachable(ProbeFailure::Auth)
             }
             Some(n) => {

@@ -47,7 +47,7 @@ impl World {
         self.processes.resize(count, Process { api_at: self.now, ..Process::default() });
         self.guards.retain(|(operator, _), _| *operator < count);
         for process in &mut self.processes {
-            (process.worker, process.is_standby, process.cut_off) = (None, false, None);
+            (process.worker, process.is_standby, process.frozen_caches) = (None, false, None);
         }
     }
 
@@ -93,9 +93,10 @@ impl World {
         let is_partitioned =
             self.processes[number].worker.as_ref().is_some_and(|w| self.valkey.drops_packets(w));
         if !is_partitioned {
-            self.processes[number].cut_off = None;
-        } else if self.processes[number].cut_off.is_none() {
-            self.processes[number].cut_off = Some(self.away.clone().unwrap_or_else(|| self.watch_caches()));
+            self.processes[number].frozen_caches = None;
+        } else if self.processes[number].frozen_caches.is_none() {
+            self.processes[number].frozen_caches =
+                Some(self.away.clone().unwrap_or_else(|| self.watch_caches()));
         }
         let process = &self.processes[number];
         if is_partitioned || self.kube.unreachable || !self.runs(process) {

@@ -30,7 +30,7 @@ use crate::sim::{TICK_MS, ticks};
 pub const QUIET_TICKS: i64 = 60;
 
 /// Maximum number of ticks from the last event to the final state.
-pub const PATIENCE: i64 = 3000;
+pub const SETTLE_TIMEOUT_TICKS: i64 = 3000;
 
 /// Under load, the timeout is extended by the duration of this many full syncs.
 const EXTRA_FULL_SYNCS: i64 = 30;
@@ -73,8 +73,8 @@ pub fn run_script_with(script: &Script, trace: Trace, mutant: Mutant) -> End {
 fn continue_with(mut world: World, script: &Script) -> End {
     let mut events = script.events.iter().peekable();
     let (mut quiet_since, mut last_event) = (world.now, world.now);
-    let timeout =
-        PATIENCE + script.start.load.map_or(0, |load| EXTRA_FULL_SYNCS * ticks(load.copy_ms(load.limit())));
+    let timeout = SETTLE_TIMEOUT_TICKS
+        + script.start.load.map_or(0, |load| EXTRA_FULL_SYNCS * ticks(load.copy_ms(load.limit())));
     loop {
         // The operator also looks idle while it measures the load, so allow time for that.
         let is_quiet = world.now - quiet_since >= QUIET_TICKS + world.measuring_ticks();
@@ -109,7 +109,7 @@ fn continue_with(mut world: World, script: &Script) -> End {
         {
             quiet_since = world.now;
         }
-        if let Some((_, why)) = world.watch.first_break.clone() {
+        if let Some((_, why)) = world.watch.first_violation.clone() {
             return end(world, Some(why));
         }
         if events.peek().is_none() && world.now - quiet_since >= 2 * QUIET_TICKS + world.measuring_ticks() {
@@ -183,7 +183,7 @@ impl World {
     /// pass was busy.
     pub fn step(&mut self) -> bool {
         let pass = self.pass(0);
-        while self.operators[0].next_pass > self.now && self.watch.first_break.is_none() {
+        while self.operators[0].next_pass > self.now && self.watch.first_violation.is_none() {
             self.tick();
         }
         is_busy(&pass)
@@ -196,10 +196,10 @@ impl World {
             if self.step() {
                 quiet_since = self.now;
             }
-            if let Some((_, why)) = self.watch.first_break.clone() {
+            if let Some((_, why)) = self.watch.first_violation.clone() {
                 return Err(why);
             }
-            if self.now - began > PATIENCE {
+            if self.now - began > SETTLE_TIMEOUT_TICKS {
                 return Err("the end is not reached".to_owned());
             }
         }

@@ -11,7 +11,7 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 
 use crate::sim::run::script::{Action, Who};
-use crate::sim::run::{PATIENCE, QUIET_TICKS};
+use crate::sim::run::{QUIET_TICKS, SETTLE_TIMEOUT_TICKS};
 use crate::sim::state::start::Start;
 use crate::sim::state::trace::Trace;
 use crate::sim::world::World;
@@ -89,7 +89,7 @@ impl Search {
                 quiet_since = world.now;
             }
             let fail = |why: String| Err((path.clone(), why));
-            if let Some((_, why)) = world.watch.first_break.clone() {
+            if let Some((_, why)) = world.watch.first_violation.clone() {
                 return fail(why);
             }
             if world.now - quiet_since >= 2 * QUIET_TICKS {
@@ -99,7 +99,7 @@ impl Search {
                     None => break,
                 }
             }
-            if world.now - began > PATIENCE {
+            if world.now - began > SETTLE_TIMEOUT_TICKS {
                 return fail("the end is not reached".to_owned());
             }
         }

@@ -123,7 +123,7 @@ impl<'w> Canonicalizer<'w> {
             let ip = p.ip.and_then(|ip| self.ips.get(&ip).copied());
             let process = o.process.as_ref().map(|id| self.id(id));
             let ended = matches!(p.phase, valkey_cluster_operator::model::Phase::Finished { .. });
-            let termination = (p.terminating, p.disrupted, o.let_go);
+            let termination = (p.terminating, p.disrupted, o.is_pre_stop_done);
             let fields = (
                 &p.name,
                 &p.worker,

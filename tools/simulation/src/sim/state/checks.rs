@@ -9,9 +9,9 @@ use crate::sim::state::guarantees::Guarantees;
 
 /// The combined state of all checks.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub(crate) struct Watch {
+pub(crate) struct CheckState {
     /// The first violation and its tick.
-    pub first_break: Option<(i64, String)>,
+    pub first_violation: Option<(i64, String)>,
     /// Slots whose dead owner was given up: no node lists them until they are assigned again.
     pub abandoned: Slots,
     /// Slots that an administrator has unassigned and that have no new owner yet.
@@ -20,25 +20,25 @@ pub(crate) struct Watch {
     pub purgeable: bool,
     /// Whether the rolling update that triggered the purge is still in progress.
     pub is_replacing_purged_pods: bool,
-    pub strangers: BTreeSet<NodeId>,
+    pub foreign_nodes: BTreeSet<NodeId>,
     deleted: BTreeSet<PodUid>,
     pub overlap_since: Option<i64>,
     /// When the operator's earlier decisions were last invalidated, for example by a stale read or a
     /// killed process.
-    pub upset_at: i64,
+    pub invalidated_at: i64,
     /// The number of planned failovers that succeeded, and the number that failed after pausing writes.
     pub hand_overs: (usize, usize),
     /// When a node was first seen with the low formation node timeout. A pass with a stale snapshot can
     /// cause this, and the next pass corrects it.
-    pub hasty_since: Option<i64>,
+    pub low_timeout_since: Option<i64>,
     /// When the slot with the oversized key became half-migrated.
     pub open_since: Option<i64>,
     /// Operations that must not run at the same time.
-    pub turns: Turns,
+    pub operations: PlannedOperations,
     /// Blocked steps that the status does not mention.
     pub unreported: Unreported,
     /// When a fault was last active. Planned operations do not count.
-    pub harmed_at: i64,
+    pub last_fault_at: i64,
     /// When the cluster was last paused.
     pub paused_at: i64,
     /// The evicted members, and when they were evicted.
@@ -46,15 +46,15 @@ pub(crate) struct Watch {
     /// The stale copies that the operator has had time to detect.
     pub stale: BTreeMap<NodeId, Mark>,
     pub rounds: Rounds,
-    pub cuts: Cuts,
+    pub cuts: Partitions,
     pub guarantees: Guarantees,
 }
 
 /// State for the network partition checks.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub(crate) struct Cuts {
+pub(crate) struct Partitions {
     /// The last write that each primary acknowledged while partitioned.
-    pub writes: BTreeMap<NodeId, CutOffWrite>,
+    pub writes: BTreeMap<NodeId, PartitionedWrite>,
     /// The tick from which each replaced primary must reject writes.
     pub must_refuse_from: BTreeMap<NodeId, i64>,
     /// The slots of primaries that were replaced without a fence.
@@ -70,7 +70,7 @@ pub(crate) struct Cuts {
     /// When two nodes started accepting writes for the same slot.
     pub overlap_since: Option<i64>,
     /// When a fault last kept the leader from observing or acting.
-    pub hindered_at: i64,
+    pub impaired_at: i64,
     /// When the network last had a fault, or a node was blocked.
     pub disturbed_at: i64,
     /// When an operator process last exited.
@@ -79,7 +79,7 @@ pub(crate) struct Cuts {
 
 /// A write that a primary acknowledged while partitioned.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct CutOffWrite {
+pub(crate) struct PartitionedWrite {
     pub slot: u16,
     /// The write's position in the replication stream.
     pub position: StreamPosition,
@@ -98,7 +98,7 @@ pub(crate) struct Rounds {
     /// The last time an event could have made the cluster unready.
     pub disturbed_at: i64,
     /// When the operator was last kept from observing or acting.
-    pub hindered_at: i64,
+    pub impaired_at: i64,
     /// When any event last occurred, or a pass had work.
     pub busy_at: i64,
 }
@@ -113,13 +113,13 @@ pub(crate) enum Mark {
     Accepted,
 }
 
-impl Watch {
-    pub(crate) fn broken(&mut self, now: i64, why: String) {
-        self.first_break.get_or_insert((now, why));
+impl CheckState {
+    pub(crate) fn record_violation(&mut self, now: i64, why: String) {
+        self.first_violation.get_or_insert((now, why));
     }
 
     pub(crate) fn stranger(&mut self, id: NodeId) {
-        self.strangers.insert(id);
+        self.foreign_nodes.insert(id);
     }
 
     pub(crate) fn operator_deletes(&mut self, uid: PodUid) {
@@ -144,13 +144,13 @@ impl Watch {
 pub(crate) struct Acting {
     pub operator: usize,
     /// Whether the operator's snapshot is from this tick.
-    pub sees_now: bool,
+    pub has_current_snapshot: bool,
     pub why: Reason,
 }
 
 /// An in-flight planned failover.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct Flight {
+pub(crate) struct InFlightFailover {
     pub operator: usize,
     pub shard: Shard,
     /// The tick until which its election may be running.
@@ -159,30 +159,30 @@ pub(crate) struct Flight {
 
 /// The planned operations in progress.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub(crate) struct Turns {
+pub(crate) struct PlannedOperations {
     pub acting: Option<Acting>,
-    pub flights: Vec<Flight>,
+    pub failovers: Vec<InFlightFailover>,
     /// The tick, operator and shard of the last replica removal.
     pub removed: Option<(i64, usize, Shard)>,
 }
 
-impl Turns {
+impl PlannedOperations {
     /// Removes the operations of an operator that has crashed.
     pub(crate) fn forget(&mut self, operator: usize) {
-        self.flights.retain(|f| f.operator != operator);
+        self.failovers.retain(|f| f.operator != operator);
     }
 }
 
 /// Identifies an unreported blocked step by reason, shard and subject.
-pub(crate) type About = (BlockReason, Option<Shard>, String);
+pub(crate) type BlockedStepKey = (BlockReason, Option<Shard>, String);
 
 /// Tracks problems that the status has not reported yet.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct Unreported {
     /// The unreported blocked steps, each with the tick at which it was first seen.
-    pub refused: BTreeMap<About, i64>,
+    pub refused: BTreeMap<BlockedStepKey, i64>,
     /// When the status started wrongly reporting Ready.
-    pub false_since: Option<i64>,
+    pub wrongly_ready_since: Option<i64>,
     /// The current progress message and the tick at which it appeared, while the cluster is neither
     /// Ready nor Degraded.
     pub unchanged: Option<(String, i64)>,

@@ -7,7 +7,7 @@ use valkey_cluster_operator::model::NodeId;
 
 /// Memory used by client data and client buffers.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
-pub(crate) struct Taken {
+pub(crate) struct MemoryUsage {
     /// Bytes of keys and values.
     pub data: u64,
     /// Bytes in the output buffers of stalled subscribers.

@@ -17,7 +17,7 @@ pub(crate) struct Operator {
     /// The tick until which a failed step may still be backing off.
     pub failures_until: Option<i64>,
     /// Whether the process started during an API server outage, and so has empty caches.
-    pub blind: bool,
+    pub has_empty_caches: bool,
     /// Earlier snapshots, which a stale cache may still return.
     pub past: VecDeque<Arc<Snapshot>>,
     /// The load sampler, if `spec.balance` is set.
@@ -42,7 +42,7 @@ pub(crate) type Applied = BTreeMap<(NodeId, String), (String, String)>;
 
 /// The contents of the watch caches when the API server became unreachable.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct Away {
+pub(crate) struct WatchCaches {
     pub since: i64,
     pub pods: BTreeMap<PodName, Pod>,
     pub workers: BTreeMap<WorkerName, Worker>,

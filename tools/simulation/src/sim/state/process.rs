@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use valkey_cluster_operator::model::fence::{Fence, FenceOrder, LastContact};
 use valkey_cluster_operator::model::{NodeId, PodUid, WorkerName};
 
-use crate::sim::state::operator::Away;
+use crate::sim::state::operator::WatchCaches;
 
 /// The state of the tasks that run independently of reconciliation: leader election, fences and
 /// monitors.
@@ -18,7 +18,7 @@ pub(crate) struct Process {
     /// The tick at which it last reached the API server.
     pub api_at: i64,
     /// The frozen watch caches, while the process's worker is partitioned.
-    pub cut_off: Option<Away>,
+    pub frozen_caches: Option<WatchCaches>,
     /// The tick until which the process is frozen. Its connections stay open.
     pub frozen_until: i64,
     /// Whether the operator is scaled to zero.

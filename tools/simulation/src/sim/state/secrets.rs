@@ -46,7 +46,7 @@ impl SystemSecret {
     }
 
     /// Whether the operator can log in to a node with these users.
-    pub(crate) fn opens(&self, users: &AclList) -> bool {
+    pub(crate) fn can_log_in(&self, users: &AclList) -> bool {
         let keys = [Some(self.current), self.former].into_iter().flatten();
         let known: Vec<String> = keys.map(|n| digest("operator", n)).collect();
         users

@@ -118,9 +118,9 @@ pub(crate) struct TransferWorld {
     /// The counters loaded by the last restore. A higher value means that a client has written since.
     pub loaded: BTreeMap<u16, u64>,
     /// Whether the cluster was created from a backup that is not loaded yet.
-    pub is_restore_owed: bool,
+    pub is_restore_pending: bool,
     /// Whether an application is still writing to the import source.
-    pub is_source_written: bool,
+    pub source_has_writers: bool,
 }
 
 impl TransferWorld {

@@ -133,7 +133,7 @@ impl World {
         let until = if let BackupChoice::At(time, _) = choice { Some(*time) } else { None };
         self.replay_journal(&source, task, until, &mut backup);
         let keys = ids.iter().map(|id| self.load_into(id, &backup)).sum();
-        self.transfers.is_restore_owed = false;
+        self.transfers.is_restore_pending = false;
         self.tally.one(tally::RESTORES);
         Ok(TransferResult::Loaded(Loaded { source, keys, owners, is_complete: true, ..Loaded::default() }))
     }
@@ -149,7 +149,7 @@ impl World {
             for slot in self.valkey.drop_keys(id, self.now).iter() {
                 let written = self.clients.acknowledged.remove(&slot).unwrap_or(0);
                 if written > self.transfers.loaded.remove(&slot).unwrap_or(0) && !is_replaced {
-                    self.watch.broken(
+                    self.watch.record_violation(
                         self.now,
                         format!("a restore empties slot {slot}, which clients have written to"),
                     );

@@ -89,7 +89,8 @@ impl World {
             .as_ref()
             .is_none_or(|name| self.transfers.folders.values().any(|any| any.data.contains_key(name)));
         if (had_backup && !has_backup) || !has_named {
-            self.watch.broken(self.now, "the last backup from before a loss was deleted".to_owned());
+            self.watch
+                .record_violation(self.now, "the last backup from before a loss was deleted".to_owned());
         }
     }
 

@@ -16,7 +16,7 @@ impl World {
     }
 
     /// Updates the import Pod's follow annotation. Fails if the Pod has been replaced.
-    pub(crate) fn tell_import(&mut self, uid: &PodUid, follow: Follow) -> Result<(), String> {
+    pub(crate) fn set_import_follow_mode(&mut self, uid: &PodUid, follow: Follow) -> Result<(), String> {
         let pod = self.transfers.pods.restore.as_mut().filter(|pod| pod.uid == *uid);
         pod.ok_or("the Pod of the import is another one")?.follow = follow;
         Ok(())
@@ -25,7 +25,7 @@ impl World {
     /// Makes a running import report that it is following its source. Returns `false` if no import is
     /// running, or if it is cutting over.
     pub(super) fn keep_import_following(&mut self) -> bool {
-        let is_written = self.transfers.is_source_written;
+        let is_written = self.transfers.source_has_writers;
         let Some(pod) = &mut self.transfers.pods.restore else { return false };
         let (TransferState::Running(progress), Some(findings)) =
             (&mut pod.state, pod.task.as_ref().and_then(|task| task.following.clone()))
@@ -55,8 +55,9 @@ impl World {
     /// their later writes would be lost.
     pub(super) fn load_external_data(&mut self, task: &Task) -> Result<TransferResult, String> {
         let result = self.restore(task, &self.user_backup_choice(), false)?;
-        if self.transfers.is_source_written && matches!(result, TransferResult::Loaded(_)) {
-            self.watch.broken(self.now, "an import ends while its source is being written to".to_owned());
+        if self.transfers.source_has_writers && matches!(result, TransferResult::Loaded(_)) {
+            self.watch
+                .record_violation(self.now, "an import ends while its source is being written to".to_owned());
         }
         Ok(result)
     }

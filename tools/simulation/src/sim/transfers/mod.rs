@@ -143,7 +143,7 @@ impl World {
     /// Returns an error if a settled cluster has an unfinished restore, verification or rewind, or a
     /// broken journal.
     pub(crate) fn unfinished_restore(&self) -> Option<String> {
-        let why = if self.transfers.is_restore_owed {
+        let why = if self.transfers.is_restore_pending {
             "the backup was never loaded"
         } else if self.transfers.verification.as_ref().is_some_and(|request| !self.has_verified(request)) {
             "the backup was never verified"

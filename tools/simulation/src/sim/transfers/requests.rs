@@ -77,13 +77,13 @@ impl World {
             }
             TransferAction::Import(shards) => {
                 self.recreate_cluster(shards, Work::Import(Server::default()), Follow::On);
-                self.transfers.is_source_written = true;
+                self.transfers.source_has_writers = true;
             }
             TransferAction::Rewind(seconds) => {
                 self.request_rewind(self.moment().plus_ms(-1000 * i64::from(seconds)));
             }
             TransferAction::UndoRewind => self.undo_rewind(),
-            TransferAction::StopWriters => self.transfers.is_source_written = false,
+            TransferAction::StopWriters => self.transfers.source_has_writers = false,
             TransferAction::CutOver => {
                 let desired = &mut self.resource.desired;
                 desired.generation += 1;
@@ -120,7 +120,7 @@ impl World {
             key,
             oldest_key,
             deleted_clusters: deleted_clusters + 1,
-            is_restore_owed: true,
+            is_restore_pending: true,
             ..TransferWorld::default()
         };
     }

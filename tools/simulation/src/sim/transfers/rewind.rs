@@ -74,7 +74,7 @@ impl World {
             violation = violation.or_else(|| self.wrong_counter(next));
         }
         if let Some(why) = violation {
-            self.watch.broken(self.now, format!("rewind: {why}"));
+            self.watch.record_violation(self.now, format!("rewind: {why}"));
         }
     }
 

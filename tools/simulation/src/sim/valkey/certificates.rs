@@ -52,7 +52,7 @@ impl World {
         // Turning TLS on or off changes the Pod spec.
         if before != self.asks_for_tls() {
             self.resource.desired.generation += 1;
-            self.watch.upset_at = self.now;
+            self.watch.invalidated_at = self.now;
             self.watch.purgeable = true;
         }
     }
@@ -110,7 +110,7 @@ impl World {
         }
     }
 
-    pub(crate) fn kubelets_bring_files(&mut self) {
+    pub(crate) fn refresh_mounted_certificates(&mut self) {
         let Some(given) = self.kube.secrets.certificates.as_ref().and_then(|c| c.published.clone()) else {
             return;
         };
@@ -124,7 +124,7 @@ impl World {
     }
 
     /// Mounts the certificates in a new Pod, and returns its server's initial TLS settings.
-    pub(crate) fn first_files(&mut self, uid: &PodUid) -> BTreeMap<String, String> {
+    pub(crate) fn mount_initial_certificates(&mut self, uid: &PodUid) -> BTreeMap<String, String> {
         if !self.kube.pods.values().any(|o| o.pod.uid == *uid && o.pod.has_certificates) {
             return BTreeMap::new();
         }
@@ -190,13 +190,13 @@ impl World {
     /// Returns an error if a TLS node does not trust another node's certificate, since any two nodes
     /// may connect at any time. A node without a Pod is exempt if it has no slots, has been replaced,
     /// or if neither node knows the other.
-    pub(crate) fn mistrust(&self) -> Option<String> {
+    pub(crate) fn untrusted_certificate(&self) -> Option<String> {
         self.kube.secrets.certificates.as_ref()?;
         let has_pod = |n: &Node| self.kube.pods.values().any(|o| o.process.as_ref() == Some(&n.id));
-        let of_use = |n: &Node| has_pod(n) || (n.leads() && !self.superseded(n));
+        let is_relevant = |n: &Node| has_pod(n) || (n.leads() && !self.superseded(n));
         let all = || self.valkey.nodes.values().filter(|n| n.cluster == 0 && n.config.contains_key(CA_FILE));
         let runs: Vec<(&Node, Option<&CertificateSet>)> =
-            all().filter(|n| of_use(n)).map(|n| (n, self.kube.secrets.runs_with(n))).collect();
+            all().filter(|n| is_relevant(n)).map(|n| (n, self.kube.secrets.runs_with(n))).collect();
         if let Some((node, _)) = runs.iter().find(|(_, t)| t.is_none()) {
             return Some(format!("{} runs with certificates from no Secret", node.id));
         }
@@ -213,8 +213,9 @@ impl World {
     }
 
     /// Returns an error if a node does not use the desired certificates. Part of the final state check.
-    pub(crate) fn wrong_certificates(&self, going: bool) -> Option<String> {
-        let leaves = |n: &Node| going && self.kube.by_uid(&n.uid).is_none_or(PodObject::is_leaving);
+    pub(crate) fn wrong_certificates(&self, allow_in_progress: bool) -> Option<String> {
+        let leaves =
+            |n: &Node| allow_in_progress && self.kube.by_uid(&n.uid).is_none_or(PodObject::is_leaving);
         let mut ours = self.valkey.nodes.values().filter(|n| n.cluster == 0 && !leaves(n));
         if self.resource.desired.template.tls.is_none() {
             let other = ours.find(|n| n.config.contains_key(CA_FILE))?;

@@ -132,7 +132,7 @@ impl Valkey {
 
     /// Whether connections to the address are refused because no process listens there.
     pub(crate) fn refuses(&self, ip: std::net::IpAddr) -> bool {
-        !self.dark.contains(&ip) && self.nodes.values().all(|n| n.ip != ip)
+        !self.powered_off_ips.contains(&ip) && self.nodes.values().all(|n| n.ip != ip)
     }
 
     fn packet(&self, from: &NodeId, rng: &mut StdRng) -> Packet {

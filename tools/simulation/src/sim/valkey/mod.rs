@@ -26,7 +26,7 @@ use valkey_cluster_operator::model::{MigrationState, NodeId, PodUid, Slots, Vers
 
 use crate::sim::state::demand::{Counters, Demand};
 use crate::sim::state::load::Load;
-use crate::sim::state::memory::{Fork, Stream, Taken};
+use crate::sim::state::memory::{Fork, MemoryUsage, Stream};
 
 /// Who terminated a process. Data loss is tolerated if the environment did, but not if the operator
 /// did.
@@ -191,7 +191,7 @@ pub struct Node {
     pub(crate) resumed_at: Option<i64>,
     /// When the node's data became so stale that it needs a full sync.
     pub(crate) stale_since: Option<i64>,
-    pub(crate) memory: Taken,
+    pub(crate) memory: MemoryUsage,
     pub(crate) counters: Counters,
     pub(crate) fork: Option<Fork>,
     /// The tick at which the script that is blocking the node finishes.
@@ -249,10 +249,10 @@ pub struct Valkey {
     /// Whether a client waits in `BLPOP` on every node.
     pub(crate) has_blocked_clients: bool,
     /// The partitioned workers that can still reach each other.
-    pub(crate) cut_together: BTreeSet<WorkerName>,
+    pub(crate) partitioned_together: BTreeSet<WorkerName>,
     /// One-way partitions. The first worker cannot connect to the second, but the reverse direction
     /// works.
-    pub(crate) one_way_cuts: BTreeSet<(WorkerName, WorkerName)>,
+    pub(crate) one_way_partitions: BTreeSet<(WorkerName, WorkerName)>,
     /// Workers that only the operator cannot reach.
     pub(crate) hidden: BTreeSet<WorkerName>,
     /// When the last partition ended.
@@ -266,7 +266,7 @@ pub struct Valkey {
     /// Whether half-migrated slots have too many keys on their target to be rolled back.
     pub(crate) has_large_slots: bool,
     /// Addresses on powered-off workers. Connections to them time out.
-    pub(crate) dark: BTreeSet<IpAddr>,
+    pub(crate) powered_off_ips: BTreeSet<IpAddr>,
     /// The memory limit and client load, if the run has a load.
     pub(crate) load: Option<Load>,
     /// The client demand per slot. With `None`, the work counters stay at zero.
@@ -323,8 +323,8 @@ impl Valkey {
     pub(crate) fn reach(&self, to: &WorkerName, from: Option<&WorkerName>) -> bool {
         let Some(from) = from else { return !self.cut.contains(to) };
         let is_on_same_side = (!self.cut.contains(from) && !self.cut.contains(to))
-            || (self.cut_together.contains(from) && self.cut_together.contains(to));
-        from == to || (is_on_same_side && !self.one_way_cuts.iter().any(|(a, b)| a == from && b == to))
+            || (self.partitioned_together.contains(from) && self.partitioned_together.contains(to));
+        from == to || (is_on_same_side && !self.one_way_partitions.iter().any(|(a, b)| a == from && b == to))
     }
 
     /// Whether all packets to and from a worker are dropped, including those of its kubelet.

@@ -42,7 +42,7 @@ impl Valkey {
             Some(replica) if replica.repl.partner.as_ref() == Some(&source.id) => false,
             _ if now - feed.heard > ticks(TIMEOUT_MS) => true,
             Some(replica) => replica.of.as_ref() != Some(&source.id),
-            None => !valkey.dark.contains(&feed.ip),
+            None => !valkey.powered_off_ips.contains(&feed.ip),
         });
     }
 

@@ -74,7 +74,7 @@ impl World {
     pub(crate) fn locked_out(&self) -> Option<String> {
         let with_pods: Vec<&NodeId> = self.kube.pods.values().filter_map(|o| o.process.as_ref()).collect();
         let mut ours = self.valkey.nodes.values().filter(|n| with_pods.contains(&&n.id));
-        ours.find(|n| !self.system_secret.opens(&n.users))
+        ours.find(|n| !self.system_secret.can_log_in(&n.users))
             .map(|n| format!("{} takes no password of the operator", n.id))
     }
 

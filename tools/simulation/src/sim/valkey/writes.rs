@@ -30,7 +30,7 @@ impl Valkey {
         let is_closed = |primary: &Node, replica: &NodeId, ip| match self.nodes.get(replica) {
             Some(replica) if self.resets(&replica.worker, Some(&primary.worker)) => true,
             Some(replica) => self.reach(&primary.worker, Some(&replica.worker)) && !replica.is_blocked(),
-            None => !self.dark.contains(ip) && !self.cut.contains(&primary.worker),
+            None => !self.powered_off_ips.contains(ip) && !self.cut.contains(&primary.worker),
         };
         let all =
             self.nodes.values().flat_map(|n| n.acknowledged.iter().map(move |(id, last)| (n, id, last)));

@@ -6,18 +6,18 @@ use valkey_cluster_operator::model::{ApiStep, Object, PodRef, Snapshot, SpreadMo
 use valkey_cluster_operator::resources;
 use valkey_cluster_operator::resources::addresses::services::service_name;
 
-use super::No;
-use crate::sim::evictions::wanted_budgets;
+use super::StepError;
+use crate::sim::evictions::desired_budgets;
 use crate::sim::kubernetes::NewPod;
 use crate::sim::world::World;
 
 impl World {
-    pub(super) fn run_api_step(&mut self, step: &ApiStep, facts: &Snapshot) -> Result<(), No> {
-        let (stale, desired) = (No::Stale, &facts.desired);
+    pub(super) fn run_api_step(&mut self, step: &ApiStep, facts: &Snapshot) -> Result<(), StepError> {
+        let (stale, desired) = (StepError::Stale, &facts.desired);
         match step {
             ApiStep::MarkFormed => self.resource.formed = true,
             ApiStep::RecordInSync(changes) => self.record_in_sync(changes)?,
-            ApiStep::Apply(Object::Budget) => self.kube.budgets = wanted_budgets(facts),
+            ApiStep::Apply(Object::Budget) => self.kube.budgets = desired_budgets(facts),
             ApiStep::Apply(object) => {
                 self.kube.drifted.remove(object);
                 if *object == Object::ConfigMap {
@@ -48,7 +48,7 @@ impl World {
                 self.may_delete(name, uid, *only_if).map_err(stale)?;
                 self.before_delete(name, uid, (*shard, *only_if), desired);
                 if matches!(only_if, DeletionPrecondition::Retired { .. }) {
-                    self.removes(uid, *shard);
+                    self.check_single_removal(uid, *shard);
                 }
                 if *only_if == DeletionPrecondition::Unreachable {
                     // A force deletion removes the object immediately. The Pod's process, if any, keeps
@@ -92,7 +92,7 @@ impl World {
             ApiStep::PurgeKeys { on, shape } => self.purge(on, shape)?,
             ApiStep::StartTransfer(task) => self.start_transfer(task).map_err(stale)?,
             ApiStep::StopTransfer { kind, uid, at_once } => self.stop_transfer(*kind, uid, *at_once),
-            ApiStep::CutOver { uid, follow } => self.tell_import(uid, *follow).map_err(stale)?,
+            ApiStep::CutOver { uid, follow } => self.set_import_follow_mode(uid, *follow).map_err(stale)?,
             ApiStep::WriteUserSecret { user, change } => {
                 self.write_user_secret(user, change).map_err(stale)?;
             }
@@ -105,23 +105,23 @@ impl World {
         Ok(())
     }
 
-    fn all_seen(&self, facts: &Snapshot) -> Result<(), No> {
+    fn all_seen(&self, facts: &Snapshot) -> Result<(), StepError> {
         let live = self.kube.pods.iter().map(|(name, o)| (name, &o.pod.uid));
-        self.unless("all_seen", guard::check_all_pods_seen(&facts.kubernetes.pods, live), || ())
+        self.apply_guard("all_seen", guard::check_all_pods_seen(&facts.kubernetes.pods, live), || ())
     }
 
-    fn create(&mut self, step: &ApiStep, facts: &Snapshot) -> Result<(), No> {
+    fn create(&mut self, step: &ApiStep, facts: &Snapshot) -> Result<(), StepError> {
         let ApiStep::CreatePod { name, shard, index, worker, constraints, failures } = step else {
             return Ok(());
         };
         if self.kube.pods.contains_key(name) {
-            return Err(No::Stale(format!("{name} already exists")));
+            return Err(StepError::Stale(format!("{name} already exists")));
         }
-        self.kube.check_quota().map_err(No::Failed)?;
+        self.kube.check_quota().map_err(StepError::Failed)?;
         if constraints.prestarted {
-            self.prestarts(name);
+            self.check_prestart(name);
         } else {
-            self.disrupts(*shard);
+            self.check_disruption(*shard);
         }
         let desired = &facts.spec_of(*shard);
         self.check_canary(*shard, &desired.template.image, facts);

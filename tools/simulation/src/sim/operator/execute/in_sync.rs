@@ -5,7 +5,7 @@ use valkey_cluster_operator::model::in_sync::InSyncSets;
 use valkey_cluster_operator::model::step::{NodeSettings, SetChange, SetChanges};
 use valkey_cluster_operator::report::{in_sync_status, recorded_in_sync};
 
-use super::No;
+use super::StepError;
 use crate::sim::world::World;
 
 impl World {
@@ -14,21 +14,21 @@ impl World {
         self.resource.status.as_ref().map(|status| recorded_in_sync(&status.in_sync)).unwrap_or_default()
     }
 
-    pub(super) fn record_in_sync(&mut self, changes: &SetChanges) -> Result<(), No> {
+    pub(super) fn record_in_sync(&mut self, changes: &SetChanges) -> Result<(), StepError> {
         let mut sets = self.in_sync_sets();
         if changes.iter().any(|(shard, change)| sets.get(shard) != change.from.as_ref()) {
-            return Err(No::Stale("the in-sync sets have changed".to_owned()));
+            return Err(StepError::Stale("the in-sync sets have changed".to_owned()));
         }
         let mut result = Ok(());
         for (shard, change) in changes {
             if let Err(why) = self.prepare_for(change) {
-                result = Err(No::Stale(why));
+                result = Err(StepError::Stale(why));
                 continue;
             }
             change.apply_to(&mut sets, *shard);
             // If the API server's response is lost, the executor stops here.
             if self.operator_faults.lose == 0 {
-                result = result.and(self.set_on_each(&change.relax).map_err(No::Stale));
+                result = result.and(self.set_on_each(&change.relax).map_err(StepError::Stale));
             }
         }
         self.resource.status.get_or_insert_default().in_sync = in_sync_status(&sets);
@@ -59,8 +59,8 @@ impl World {
         Ok(())
     }
 
-    pub(super) fn hold_writes(&mut self, on: &Target, ms: u64) -> Result<(), No> {
-        self.identity(on).map_err(No::Stale)?;
+    pub(super) fn hold_writes(&mut self, on: &Target, ms: u64) -> Result<(), StepError> {
+        self.identity(on).map_err(StepError::Stale)?;
         let until = self.moment().0 + ms.cast_signed();
         let node = self.valkey.get_mut(&on.node);
         node.paused_until_ms = node.paused_until_ms.max(until);

@@ -29,7 +29,7 @@ const RELINK_MS: i64 = 300;
 const EPOCH_ROUNDS: usize = 10;
 
 /// Why a step was skipped or failed.
-enum No {
+enum StepError {
     Stale(String),
     Failed(String),
 }
@@ -52,8 +52,8 @@ impl World {
         });
         let outcome = match effect {
             Ok(()) => Outcome::Done,
-            Err(No::Stale(why)) => Outcome::Stale(why),
-            Err(No::Failed(why)) => Outcome::Failed(why),
+            Err(StepError::Stale(why)) => Outcome::Stale(why),
+            Err(StepError::Failed(why)) => Outcome::Failed(why),
         };
         if self.operator_faults.lose > 0 {
             self.operator_faults.lose -= 1;
@@ -64,36 +64,48 @@ impl World {
     }
 
     /// Returns a guard's result. If the guard fails but the mutant disables it, returns the result of
-    /// `anyhow` instead.
-    fn unless<T>(&self, guard: &str, said: Result<T, String>, anyhow: impl FnOnce() -> T) -> Result<T, No> {
-        self.mutant.guarded(guard, said, anyhow).map_err(No::Stale)
+    /// `fallback` instead.
+    fn apply_guard<T>(
+        &self,
+        guard: &str,
+        verdict: Result<T, String>,
+        fallback: impl FnOnce() -> T,
+    ) -> Result<T, StepError> {
+        self.mutant.guarded(guard, verdict, fallback).map_err(StepError::Stale)
     }
 
-    fn run_node_step(&mut self, step: &NodeStep, facts: &Snapshot, applied: &mut Applied) -> Result<(), No> {
-        let (stale, desired) = (No::Stale, &facts.desired);
+    fn run_node_step(
+        &mut self,
+        step: &NodeStep,
+        facts: &Snapshot,
+        applied: &mut Applied,
+    ) -> Result<(), StepError> {
+        let (stale, desired) = (StepError::Stale, &facts.desired);
         match step {
             NodeStep::MigrateSlots { on, to, slots } => {
                 let (source, target) = (self.identity(on).map_err(stale)?, self.identity(to).map_err(stale)?);
-                let said = guard::check_migrate_slots(&source, &target, slots);
-                if let Some(left) = self.unless("migrate", said, || Some(slots.clone()))? {
+                let verdict = guard::check_migrate_slots(&source, &target, slots);
+                if let Some(left) = self.apply_guard("migrate", verdict, || Some(slots.clone()))? {
                     let (now, rng) = (self.now, &mut self.rng);
-                    self.valkey.migrate_slots(&on.node, &to.node, &left, now, rng).map_err(No::Failed)?;
+                    self.valkey
+                        .migrate_slots(&on.node, &to.node, &left, now, rng)
+                        .map_err(StepError::Failed)?;
                 }
             }
             NodeStep::MigrateSlotsByKey { on, to, slots } => {
                 let (source, target) = (self.identity(on).map_err(stale)?, self.identity(to).map_err(stale)?);
-                let said = guard::check_migrate_by_key(&source, &target, slots);
-                if let Some(left) = self.unless("move_slots", said, || Some(slots.clone()))? {
+                let verdict = guard::check_migrate_by_key(&source, &target, slots);
+                if let Some(left) = self.apply_guard("move_slots", verdict, || Some(slots.clone()))? {
                     let (now, rng) = (self.now, &mut self.rng);
                     self.valkey
                         .migrate_by_key(&on.node, &to.node, &left, true, now, rng)
-                        .map_err(No::Failed)?;
+                        .map_err(StepError::Failed)?;
                 }
             }
             NodeStep::RollBackSlots { on, to, slots, .. } => {
                 let (source, target) = (self.identity(on).map_err(stale)?, self.identity(to).map_err(stale)?);
                 if let Some(left) = guard::check_migrate_by_key(&source, &target, slots).map_err(stale)? {
-                    self.valkey.roll_back(&on.node, &to.node, &left).map_err(No::Failed)?;
+                    self.valkey.roll_back(&on.node, &to.node, &left).map_err(StepError::Failed)?;
                 }
             }
             NodeStep::ClaimImportedSlots { on, from, at, slots } => {
@@ -101,21 +113,21 @@ impl World {
             }
             NodeStep::ClearMigrationState { on, slots } => {
                 let primary = self.identity(on).map_err(stale)?;
-                self.unless("close", guard::check_clear_migration_state(&primary, slots), || ())?;
+                self.apply_guard("close", guard::check_clear_migration_state(&primary, slots), || ())?;
                 for slot in slots.iter() {
                     self.valkey.set_slot(&on.node, slot, None);
                 }
             }
             NodeStep::HoldWrites { on, ms } => self.hold_writes(on, *ms)?,
-            NodeStep::SwitchTlsMode { on, to } => self.switch(on, *to).map_err(No::Failed)?,
+            NodeStep::SwitchTlsMode { on, to } => self.switch(on, *to).map_err(StepError::Failed)?,
             NodeStep::Configure { on, settings, only_empty } => {
                 let facts = self.identity(on).map_err(stale)?;
-                self.unless("configure", guard::check_configure(&facts, *only_empty), || ())?;
-                self.may_load(on, settings).map_err(No::Failed)?;
+                self.apply_guard("configure", guard::check_configure(&facts, *only_empty), || ())?;
+                self.may_load(on, settings).map_err(StepError::Failed)?;
                 for (key, value) in settings {
                     if let Err(why) = self.configure(&on.node, key, value) {
                         applied.insert((on.node.clone(), key.clone()), (value.clone(), encode_refusal(&why)));
-                        return Err(No::Failed(why));
+                        return Err(StepError::Failed(why));
                     }
                     let shown = self.valkey.nodes[&on.node].config[key].clone();
                     applied.insert((on.node.clone(), key.clone()), (value.clone(), shown));
@@ -123,12 +135,12 @@ impl World {
             }
             NodeStep::EnableReplication { on } => {
                 self.identity(on).map_err(stale)?;
-                self.joins(&on.pod);
+                self.check_join(&on.pod);
                 self.valkey.get_mut(&on.node).admit();
             }
             NodeStep::SetUser { on, user, rules } => {
                 self.identity(on).map_err(stale)?;
-                self.set_user(&on.node, user, rules, applied).map_err(No::Failed)?;
+                self.set_user(&on.node, user, rules, applied).map_err(StepError::Failed)?;
             }
             NodeStep::RemoveUser { on, user } => {
                 self.identity(on).map_err(stale)?;
@@ -144,9 +156,9 @@ impl World {
             NodeStep::AssignSlots { on, slots } => self.assign(on, slots)?,
             NodeStep::SetEpoch { on, epoch } => {
                 let facts = self.identity(on).map_err(stale)?;
-                let said = guard::check_set_epoch(&facts, *epoch);
-                if let Some(epoch) = self.unless("epoch", said, || Some(*epoch))? {
-                    self.valkey.set_config_epoch(&on.node, epoch).map_err(No::Failed)?;
+                let verdict = guard::check_set_epoch(&facts, *epoch);
+                if let Some(epoch) = self.apply_guard("epoch", verdict, || Some(*epoch))? {
+                    self.valkey.set_config_epoch(&on.node, epoch).map_err(StepError::Failed)?;
                 }
             }
             NodeStep::KeepServing { on, settings } => {
@@ -161,18 +173,21 @@ impl World {
             NodeStep::Meet { on, with } => self.introduce(on, with)?,
             NodeStep::Replicate { on, primary } => {
                 let facts = self.identity(on).map_err(stale)?;
-                let said = guard::check_replicate(&facts, primary);
-                if self.unless("replicate", said, || Some(()))?.is_some() {
+                let verdict = guard::check_replicate(&facts, primary);
+                if self.apply_guard("replicate", verdict, || Some(()))?.is_some() {
                     if facts.keys == 0 {
-                        self.valkey.config_set(&on.node, SERVE_STALE_DATA, "no").map_err(No::Failed)?;
+                        self.valkey
+                            .config_set(&on.node, SERVE_STALE_DATA, "no")
+                            .map_err(StepError::Failed)?;
                     }
-                    self.valkey.replicate(&on.node, primary, self.now).map_err(No::Failed)?;
+                    self.valkey.replicate(&on.node, primary, self.now).map_err(StepError::Failed)?;
                 }
             }
             NodeStep::GuardFork { on, limits, sync } => {
                 self.identity(on).map_err(stale)?;
-                self.guard_fork(on, *limits, sync.clone())
-                    .map_err(|why| No::Failed(self.resource.suggestions.record_error(&why, why.remedy())))?;
+                self.guard_fork(on, *limits, sync.clone()).map_err(|why| {
+                    StepError::Failed(self.resource.suggestions.record_error(&why, why.remedy()))
+                })?;
             }
             NodeStep::MarkStale { on, primary, deposed } => {
                 self.mark_stale(on, primary, *deposed).map_err(stale)?;
@@ -184,7 +199,7 @@ impl World {
                 self.retire(on, false)?;
                 // The spec was reverted, so the replacement was placed for a final state that no longer
                 // applies.
-                self.watch.upset_at = self.now;
+                self.watch.invalidated_at = self.now;
             }
             NodeStep::HandOver { on, from } => self.hand_over(on, from, facts)?,
             NodeStep::AdmitClients { on } => {
@@ -200,15 +215,15 @@ impl World {
             NodeStep::ForgetLostPrimary { id, at, on } => self.forget_lost_primary(id, *at, on)?,
             NodeStep::ReassignLostSlots { on, slots } | NodeStep::RestoreSlots { on, slots } => {
                 let facts = self.identity(on).map_err(stale)?;
-                let said = failover_guard::check_reassign_lost_slots(&facts, slots);
-                let missing = self.unless("restore", said, || slots.clone())?;
-                self.valkey.add_slots(&on.node, &missing).map_err(No::Stale)?;
+                let verdict = failover_guard::check_reassign_lost_slots(&facts, slots);
+                let missing = self.apply_guard("restore", verdict, || slots.clone())?;
+                self.valkey.add_slots(&on.node, &missing).map_err(StepError::Stale)?;
                 self.valkey.bump_epoch(&on.node);
             }
             NodeStep::Forget { id, on } => {
                 for node in self.may_forget(id, on).map_err(stale)? {
                     if self.valkey.nodes[&node].view.contains_key(id) {
-                        self.valkey.forget(&node, id, self.now).map_err(No::Failed)?;
+                        self.valkey.forget(&node, id, self.now).map_err(StepError::Failed)?;
                     }
                 }
             }
@@ -217,10 +232,10 @@ impl World {
     }
 
     /// Bumps the primaries' epochs in turn until they exceed `above`, gossiping after each bump.
-    fn raise_epochs(&mut self, on: &[Target], above: u64) -> Result<(), No> {
+    fn raise_epochs(&mut self, on: &[Target], above: u64) -> Result<(), StepError> {
         for target in on.iter().cycle().take(on.len() * EPOCH_ROUNDS) {
-            if self.identity(target).map_err(No::Stale)?.own.slots.is_empty() {
-                return Err(No::Stale("it owns no slots".to_owned()));
+            if self.identity(target).map_err(StepError::Stale)?.own.slots.is_empty() {
+                return Err(StepError::Stale("it owns no slots".to_owned()));
             }
             if self.valkey.nodes[&target.node].epoch <= above {
                 self.valkey.bump_epoch(&target.node);
@@ -234,19 +249,20 @@ impl World {
 
     /// Rereads the spec, drops all keys, and records the purge in the status. The status write fails at
     /// random.
-    fn purge(&mut self, on: &[Target], shape: &DataLayout) -> Result<(), No> {
+    fn purge(&mut self, on: &[Target], shape: &DataLayout) -> Result<(), StepError> {
         let live = self.current_spec();
         let now = DataLayout { shards: live.shards, revision: resources::pod_revision(&live) };
         if !live.purge || live.paused || now != *shape || self.resource.shape.as_ref() == Some(shape) {
-            let said = Err("the spec no longer requests it".to_owned());
-            self.unless("purge: the spec is read again", said, || ())?;
+            let verdict = Err("the spec no longer requests it".to_owned());
+            self.apply_guard("purge: the spec is read again", verdict, || ())?;
         }
         for target in on {
-            let said = guard::check_purge_keys(&self.identity(target).map_err(No::Stale)?);
-            self.unless("drop_keys", said, || ())?;
+            let verdict = guard::check_purge_keys(&self.identity(target).map_err(StepError::Stale)?);
+            self.apply_guard("drop_keys", verdict, || ())?;
         }
         if !self.watch.purgeable {
-            self.watch.broken(self.now, format!("keys are dropped for {shape}, and nothing has changed"));
+            self.watch
+                .record_violation(self.now, format!("keys are dropped for {shape}, and nothing has changed"));
         }
         let now = self.now;
         for target in on {
@@ -254,7 +270,7 @@ impl World {
             self.clients.purged(&dropped);
         }
         if self.rng.random_bool(0.1) {
-            return Err(No::Failed("the status could not be written".to_owned()));
+            return Err(StepError::Failed("the status could not be written".to_owned()));
         }
         let before = self.resource.shape.replace(shape.clone());
         self.watch.is_replacing_purged_pods |= before.is_some_and(|before| before.revision != shape.revision);
@@ -262,12 +278,12 @@ impl World {
         Ok(())
     }
 
-    fn promote(&mut self, step: &NodeStep) -> Result<(), No> {
+    fn promote(&mut self, step: &NodeStep) -> Result<(), StepError> {
         let NodeStep::ForceFailover { on, dead, at, by, offset, witnesses } = step else { return Ok(()) };
-        let scene = self.scene(on, witnesses, *at, dead).map_err(No::Stale)?;
+        let scene = self.failover_facts(on, witnesses, *at, dead).map_err(StepError::Stale)?;
         let claim = FailoverRequest { dead, by: *by, offset: *offset };
         if self
-            .unless("promote", failover_guard::check_forced_failover(&scene, claim), || Some(()))?
+            .apply_guard("promote", failover_guard::check_forced_failover(&scene, claim), || Some(()))?
             .is_none()
         {
             return Ok(());
@@ -292,8 +308,10 @@ impl World {
         if let Some(alive) = self.valkey.nodes.get(dead)
             && (!may_be_alive || self.valkey.replies(alive, Some(&self.valkey.nodes[&on.node].worker)))
         {
-            self.watch
-                .broken(self.now, format!("{dead} is alive, and {} is to take its place ({by:?})", on.pod));
+            self.watch.record_violation(
+                self.now,
+                format!("{dead} is alive, and {} is to take its place ({by:?})", on.pod),
+            );
         }
         let forced = if votes {
             self.valkey.force(&on.node, self.now, &mut self.rng)
@@ -306,32 +324,37 @@ impl World {
         if forced.is_ok() && self.valkey.nodes.get(&on.node).is_some_and(released) {
             self.clients.last.insert(on.node.clone());
         }
-        forced.map_err(No::Failed)
+        forced.map_err(StepError::Failed)
     }
 
-    fn forget_lost_primary(&mut self, id: &NodeId, at: Option<IpAddr>, on: &[Target]) -> Result<(), No> {
+    fn forget_lost_primary(
+        &mut self,
+        id: &NodeId,
+        at: Option<IpAddr>,
+        on: &[Target],
+    ) -> Result<(), StepError> {
         let mut todo = Vec::new();
         for target in on {
-            let facts = self.identity(target).map_err(No::Stale)?;
+            let facts = self.identity(target).map_err(StepError::Stale)?;
             if self
-                .unless("abandon", failover_guard::check_forget_lost_primary(&facts, id), || Some(()))?
+                .apply_guard("abandon", failover_guard::check_forget_lost_primary(&facts, id), || Some(()))?
                 .is_some()
             {
                 todo.push(facts.own.id);
             }
         }
-        let alive = at.and_then(|ip| self.heard(ip)).is_some_and(|n| n.id == *id);
-        let said = if alive { Err(format!("node {id} is alive")) } else { Ok(()) };
-        self.unless("abandon: it answers", said, || ())?;
+        let alive = at.and_then(|ip| self.reachable_node(ip)).is_some_and(|n| n.id == *id);
+        let verdict = if alive { Err(format!("node {id} is alive")) } else { Ok(()) };
+        self.apply_guard("abandon: it answers", verdict, || ())?;
         if self.valkey.nodes.get(id).is_some_and(|node| !self.may_give_up(node)) {
-            self.watch.broken(self.now, format!("{id} is alive and given up with its slots"));
+            self.watch.record_violation(self.now, format!("{id} is alive and given up with its slots"));
         }
         self.gives_up(id);
         let listed = self.valkey.nodes.values().filter_map(|n| n.view.get(id));
         self.watch.abandoned = listed.fold(self.watch.abandoned.clone(), |all, e| all.or(&e.slots));
         for node in todo {
             if self.valkey.nodes[&node].view.contains_key(id) {
-                self.valkey.forget(&node, id, self.now).map_err(No::Failed)?;
+                self.valkey.forget(&node, id, self.now).map_err(StepError::Failed)?;
             }
         }
         Ok(())
@@ -343,34 +366,36 @@ impl World {
         from: &NodeId,
         at: Option<IpAddr>,
         slots: &Slots,
-    ) -> Result<(), No> {
-        let facts = self.identity(on).map_err(No::Stale)?;
+    ) -> Result<(), StepError> {
+        let facts = self.identity(on).map_err(StepError::Stale)?;
         let missing =
-            self.unless("inherit", guard::check_claim_imported_slots(&facts, from, slots), || slots.clone())?;
-        let alive = at.and_then(|ip| self.heard(ip)).is_some_and(|n| n.id == *from);
-        let said = if alive { Err(format!("node {from} is alive")) } else { Ok(()) };
-        self.unless("abandon: it answers", said, || ())?;
+            self.apply_guard("inherit", guard::check_claim_imported_slots(&facts, from, slots), || {
+                slots.clone()
+            })?;
+        let alive = at.and_then(|ip| self.reachable_node(ip)).is_some_and(|n| n.id == *from);
+        let verdict = if alive { Err(format!("node {from} is alive")) } else { Ok(()) };
+        self.apply_guard("abandon: it answers", verdict, || ())?;
         self.valkey.claim_imported_slots(&on.node, from, &missing, self.now, &mut self.rng);
         Ok(())
     }
 
-    fn assign(&mut self, on: &Target, slots: &Slots) -> Result<(), No> {
-        let facts = self.identity(on).map_err(No::Stale)?;
+    fn assign(&mut self, on: &Target, slots: &Slots) -> Result<(), StepError> {
+        let facts = self.identity(on).map_err(StepError::Stale)?;
         self.restarts_formation(slots);
-        let said = guard::check_assign_slots(&facts, slots);
-        match self.unless("assign", said, || Some(slots.clone()))? {
-            Some(missing) => self.valkey.add_slots(&on.node, &missing).map_err(No::Stale),
+        let verdict = guard::check_assign_slots(&facts, slots);
+        match self.apply_guard("assign", verdict, || Some(slots.clone()))? {
+            Some(missing) => self.valkey.add_slots(&on.node, &missing).map_err(StepError::Stale),
             None => Ok(()),
         }
     }
 
-    fn introduce(&mut self, on: &Target, with: &[Target]) -> Result<(), No> {
-        let (calls, refused) = self.may_meet(on, with).map_err(No::Stale)?;
+    fn introduce(&mut self, on: &Target, with: &[Target]) -> Result<(), StepError> {
+        let (calls, refused) = self.may_meet(on, with).map_err(StepError::Stale)?;
         for ip in &calls {
             self.valkey.meet(&on.node, *ip, self.now, &mut self.rng);
         }
         match refused {
-            Some(why) if calls.is_empty() => Err(No::Stale(why)),
+            Some(why) if calls.is_empty() => Err(StepError::Stale(why)),
             Some(_) | None => Ok(()),
         }
     }
@@ -383,28 +408,28 @@ impl World {
         newer.fold(node.slots.clone(), |left, n| left.minus(&n.slots)).is_empty()
     }
 
-    fn retire(&mut self, on: &Target, leave: bool) -> Result<(), No> {
-        let facts = self.identity(on).map_err(No::Stale)?;
+    fn retire(&mut self, on: &Target, leave: bool) -> Result<(), StepError> {
+        let facts = self.identity(on).map_err(StepError::Stale)?;
         if leave {
-            self.unless("retire", guard::check_retire(&facts), || ())?;
-            self.retires(&facts.own.id);
+            self.apply_guard("retire", guard::check_retire(&facts), || ())?;
+            self.check_retirement(&facts.own.id);
         }
         let value = if leave { "yes" } else { "no" };
-        self.valkey.config_set(&on.node, "cluster-replica-no-failover", value).map_err(No::Failed)
+        self.valkey.config_set(&on.node, "cluster-replica-no-failover", value).map_err(StepError::Failed)
     }
 
-    fn hand_over(&mut self, on: &Target, from: &Target, facts: &Snapshot) -> Result<(), No> {
+    fn hand_over(&mut self, on: &Target, from: &Target, facts: &Snapshot) -> Result<(), StepError> {
         let (replica, primary) =
-            (self.identity(on).map_err(No::Stale)?, self.identity(from).map_err(No::Stale)?);
-        self.unless("hand_over", guard::check_hand_over(&replica, &primary), || ())?;
+            (self.identity(on).map_err(StepError::Stale)?, self.identity(from).map_err(StepError::Stale)?);
+        self.apply_guard("hand_over", guard::check_hand_over(&replica, &primary), || ())?;
         if !self.valkey.nodes[&on.node].repl.up {
-            return Err(No::Stale("its replication link is down".to_owned()));
+            return Err(StepError::Stale("its replication link is down".to_owned()));
         }
         if facts.desired.access.has_standalone_clients {
-            self.turn_clients_away(&from.node, facts).map_err(No::Stale)?;
+            self.lock_out_clients(&from.node, facts).map_err(StepError::Stale)?;
         }
-        self.disrupts(from.shard);
-        let done = self.valkey.failover(&on.node, self.now, &mut self.rng).map_err(No::Failed)?;
+        self.check_disruption(from.shard);
+        let done = self.valkey.failover(&on.node, self.now, &mut self.rng).map_err(StepError::Failed)?;
         if done && self.valkey.load.is_some() {
             self.valkey.get_mut(&on.node).paused_until_ms = self.valkey.clock_ms + RELINK_MS;
         }
@@ -418,14 +443,14 @@ impl World {
         on: &Target,
         only_if: Option<DeletionPrecondition>,
         desired: &Desired,
-    ) -> Result<(), No> {
-        let facts = self.identity(on).map_err(No::Stale)?;
+    ) -> Result<(), StepError> {
+        let facts = self.identity(on).map_err(StepError::Stale)?;
         if let Some(only_if) = only_if {
-            self.may_go(only_if, &facts).map_err(No::Stale)?;
+            self.check_removal(only_if, &facts).map_err(StepError::Stale)?;
             self.before_delete(&on.pod, &on.uid, (on.shard, only_if), desired);
         }
         let mark = format!("{RELEASED}{}", on.uid);
-        self.valkey.config_set(&on.node, NODENAME, &mark).map_err(No::Failed)
+        self.valkey.config_set(&on.node, NODENAME, &mark).map_err(StepError::Failed)
     }
 
     /// Reports a violation if a deletion is unsafe, regardless of what the guard decided.
@@ -455,23 +480,23 @@ impl World {
         let believed = !unheard || !self.superseded(node);
         if !node.slots.is_empty() && believed {
             let why = format!("{name} owns slots {} and is deleted ({only_if:?})", node.slots);
-            self.watch.broken(self.now, why);
+            self.watch.record_violation(self.now, why);
             return;
         }
         let (before, after) = (self.in_sync(shard, None).len(), self.in_sync(shard, Some(name)).len());
         let floor = before.min(usize::from(desired.replicas));
         // A deletion based on a stale snapshot is harmless: the preStop hook keeps the server running
         // until other replicas are in sync, and the next pass re-evaluates it.
-        let held = self.watch.turns.acting.is_some_and(|a| !a.sees_now)
+        let held = self.watch.operations.acting.is_some_and(|a| !a.has_current_snapshot)
             && matches!(only_if, DeletionPrecondition::Retired { .. });
         if after < floor && desired.wants(shard) && !held {
             let why = format!(
                 "deleting {name} leaves shard {shard} with {after} replicas in sync instead of {floor}"
             );
-            self.watch.broken(self.now, why);
+            self.watch.record_violation(self.now, why);
         }
-        if let Some(why) = self.crowds(shard, name) {
-            self.watch.broken(self.now, why);
+        if let Some(why) = self.poor_spread_after_deletion(shard, name) {
+            self.watch.record_violation(self.now, why);
         }
     }
 }
