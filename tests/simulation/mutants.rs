@@ -106,7 +106,7 @@ fn mutants() -> impl Iterator<Item = Mutant> {
 }
 
 #[test]
-fn a_plan_without_one_of_the_rules_is_another_plan() {
+fn every_rule_affects_some_plan() {
     let cases = plan_cases();
     let is_needed = |rule| cases.iter().any(|case| case.detects(Mutant::Rule(rule)));
     let unnoticed: Vec<&str> = rule_names().filter(|rule| !is_needed(rule)).collect();

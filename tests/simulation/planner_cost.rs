@@ -53,7 +53,7 @@ fn costs(
 }
 
 #[test]
-fn planning_grows_with_the_number_of_nodes_and_not_with_its_square() {
+fn planning_time_is_subquadratic() {
     for (what, world, limit) in worlds() {
         let ratio = |small: Duration, large: Duration| large.as_secs_f64() / small.as_secs_f64();
         let is_acceptable = |small, large| ratio(small, large) < MAX_SLOWDOWN && large < limit;

@@ -51,7 +51,7 @@ fn script_of(seed: u64) -> Script {
 }
 
 #[test]
-fn every_run_ends_well() {
+fn all_runs_converge() {
     if let Some(seed) = number("REPLAY") {
         replay(seed);
         return;

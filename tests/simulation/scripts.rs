@@ -26,7 +26,7 @@ const SEPARATOR: &str = "----\n";
 const WITH_LOG: &[&str] = &["create_1x0", "create_3x0", "full_first_replica", "only_member_deleted"];
 
 #[test]
-fn every_script_gives_its_summary() {
+fn summaries_match() {
     let chosen = std::env::var("SCRIPTS").ok().filter(|names| names != "all");
     for name in chosen.iter().flat_map(|names| names.split(',')) {
         let path = format!("{FOLDER}/{name}.txt");

@@ -153,7 +153,7 @@ fn walk(seed: u64, trace: Trace) -> (World, Result<(), String>) {
 }
 
 #[test]
-fn every_walk_ends_where_a_fresh_cluster_begins() {
+fn changed_cluster_matches_new_cluster() {
     if let Some(seed) = number("WALK") {
         let (world, result) = walk(seed, Trace::on());
         println!("{}", world.trace.text);
@@ -212,7 +212,7 @@ fn has_moved(w: &World, before: i32) -> bool {
 }
 
 #[test]
-fn every_change_of_size_ends_even_and_loses_nothing() {
+fn scaling_balances_slots_without_loss() {
     let (mut failures, mut writes) = (Vec::new(), 0);
     for sizes in SIZES {
         for copies in COPIES {
@@ -262,7 +262,7 @@ fn upgrade_ticks(seed: u64, max_disrupted: i32, operator: Mutant) -> i64 {
 }
 
 #[test]
-fn a_larger_budget_and_prestarted_pods_each_make_an_upgrade_faster() {
+fn budget_and_prestart_speed_up_upgrade() {
     let of = |max, operator| (1..=WORLDS).map(|seed| upgrade_ticks(seed, max, operator)).sum::<i64>();
     let without_prestart = Mutant::Rule("prestart replacements");
     let (one, three, prestarted) = (of(1, without_prestart), of(3, without_prestart), of(1, Mutant::None));

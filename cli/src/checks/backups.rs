@@ -10,12 +10,12 @@ use valkey_cluster_core::model::Desired;
 use super::facts::ClusterFacts;
 use super::needs::check_reference;
 use super::{Finding, Level};
+use crate::check_result::CheckResult;
 use crate::problems::{problem_conditions, remedy_for};
 use crate::render::backups::{describe_last_backup, describe_next_backup, describe_restore};
 use crate::render::journal::Journal;
 use crate::render::status::cluster_arguments;
 use crate::render::text::format_time;
-use crate::trials::CheckResult;
 
 /// How long a restore warning is reported at warning level, in seconds. After that, it is only
 /// informational.

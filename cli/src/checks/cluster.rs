@@ -22,10 +22,10 @@ use super::needs::check_needs;
 use super::services::check_services;
 use super::{Finding, Level};
 use crate::advice::{held_update, leftover_point_in_time, unreserved_memory};
+use crate::check_result::{EvictionResult, WriteResult};
 use crate::problems::{Problem, problems_of, remedy_for};
 use crate::render::status::{cluster_arguments, describe_loss, pause_condition};
 use crate::render::text::format_count;
-use crate::trials::{EvictionResult, WriteResult};
 
 /// Warning threshold for memory usage, as a percentage of `maxmemory`.
 const FULL_PERCENT: u64 = 90;

@@ -22,6 +22,7 @@ use valkey_cluster_core::resources::valkey_conf::CLIENT_PORT;
 
 use super::Finding;
 use super::foreign_selectors::find_foreign_selectors;
+use crate::check_result::{self, CheckResult, EvictionResult, WriteResult};
 use crate::client_path::{ClientPath, test_client_path};
 pub use crate::connection::Known;
 use crate::connection::{Connection, describe_error, known, lacks_permission};
@@ -31,7 +32,6 @@ use crate::namespace_cache::NamespaceCache;
 use crate::needs;
 use crate::network_policies::{PolicyFacts, read_policy_facts};
 use crate::operator::{self, OperatorState};
-use crate::trials::{self, CheckResult, EvictionResult, WriteResult};
 
 /// Name of the admission policy that enforces `spec.deletionProtection`, and of its binding. The chart
 /// adds a suffix for a namespace-scoped operator.
@@ -202,7 +202,7 @@ pub async fn read_cluster_facts(
     let is_ready = inactive.is_none() && status.state == Some(State::Ready);
     let eviction = match status.topology.iter().find_map(|shard| shard.primary.as_ref()).filter(|_| is_ready)
     {
-        Some(member) => Some(trials::try_eviction(connection, &name, &member.pod).await),
+        Some(member) => Some(check_result::try_eviction(connection, &name, &member.pod).await),
         None => None,
     };
     let is_protected = match cluster.spec.deletion_protection {
@@ -283,7 +283,7 @@ async fn has_deletion_policy(connection: &Connection) -> Known<bool> {
 async fn read_primary(nodes: &Nodes, users: &[AppUser], shard: &ShardTopology) -> Option<Primary> {
     let pod = shard.primary.as_ref()?.pod.clone();
     let slot = shard.slots.parse::<Slots>().ok()?.iter().next()?;
-    let (info, write) = trials::try_write(nodes, users, &pod, slot).await;
+    let (info, write) = check_result::try_write(nodes, users, &pod, slot).await;
     Some(Primary { shard: shard.shard, pod, memory: info.and_then(|info| info.memory()), write })
 }
 

@@ -6,7 +6,7 @@ use kube::ResourceExt as _;
 
 use super::facts::ClusterFacts;
 use super::{Finding, Level};
-use crate::trials::CheckResult;
+use crate::check_result::CheckResult;
 
 pub(super) fn check_needs(facts: &ClusterFacts) -> Vec<Finding> {
     let name = &facts.cluster.name_any();

@@ -10,10 +10,10 @@ use valkey_cluster_core::resources::labels;
 use super::facts::ClusterFacts;
 use super::loading::are_all_closed;
 use super::{Finding, Level};
+use crate::check_result::CheckResult;
 use crate::problems::{problem_conditions, remedy_for};
 use crate::render::status::pause_condition;
 use crate::render::text::format_count;
-use crate::trials::CheckResult;
 
 /// Seconds after which a load balancer without an address counts as a failure. Cloud providers can take
 /// a few minutes.

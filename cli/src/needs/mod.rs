@@ -29,11 +29,11 @@ use valkey_cluster_core::resources::needs::{NeededPod, Needs, Purpose, Reference
 
 use self::references::{secret_written_at, try_reference};
 use self::source_service::try_source_service;
+use crate::check_result::{CheckResult, dry_run};
 use crate::connection::{Connection, Known, known};
 use crate::egress::egress_obstacle;
 use crate::namespace_cache::NamespaceCache;
 use crate::operator::OperatorState;
-use crate::trials::{CheckResult, dry_run};
 
 /// Returns the effective spec as far as the status and the Services determine it. Pods and nodes are left
 /// out, so that the checks cover the requested certificate and memory limit even if the operator is holding

@@ -11,9 +11,9 @@ use serde::de::DeserializeOwned;
 use valkey_cluster_core::model::advice::Advice;
 use valkey_cluster_core::resources::needs::{Reference, ReferenceKind};
 
+use crate::check_result::CheckResult;
 use crate::connection::{Connection, describe_error};
 use crate::namespace_cache::NamespaceCache;
-use crate::trials::CheckResult;
 
 pub(super) async fn try_reference(cache: &NamespaceCache, reference: &Reference) -> CheckResult<Advice> {
     let outcome = match reference.kind {

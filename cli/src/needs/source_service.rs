@@ -5,9 +5,9 @@ use kube::Api;
 use valkey_cluster_core::model::advice::Advice;
 use valkey_cluster_core::resources::needs::NeededPod;
 
+use crate::check_result::CheckResult;
 use crate::connection::{Connection, known};
 use crate::destination::{Destination, ServiceName};
-use crate::trials::CheckResult;
 
 pub(super) async fn try_source_service(connection: &Connection, needed: &NeededPod) -> CheckResult<Advice> {
     let Some(destination) = needed.work.as_ref().and_then(Destination::of) else {

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde_json::{Value, json};
 
-use super::workplace::{
+use super::test_env::{
     TestEnv, certificate, default_reply, header, http_proxy, outcome, read_head, reply, socks_proxy,
 };
 

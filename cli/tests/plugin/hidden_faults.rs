@@ -1,12 +1,12 @@
 //! Tests that `check` finds faults that the status does not show, and prints nothing that contradicts a
 //! fault.
 
+use kubectl_valkey::check_result::CheckResult;
 use kubectl_valkey::checks::cluster::check_cluster;
 use kubectl_valkey::checks::facts::{Certificate, ClusterFacts};
 use kubectl_valkey::render::Style;
 use kubectl_valkey::render::checks::render_findings;
 use kubectl_valkey::render::status::render_summary;
-use kubectl_valkey::trials::CheckResult;
 use serde_json::{Value, from_value, json};
 
 use super::checks::{Change, assert_each_is_reported, closed, facts, now, problem_text};

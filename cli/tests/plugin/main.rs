@@ -16,9 +16,9 @@ mod program;
 mod readable_output;
 mod requests;
 mod streams;
+mod test_env;
 mod texts;
 mod transfers;
-mod workplace;
 
 use std::collections::BTreeMap;
 use std::fs;

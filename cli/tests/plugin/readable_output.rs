@@ -1,5 +1,6 @@
 //! The order and wording of problems, and what the plugin says before a rewind or restore.
 
+use kubectl_valkey::check_result::CheckResult;
 use kubectl_valkey::checks::cluster::check_cluster;
 use kubectl_valkey::checks::facts::ClusterFacts;
 use kubectl_valkey::forecast::forecast_creation;
@@ -7,7 +8,6 @@ use kubectl_valkey::forecast::rewind::describe_discarded;
 use kubectl_valkey::render::Style;
 use kubectl_valkey::render::checks::render_findings;
 use kubectl_valkey::render::status::render_summary;
-use kubectl_valkey::trials::CheckResult;
 use serde_json::{Value, from_value, json};
 use valkey_cluster_core::model::advice::Advice;
 

@@ -19,7 +19,7 @@ use tungstenite::{Message, WebSocket};
 use valkey_cluster_core::api::{ValkeyCluster, ValkeyClusterSpec};
 
 use super::program::demo;
-use super::workplace::{TestEnv, Tls, default_reply, header, http_proxy, outcome, reply};
+use super::test_env::{TestEnv, Tls, default_reply, header, http_proxy, outcome, reply};
 
 /// A fake `valkey-cli` that handles two fixed commands, and otherwise echoes its input.
 const VALKEY_CLI: &str = r#"shift

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use valkey_cluster_core::model::lost_writes::StreamPosition;
 
 use super::lane::Lane;
-use super::repeater::Replayer;
+use super::replayer::Replayer;
 use super::sources::Source;
 use crate::error::{Error, Result};
 use crate::load::Writer;

@@ -11,7 +11,7 @@ use valkey_cluster_core::model::transfer::journal::{Confirmations, Header, REPLA
 use valkey_cluster_core::model::{Moment, NodeId};
 
 use super::link::{Intake, Link, Piece, create_backlog};
-use super::sighting::{Clients, ObservedPrimary};
+use super::observed_primary::{Clients, ObservedPrimary};
 
 /// How long to ignore a new primary without slots, because every new member briefly starts as an empty
 /// primary.

@@ -11,7 +11,7 @@ use std::time::Duration;
 use valkey_cluster_core::model::lost_writes::StreamPosition;
 use valkey_cluster_core::protocol::replication_stream::{Kind, Scanner};
 
-use super::surroundings::{Environment, Event};
+use super::environment::{Environment, Event};
 use crate::archive::MAX_SEGMENT_BYTES;
 use crate::error::{Error, Result};
 use crate::node::{Connection, PSYNC, continue_stream, request_snapshot};

@@ -5,14 +5,14 @@
 //! thread.
 
 mod clock;
+mod environment;
 mod followers;
-mod keeper;
 mod link;
 mod nodes;
+mod observed_primary;
 mod outbox;
-mod sighting;
-mod standing;
-mod surroundings;
+mod status_tracker;
+mod storage_watcher;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
@@ -25,15 +25,15 @@ use valkey_cluster_core::model::transfer::Task;
 use valkey_cluster_core::model::transfer::journal::{Bookmark, Primary, Recorder, SegmentId};
 
 use self::clock::Clock;
+pub use self::environment::Environment;
+use self::environment::Event;
 use self::followers::{Followers, importers_of};
-use self::keeper::{Expectations, StorageWatcher};
 use self::link::{Intake, Piece};
 use self::nodes::Nodes;
+use self::observed_primary::ObservedPrimary;
 use self::outbox::Outbox;
-use self::sighting::ObservedPrimary;
-use self::standing::StatusTracker;
-pub use self::surroundings::Environment;
-use self::surroundings::Event;
+use self::status_tracker::StatusTracker;
+use self::storage_watcher::{Expectations, StorageWatcher};
 use crate::archive::Journal;
 use crate::error::{Error, Result};
 use crate::progress::Progress;

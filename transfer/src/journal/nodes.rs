@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use valkey_cluster_core::model::transfer::Task;
 use valkey_cluster_core::model::{Fingerprint, NodeId};
 
-use super::sighting::{ObservedPrimary, read_reply, send_queries};
-use super::surroundings::{Environment, Event};
+use super::environment::{Environment, Event};
+use super::observed_primary::{ObservedPrimary, read_reply, send_queries};
 use crate::error::{Error, Result};
 use crate::node::Connection;
 

@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use valkey_cluster_core::model::transfer::journal::{Bookmark, Chunk, Confirmations, Header, Recorder};
 use valkey_cluster_core::model::{ClusterKey, Moment};
 
+use super::environment::Event;
 use super::link::{Intake, Piece};
-use super::surroundings::Event;
 use crate::archive::MAX_SEGMENT_BYTES;
 use crate::error::Result;
 

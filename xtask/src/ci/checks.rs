@@ -28,21 +28,21 @@ const REDIS_8: &str = "redis_8";
 /// The test binary that contains the simulation searches.
 const SEARCH: &str = "simulation";
 /// The test that performs the random simulation runs.
-const RANDOM_RUNS: &str = "random_runs::every_run_ends_well";
+const RANDOM_RUNS: &str = "random_runs::all_runs_converge";
 /// The planner's CPU time test. Its limits assume the full suite's optimised build.
-const PLANNER_COST: &str = "planner_cost::planning_grows";
+const PLANNER_COST: &str = "planner_cost::planning_time";
 /// The tests that disable each protection and search random runs for the resulting damage. They take
 /// minutes without the optimised build.
 const PROTECTIONS: &str = "full_nodes::";
 /// Name prefixes of the simulation searches: slow tests that simulate thousands of clusters.
 const SEARCHES: [&str; 8] = [
-    "scripts::every_script_gives_its_summary",
+    "scripts::summaries_match",
     RANDOM_RUNS,
     "fault_search::",
-    "spec_changes::every_walk_ends",
-    "spec_changes::every_change_of_size",
-    "spec_changes::a_larger_budget_makes",
-    "mutants::a_plan_without_one_of_the_rules",
+    "spec_changes::changed_cluster_matches",
+    "spec_changes::scaling_balances",
+    "spec_changes::budget_and_prestart",
+    "mutants::every_rule_affects",
     "large_clusters::",
 ];
 /// Name filters for tests that take minutes or need external files, and are run manually with

@@ -13,6 +13,7 @@ use valkey_cluster_core::resources::generated_secret::Binding;
 use valkey_cluster_core::resources::needs::{Needs, Purpose};
 
 use crate::advice::workers_are_not_admitted;
+use crate::check_result::CheckResult;
 use crate::checks::clients::check_peers;
 use crate::checks::foreign_selectors::find_foreign_selectors;
 use crate::checks::{Finding, Level};
@@ -23,7 +24,6 @@ use crate::needs::quota::{Footprint, check_quotas};
 use crate::needs::{self, spec_to_check};
 use crate::network_policies::match_peers;
 use crate::operator::OperatorState;
-use crate::trials::CheckResult;
 
 /// A spec and its prerequisites, either before or after the change.
 struct SpecWithNeeds {

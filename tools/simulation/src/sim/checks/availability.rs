@@ -2,7 +2,7 @@
 //! takeover is in progress, the cluster must serve it.
 //!
 //! With `Fast`, the only exception is a tripped fence that no operator process has had a chance to
-//! reset. Write stalls with `Safe` are checked in `cuts` and `guarantees`.
+//! reset. Write stalls with `Safe` are checked in `partitions` and `guarantees`.
 
 use valkey_cluster_operator::model::fence::WriteCondition;
 use valkey_cluster_operator::model::{NodeId, Phase};

@@ -4,10 +4,10 @@
 mod availability;
 mod balance;
 pub(crate) mod copies;
-pub(crate) mod cuts;
 mod guarantees;
 mod invariants;
 pub(crate) mod overlaps;
+pub(crate) mod partitions;
 mod rollout;
 mod slot_moves;
 mod stalls;

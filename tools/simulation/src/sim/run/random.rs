@@ -8,7 +8,7 @@ use valkey_cluster_operator::model::valkey_config::SLOT_MIGRATION_SINCE;
 
 use crate::sim::run::full_nodes::{self, FULL_AT};
 use crate::sim::run::hindered_evictions;
-use crate::sim::run::random_cuts;
+use crate::sim::run::random_partitions;
 use crate::sim::run::random_rollouts;
 use crate::sim::run::run_script;
 use crate::sim::run::script::{Action, Command, Script, When, Who};
@@ -67,7 +67,7 @@ pub fn random_script(seed: u64) -> Script {
     if shards == 1 {
         events.extend(plain_clients(&mut StdRng::seed_from_u64(seed ^ 0xC11E)));
     }
-    events.extend(random_cuts::random_events(&start, span));
+    events.extend(random_partitions::random_events(&start, span));
     if start.load.is_some() {
         events = on_full_nodes(&mut load_rng, &start, events, span);
     } else if load_rng.random_bool(0.1) {

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use valkey_cluster_core::model::transfer::journal::{ConfirmedWrites, JournalReport, Recorder, Span};
 use valkey_cluster_core::model::{ClusterKey, Moment};
 
+use super::environment::BackupSummary;
 use super::outbox::{Outbox, Upload};
-use super::surroundings::BackupSummary;
 
 /// The storage is reported as slow if a segment upload takes longer than this.
 const SLOW: Duration = Duration::from_secs(5);

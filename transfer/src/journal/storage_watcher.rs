@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use valkey_cluster_core::model::ClusterKey;
 use valkey_cluster_core::model::transfer::journal::Base;
 
-use super::surroundings::{BackupSummary, Environment, Event};
+use super::environment::{BackupSummary, Environment, Event};
 use crate::archive::{Archive, BackupName};
 use crate::error::Result;
 
