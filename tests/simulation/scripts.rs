@@ -1,7 +1,7 @@
 //! Tests scripted runs. Each `scripts/*.txt` file contains a sequence of events and the expected
 //! summary.
 //!
-//! - `UPDATE_EXPECTED=1 cargo test --test simulation every_script` rewrites the summaries. Review
+//! - `UPDATE_EXPECTED=1 cargo test --test simulation summaries_match` rewrites the summaries. Review
 //!   the differences, because they are changes of behaviour.
 //! - `SCRIPTS=cordon,zombie` runs only these scripts, and `LOG=1` prints their full logs.
 //!

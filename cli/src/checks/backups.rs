@@ -77,7 +77,7 @@ fn check_next_backup(facts: &ClusterFacts) -> Vec<Finding> {
     for outcome in &facts.backup_needs {
         match outcome {
             CheckResult::Refused(_) => {
-                all.extend(check_reference(&name, "the next backup will fail", outcome))
+                all.extend(check_reference(&name, "the next backup will fail", outcome));
             }
             _ => all.extend(check_reference(&name, "needed for backups", outcome)),
         }

@@ -100,7 +100,7 @@ fn reports_installation_faults() {
     let denied = problems_after(|f| f.missing_permissions = Ok(vec!["create pods".to_owned()]));
     assert_eq!(denied, "Failure: the operator is missing permissions: create pods");
     let missing = problems_after(|f| {
-        f.definition = Err("requires permission to get customresourcedefinitions".to_owned())
+        f.definition = Err("requires permission to get customresourcedefinitions".to_owned());
     });
     assert_eq!(
         missing,

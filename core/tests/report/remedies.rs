@@ -4,12 +4,12 @@ use testkit::plan_world::parse_world;
 use valkey_cluster_core::api::StatusReason;
 use valkey_cluster_core::model::advice::Remedy;
 
-use super::clusters::said;
+use super::clusters::report_for;
 
 #[test]
 fn refused_scale_in_has_remedies() {
     let lines = ["cluster 3x0 healthy", "spec shards=2", "all nodes data=500 used=700 limit=1000"];
-    let report = said(&parse_world(&lines).unwrap(), None);
+    let report = report_for(&parse_world(&lines).unwrap(), None);
     let expected = [Remedy::RaiseMemoryLimit, Remedy::RevertShardsTo(3)];
     assert_eq!(report.problems[0].remedies, expected);
     assert_eq!(report.refusal_remedies, expected);
@@ -23,7 +23,7 @@ fn crash_loop_without_message() {
     for problem in s.kubernetes.pods.values_mut().filter_map(|pod| pod.problem.as_mut()) {
         problem.message.clear();
     }
-    let problems = said(&s, None).problems;
+    let problems = report_for(&s, None).problems;
     let crash_loop = problems.iter().find(|problem| problem.reason == StatusReason::CrashLoop).unwrap();
     assert!(crash_loop.message.ends_with(": Error"), "{crash_loop:?}");
 }

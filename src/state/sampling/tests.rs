@@ -42,7 +42,7 @@ const UP: ReplicationLink = ReplicationLink { up: true, syncing: false, offset: 
 struct Cluster {
     sampler: ReportSampler,
     lines: BTreeMap<NodeId, Peer>,
-    cluster_counters: ClusterCounters,
+    shared_counters: ClusterCounters,
     silent: BTreeSet<u16>,
     /// Per-node overrides of the cluster counters.
     late: BTreeMap<u16, ClusterCounters>,
@@ -66,7 +66,7 @@ impl Cluster {
         Self {
             sampler: ReportSampler::default(),
             lines: (0..SHARDS * COPIES).map(|n| (id(n), line(n))).collect(),
-            cluster_counters: ClusterCounters {
+            shared_counters: ClusterCounters {
                 known_nodes: 60,
                 size: 30,
                 current_epoch: 1,
@@ -91,15 +91,15 @@ impl Cluster {
     }
 
     fn answer(&self, n: u16, whole: bool) -> ProbeResult {
-        let cluster_counters = self.late.get(&n).copied().unwrap_or(self.cluster_counters);
+        let shared_counters = self.late.get(&n).copied().unwrap_or(self.shared_counters);
         if self.silent.contains(&n) {
             ProbeResult::Silent(ProbeFailure::Timeout)
         } else if whole {
-            ProbeResult::Full(Box::new(self.report(n)), cluster_counters)
+            ProbeResult::Full(Box::new(self.report(n)), shared_counters)
         } else {
             ProbeResult::Summary(Box::new(NodeSummary {
                 id: id(n),
-                counters: cluster_counters,
+                counters: shared_counters,
                 state_ok: true,
                 epoch: 1,
                 primary_link: primary(n).map(|of| (ip(of), UP)),
@@ -173,12 +173,12 @@ fn unreachable_member_triggers_full_shard_reports() {
 fn only_unknown_counters_need_full_report() {
     let mut c = Cluster::new();
     c.observe(false);
-    let before = c.cluster_counters;
+    let before = c.shared_counters;
     c.observe(false);
     // All nodes except three have forgotten node 59. One of the three has counters that were never
     // seen before.
     c.lines.remove(&id(59));
-    c.cluster_counters.known_nodes = 59;
+    c.shared_counters.known_nodes = 59;
     c.late = BTreeMap::from([(30, before), (34, before), (38, ClusterCounters { size: 3, ..before })]);
     c.silent.insert(59);
     let (first, more, seen) = c.observe(false);

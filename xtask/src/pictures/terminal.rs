@@ -68,7 +68,7 @@ fn readable_frames(frames: &[Frame]) -> Vec<Frame> {
     for frame in frames {
         match shown.last_mut() {
             Some(last) if frame.at.saturating_sub(last.at) < MIN_FRAME_TIME => {
-                last.text.clone_from(&frame.text)
+                last.text.clone_from(&frame.text);
             }
             _ => shown.push(frame.clone()),
         }

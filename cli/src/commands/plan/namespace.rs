@@ -147,7 +147,7 @@ async fn try_members(
             forecast.refused.push(format!("a new Pod cannot be created: {why}"));
         }
         CheckResult::NotTried(why) => {
-            forecast.unchecked.push(format!("whether a new Pod can be created: {why}"))
+            forecast.unchecked.push(format!("whether a new Pod can be created: {why}"));
         }
     }
     match cache.connection.workers().await {

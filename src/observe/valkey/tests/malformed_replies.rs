@@ -83,7 +83,7 @@ fn read_nested_lists() {
         NESTED.iter().map(|nested| ("nested lists", nested.as_slice(), false)).collect();
     runtime
         .block_on(runtime.spawn(async move {
-            assert_other_reports_unaffected(&bad_replies, Duration::from_secs(2)).await
+            assert_other_reports_unaffected(&bad_replies, Duration::from_secs(2)).await;
         }))
         .unwrap();
 }

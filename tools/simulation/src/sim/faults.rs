@@ -190,7 +190,7 @@ impl World {
                 self.advised = Some(Advised { choice: *choice, ..Advised::default() });
             }
             Action::OneWayCut(from, to, is_partitioned) => {
-                self.set_one_way_partition((worker(*from), worker(*to)), *is_partitioned)
+                self.set_one_way_partition((worker(*from), worker(*to)), *is_partitioned);
             }
             Action::Certificate(leaf, authorities) => self.issue(authorities, leaf),
             Action::Rotate => self.system_secret.asked += 1,

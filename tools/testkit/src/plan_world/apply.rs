@@ -393,7 +393,7 @@ fn podless_node(s: &mut Snapshot, id: &str, words: &[&str]) -> ParseResult {
             drop(s.valkey.podless_nodes.insert(id.clone(), Observed::Reported(NodeReport { id, ..some })));
         }
         Some(text) => {
-            drop(s.valkey.podless_nodes.insert(id, Observed::Unreachable(parse_probe_failure(text)?)))
+            drop(s.valkey.podless_nodes.insert(id, Observed::Unreachable(parse_probe_failure(text)?)));
         }
     }
     Ok(())

@@ -98,10 +98,14 @@ pub(super) fn node(s: &mut Snapshot, uid: &PodUid, word: &str) -> ParseResult {
                 .map(|(k, v)| (k.into(), v.into())),
         ),
         "out" => {
-            drop(n.open_slots.outgoing.insert(parse_migration_peer(value)?.0, parse_migration_peer(value)?.1))
+            drop(
+                n.open_slots.outgoing.insert(parse_migration_peer(value)?.0, parse_migration_peer(value)?.1),
+            );
         }
         "in" => {
-            drop(n.open_slots.incoming.insert(parse_migration_peer(value)?.0, parse_migration_peer(value)?.1))
+            drop(
+                n.open_slots.incoming.insert(parse_migration_peer(value)?.0, parse_migration_peer(value)?.1),
+            );
         }
         "job" | "incoming" => {
             let (other, slots) = parse_migration_peer(value)?;

@@ -11,7 +11,6 @@ use valkey_cluster_operator::resources::labels::MANAGED_BY;
 
 use crate::harness::operator::operator_install::NAMESPACE;
 use crate::scenarios::installation::helm::{CLUSTER, Helm, OPERATOR};
-use sandbox::operator::PROTECTION;
 
 /// Tells `helm template` that admission policies are available, as they are since Kubernetes 1.30.
 const WITH_POLICIES: &str = "--api-versions=admissionregistration.k8s.io/v1/ValidatingAdmissionPolicy";
