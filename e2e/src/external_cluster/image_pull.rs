@@ -32,7 +32,7 @@ impl PullFailure {
         let Self { image, reason, message } = self;
         let local = image.starts_with("localhost/");
         let archive = if local {
-            "`cargo sandbox images` builds it and names its archive"
+            "build it with `cargo sandbox images`, which prints the archive path"
         } else {
             "save it to an archive"
         };
@@ -45,8 +45,8 @@ impl PullFailure {
             (None, None) => format!("{load_kind} or {load_k3d}"),
         };
         format!(
-            "the workers have no image {image} and cannot pull it ({reason}: {message}): {archive}, then {load} gives it \
-             to the workers; or push it to a registry and name it with {option}"
+            "the workers have no image {image} and cannot pull it ({reason}: {message}): {archive}, \
+             then load it with {load}; or push it to a registry and specify it with {option}"
         )
     }
 }

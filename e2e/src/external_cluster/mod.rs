@@ -76,8 +76,7 @@ impl ExternalCluster {
             "the context {context} is Kubernetes {}: the operator needs 1.{MIN_MINOR_VERSION} or newer",
             version.git_version
         );
-        progress
-            .line(format_args!("the cluster of the context {context}: Kubernetes {}", version.git_version));
+        progress.line(format_args!("connected to context {context}: Kubernetes {}", version.git_version));
         let kubectl = tokio::task::block_in_place(|| kubectl_program(progress))?;
         Ok(Self { options, context, client, kubectl })
     }
@@ -147,7 +146,7 @@ fn kubectl_program(progress: &Progress) -> Result<Vec<PathBuf>> {
         return Ok(vec!["kubectl".into()]);
     }
     sandbox::kubectl_program(&Cache::open()?, progress)
-        .context("there is no kubectl on the PATH, and the sandbox's own cannot be had")
+        .context("kubectl is not on the PATH, and the sandbox's copy is unavailable")
 }
 
 #[cfg(test)]

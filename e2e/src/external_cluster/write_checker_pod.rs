@@ -1,8 +1,8 @@
 //! Runs the write checker as a Pod next to the nodes, so that it measures what a client in the
 //! cluster sees.
 //!
-//! Creates and deletes its own Pod, writes to its standard input, and reads its report from its
-//! output.
+//! Creates and deletes its own Pod, writes to its standard input, and reads its report from its output.
+//! The write checker's binary is called `ledger`, and each of its sequential writers is a *lane*.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -100,11 +100,11 @@ impl WriteCheckerPod {
             match status.phase.as_deref() {
                 Some("Running") => return Ok(()),
                 Some("Succeeded" | "Failed") => {
-                    bail!("the write checker ended at once: {}", self.log_excerpt().await)
+                    bail!("the write checker exited immediately: {}", self.log_excerpt().await)
                 }
                 phase => ensure!(
                     began.elapsed() < START_TIMEOUT,
-                    "the Pod {} of the write checker is {} after {} s: {}",
+                    "the write checker Pod {} is still {} after {} s: {}",
                     self.name,
                     phase.unwrap_or("unknown"),
                     START_TIMEOUT.as_secs(),
@@ -163,14 +163,18 @@ impl WriteCheckerPod {
                 }
                 ensure!(
                     !line.starts_with("unknown command"),
-                    "the write checker's image {} is older than this program: build it again and give it to the workers",
+                    "the write checker image {} is older than this binary: rebuild it and load it \
+                     onto the workers",
                     self.image
                 );
             }
-            bail!("the write checker's Pod cannot be heard any more; it said: {}", self.log_excerpt().await)
+            bail!(
+                "lost the connection to the write checker Pod; its log ends with: {}",
+                self.log_excerpt().await
+            )
         };
         timeout(FLOWING_TIMEOUT, answer).await.with_context(|| {
-            format!("the write checker's Pod gave no answer within {} s", FLOWING_TIMEOUT.as_secs())
+            format!("the write checker Pod did not reply within {} s", FLOWING_TIMEOUT.as_secs())
         })?
     }
 
@@ -187,12 +191,12 @@ impl WriteCheckerPod {
 
     async fn report(&mut self) -> Result<WriteReport> {
         let ended = timeout(EXIT_TIMEOUT, self.ended()).await.with_context(|| {
-            format!("the write checker's Pod did not end within {} s", EXIT_TIMEOUT.as_secs())
+            format!("the write checker Pod did not exit within {} s", EXIT_TIMEOUT.as_secs())
         })??;
         let log = self.log().await?;
         ensure!(
             REPORT_EXIT_CODES.contains(&ended.exit_code),
-            "the write checker ended with {}: {}",
+            "the write checker exited with code {}: {}",
             ended.exit_code,
             last_lines(&log, LOG_TAIL_LINES).join("; ")
         );
@@ -206,7 +210,7 @@ impl WriteCheckerPod {
         let line = line.with_context(|| {
             format!("no report in the write checker's log: {}", last_lines(&log, LOG_TAIL_LINES).join("; "))
         })?;
-        serde_json::from_str(line).context("the report in the write checker's log")
+        serde_json::from_str(line).context("parse the report in the write checker's log")
     }
 
     async fn ended(&self) -> Result<ContainerStateTerminated> {
@@ -228,7 +232,7 @@ impl WriteCheckerPod {
 
     async fn log(&self) -> Result<String> {
         let params = LogParams { container: Some(CONTAINER.to_owned()), ..LogParams::default() };
-        self.pods.logs(&self.name, &params).await.context("the write checker's log")
+        self.pods.logs(&self.name, &params).await.context("read the write checker's log")
     }
 
     async fn log_excerpt(&self) -> String {

@@ -72,7 +72,7 @@ impl BackupStorage {
         claim: &str,
         max_bytes: Option<u64>,
     ) -> Result<Self> {
-        let sandbox = context.sandbox("gives a worker a volume")?;
+        let sandbox = context.sandbox("creates a local volume on a worker")?;
         let worker = sandbox.workers().next().context("there is no worker")?;
         let name = format!("{namespace}-{claim}");
         let folder = empty_folder(sandbox, &format!("volumes/{name}"))?;

@@ -227,7 +227,11 @@ impl Pki {
                 .await?;
         let expected = self.now.lock().map_err(|_| anyhow::anyhow!("poisoned"))?.clone();
         let expected = expected.context("no certificate was issued")?;
-        ensure!(presented == expected, "{addr} shows another certificate at {}", Timestamp::now());
+        ensure!(
+            presented == expected,
+            "{addr} does not present the latest certificate at {}",
+            Timestamp::now()
+        );
         Ok(())
     }
 }

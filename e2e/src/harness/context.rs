@@ -110,7 +110,7 @@ impl TestContext {
         if let Some(other) = others {
             let (namespace, name) = (other.namespace().unwrap_or_default(), other.name_any());
             bail!(Skipped(format!(
-                "not beside a ValkeyCluster that is in use ({namespace}/{name}): it {why}"
+                "needs a dedicated operator, but ValkeyCluster {namespace}/{name} is in use: it {why}"
             )));
         }
         Ok(())
@@ -118,7 +118,7 @@ impl TestContext {
 
     /// Records part of a scenario as skipped because it cannot run in this environment.
     pub fn skip_part(&self, what: &str, why: &anyhow::Error) {
-        self.say(format_args!("left out: {what}: {why:#}"));
+        self.say(format_args!("skipped: {what}: {why:#}"));
         if let Ok(mut skipped_parts) = self.skipped_parts.lock() {
             skipped_parts.push(format!("{what}: {why:#}"));
         }
@@ -218,7 +218,7 @@ impl TestContext {
     /// If `SEED` is not a number.
     pub fn seed(&self) -> Result<u64> {
         let seed = match (std::env::var(SEED), self.suite) {
-            (Ok(text), _) => text.parse().with_context(|| format!("{SEED}={text} is no number"))?,
+            (Ok(text), _) => text.parse().with_context(|| format!("{SEED}={text} is not a number"))?,
             (Err(_), Suite::Ci) => 1,
             (Err(_), Suite::Full) => rand::random(),
         };
@@ -359,7 +359,7 @@ impl TestContext {
                 let left = pods.list_metadata(&ListParams::default()).await?.items;
                 match left.first() {
                     None => Ok(()),
-                    Some(pod) => bail!("{} Pods are left, {} among them", left.len(), pod.name_any()),
+                    Some(pod) => bail!("{} Pods remain, including {}", left.len(), pod.name_any()),
                 }
             })
             .await?;
@@ -398,8 +398,8 @@ impl TestContext {
     }
 }
 
-/// How much of everything: the `ci` suite runs each scenario once, the `full` suite as often as the
-/// figures need.
+/// How thoroughly to test: `ci` runs each scenario once, and `full` repeats it for reliable
+/// measurements.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
 pub enum Suite {
     /// Check counts exactly, and allow timings of up to ten times the target.

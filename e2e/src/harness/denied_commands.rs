@@ -64,10 +64,7 @@ pub(crate) async fn no_wrong_password(cluster: &Cluster, user: &str) -> Result<(
     for (pod, node) in cluster.addresses().await? {
         let log = acl_log(cluster, node, ALL).await.with_context(|| pod.clone())?;
         let wrong = |entry: &Reply| field(entry, "username") == Some(user) && is_auth_failure(entry);
-        ensure!(
-            !log.items().unwrap_or_default().iter().any(wrong),
-            "{pod} was offered a wrong password of {user}"
-        );
+        ensure!(!log.items().unwrap_or_default().iter().any(wrong), "{pod} logged a failed login for {user}");
     }
     Ok(())
 }

@@ -68,7 +68,8 @@ pub trait Environment: Send + Sync {
 pub trait RunningChecker {
     /// Records a named mark in the report.
     fn mark(&self, name: &str);
-    /// Waits until every plain lane has acknowledged writes again.
+    /// Waits until every plain lane (a writer that uses no client library) has acknowledged writes
+    /// again.
     fn flowing(&self) -> LocalBoxFuture<'_, Result<()>>;
     /// Stops the write checker and returns its report.
     fn stop(self: Box<Self>) -> LocalBoxFuture<'static, Result<WriteReport>>;
@@ -133,8 +134,7 @@ impl Environment for ExternalCluster {
     ) -> BoxFuture<'a, Result<Box<dyn RunningChecker>>> {
         async move {
             if client.uses_tls || client.access.credentials.user.is_some() {
-                let why =
-                    "needs the sandbox: the write checker in a Pod speaks plain text and does not log in";
+                let why = "needs the sandbox: the write checker Pod supports neither TLS nor authentication";
                 bail!(Skipped(why.to_owned()));
             }
             Ok(Box::new(WriteCheckerPod::start(self, &client.namespace, nodes, copies).await?)

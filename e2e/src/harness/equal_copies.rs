@@ -64,7 +64,7 @@ async fn compare(cluster: &Cluster, nodes: &[SocketAddr]) -> Result<()> {
     let mut servers = try_join_all(nodes.iter().map(|node| Server::at(cluster, *node))).await?;
     // A full scan is slow, so only start it once the replicas have caught up.
     let offsets = try_join_all(servers.iter_mut().map(|server| server.info(["master_repl_offset"]))).await?;
-    ensure!(are_equal(&offsets), "{nodes:?} have the replication offsets {offsets:?}");
+    ensure!(are_equal(&offsets), "the replication offsets of {nodes:?} differ: {offsets:?}");
     let contents = try_join_all(servers.iter_mut().map(content)).await?;
     ensure!(are_equal(&contents), "the primary and the replicas {nodes:?} differ: {contents:?}");
     Ok(())

@@ -75,7 +75,10 @@ impl<'a> Failovers<'a> {
         let shard = &self.nodes.get(primary).with_context(|| format!("{primary} was not a member"))?.shard;
         let ensure_asked = async |replica: &Node| {
             let (before, now) = (replica.requests, Requests::read(self.cluster, replica.address).await?);
-            ensure!(now.forced > before.forced, "a replica had {before:?}, and now has {now:?}");
+            ensure!(
+                now.forced > before.forced,
+                "the replica received no forced failover request: {before:?} before, {now:?} now"
+            );
             Ok(())
         };
         let replicas = self.nodes.values().filter(|node| node.shard == *shard && !node.is_primary);

@@ -62,7 +62,7 @@ pub(crate) fn parse_worker(name: &str) -> Result<Worker> {
 pub(crate) fn partition_worker(sandbox: &Sandbox, name: &str) -> Result<FaultGuard> {
     let (at, sandbox) = (parse_worker(name)?, sandbox.clone());
     sandbox.partition(at)?;
-    Ok(FaultGuard::new(format!("the cable of {name}"), move || sandbox.heal(at)))
+    Ok(FaultGuard::new(format!("the network partition of {name}"), move || sandbox.heal(at)))
 }
 
 /// Makes a worker's firewall reset all inbound and outbound Valkey connections. The kubelet still
@@ -117,7 +117,8 @@ pub(crate) fn suspend_bucket(bucket: &BackupStorage) -> Result<FaultGuard> {
 pub(crate) fn power_off(sandbox: &Sandbox, name: &str) -> Result<FaultGuard> {
     let (at, sandbox) = (parse_worker(name)?, sandbox.clone());
     let owned = sandbox.clone();
-    let guard = FaultGuard::new(format!("the power of {name}"), move || owned.start(at, &Progress::hidden()));
+    let guard =
+        FaultGuard::new(format!("the power failure of {name}"), move || owned.start(at, &Progress::hidden()));
     tokio::task::block_in_place(|| sandbox.kill(at))?;
     Ok(guard)
 }
@@ -146,7 +147,7 @@ impl WorkerLoss {
 /// # Errors
 /// If there is no such worker.
 pub(crate) async fn taint_worker(context: &TestContext, worker: &str, taint: &str) -> Result<FaultGuard> {
-    let (key_value, effect) = taint.split_once(':').context("a taint has an effect")?;
+    let (key_value, effect) = taint.split_once(':').context("the taint has no effect field")?;
     let key = key_value.split('=').next().unwrap_or_default();
     let (off, node, kubernetes) =
         (format!("{key}:{effect}-"), worker.to_owned(), context.kubernetes().clone());
@@ -185,7 +186,7 @@ pub(crate) fn suspend_component(sandbox: &Sandbox, component: &'static str) -> R
 pub(crate) fn suspend_server(sandbox: &Sandbox, server: Running) -> Result<FaultGuard> {
     sandbox.signal_running(&server, Signal::SIGSTOP)?;
     let sandbox = sandbox.clone();
-    Ok(FaultGuard::new("a server that was stopped".to_owned(), move || {
+    Ok(FaultGuard::new("a suspended server".to_owned(), move || {
         let _ = sandbox.signal_running(&server, Signal::SIGCONT);
         Ok(())
     }))
@@ -224,7 +225,7 @@ pub(crate) fn block_port(
 /// If the server is not running, or [`crate::harness::results::Skipped`] outside the sandbox.
 pub(crate) async fn running_server(context: &TestContext, cluster: &Cluster, pod: &str) -> Result<Running> {
     let container = Container { namespace: &cluster.namespace, pod, name: "server" };
-    context.sandbox("it kills processes on the workers")?.find(&container).await
+    context.sandbox("kills processes on the workers")?.find(&container).await
 }
 
 /// Kills a server (SIGKILL).
@@ -233,7 +234,7 @@ pub(crate) async fn running_server(context: &TestContext, cluster: &Cluster, pod
 /// If the server is not running, or [`crate::harness::results::Skipped`] outside the sandbox.
 pub(crate) async fn kill_server(context: &TestContext, cluster: &Cluster, pod: &str) -> Result<()> {
     let container = Container { namespace: &cluster.namespace, pod, name: "server" };
-    context.sandbox("it kills processes on the workers")?.signal(&container, Signal::SIGKILL).await
+    context.sandbox("kills processes on the workers")?.signal(&container, Signal::SIGKILL).await
 }
 
 /// Kills an operator process (SIGKILL). It does not release its Lease, and the kubelet restarts it.
@@ -243,5 +244,5 @@ pub(crate) async fn kill_server(context: &TestContext, cluster: &Cluster, pod: &
 pub(crate) async fn kill_operator(context: &TestContext, pod: &str) -> Result<()> {
     let container =
         Container { namespace: operator_install::NAMESPACE, pod, name: operator_install::CONTAINER };
-    context.sandbox("it kills processes on the workers")?.signal(&container, Signal::SIGKILL).await
+    context.sandbox("kills processes on the workers")?.signal(&container, Signal::SIGKILL).await
 }

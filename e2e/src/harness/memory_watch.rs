@@ -68,7 +68,7 @@ impl<'a> MemoryWatch<'a> {
         loop {
             tokio::select! {
                 // The watcher resumes automatically after an error.
-                change = changes.next() => if let Ok(pod) = change.context("the watch of Pods has ended")? {
+                change = changes.next() => if let Ok(pod) = change.context("the Pod watch ended")? {
                     ensure!(!is_oom_killed(&pod), "{} was OOMKilled", pod.name_any());
                     self.pods.insert(pod.uid().unwrap_or_default(), pod);
                 },
@@ -84,7 +84,7 @@ impl<'a> MemoryWatch<'a> {
             let Some(on) = pod.spec.as_ref().and_then(|spec| spec.node_name.as_ref()) else { continue };
             let Some(memory) = sandbox.pod_memory(parse_worker(on)?, uid) else { continue };
             self.peak_percent = self.peak_percent.max(memory.peak_percent);
-            ensure!(memory.kills == 0, "a process of {} was killed for memory", pod.name_any());
+            ensure!(memory.kills == 0, "a process in {} was OOM-killed", pod.name_any());
         }
         Ok(())
     }

@@ -97,7 +97,7 @@ impl Prometheus {
         std::fs::rename(folder.join("new"), folder.join(TARGETS))?;
         eventually("Prometheus to find the leader", DISCOVERY_TIMEOUT, async || {
             let leaders = self.get("query", &[("query", "valkey_operator_leader == 1")]).await?;
-            ensure!(leaders.as_array().is_some_and(|all| !all.is_empty()), "no Pod leads");
+            ensure!(leaders.as_array().is_some_and(|all| !all.is_empty()), "no Pod is the leader");
             Ok(())
         })
         .await
@@ -287,7 +287,7 @@ fn test_rules(programs: &Path, folder: &Path) -> Result<()> {
         std::fs::copy(entry.path(), folder.join(entry.file_name()))?;
         test.arg(entry.file_name());
     }
-    run_for_stdout(&mut test, RULE_TEST_TIMEOUT).map(drop).context("the cases in tests/alerts")
+    run_for_stdout(&mut test, RULE_TEST_TIMEOUT).map(drop).context("run the alert tests in tests/alerts")
 }
 
 /// Returns the shipped scrape configuration, with short intervals and file-based discovery.
@@ -295,14 +295,14 @@ fn configuration() -> Result<Value> {
     let mut all = monitoring_file("scrape-config.yaml")?;
     let jobs = all.pointer_mut("/scrape_configs").and_then(Value::as_array_mut).context("no jobs")?;
     for job in jobs {
-        let job = job.as_object_mut().context("a job is an object")?;
+        let job = job.as_object_mut().context("a job should be an object")?;
         job.remove("kubernetes_sd_configs").context("a job has no discovery")?;
         let rules = job.get_mut("relabel_configs").and_then(Value::as_array_mut);
         rules.context("a job has no relabel_configs")?.retain(|rule| !rule.to_string().contains("__meta_"));
         job.insert("file_sd_configs".to_owned(), json!([{ "files": [TARGETS] }]));
         job.insert("scrape_interval".to_owned(), json!(SCRAPE_INTERVAL));
     }
-    let all = all.as_object_mut().context("the configuration is an object")?;
+    let all = all.as_object_mut().context("the configuration should be an object")?;
     all.insert("global".to_owned(), json!({ "evaluation_interval": EVALUATION_INTERVAL }));
     all.insert("rule_files".to_owned(), json!(["rules.yaml"]));
     Ok(json!(all))

@@ -29,9 +29,9 @@ async fn limit(context: &TestContext, namespace: &str, hard: Value) -> Result<()
     let quotas: Api<ResourceQuota> = Api::namespaced(context.client.clone(), namespace);
     let quota = json!({ "apiVersion": "v1", "kind": "ResourceQuota", "metadata": { "name": NAME }, "spec": { "hard": hard } });
     quotas.patch(NAME, &PatchParams::apply("scenario").force(), &Patch::Apply(&quota)).await?;
-    eventually("the quota to be in force", ENFORCEMENT_TIMEOUT, async || {
+    eventually("the quota to be enforced", ENFORCEMENT_TIMEOUT, async || {
         let status = quotas.get(NAME).await?.status.unwrap_or_default();
-        ensure!(json!(status.hard) == hard && status.used.is_some(), "its status is {status:?}");
+        ensure!(json!(status.hard) == hard && status.used.is_some(), "the quota status is {status:?}");
         Ok(())
     })
     .await

@@ -76,7 +76,8 @@ impl Server {
         let mut numbers = [0; N];
         for (number, name) in numbers.iter_mut().zip(names) {
             let found = fields.get(name).and_then(|text| text.parse().ok());
-            *number = found.with_context(|| format!("INFO of {} has no number {name}", self.address))?;
+            *number =
+                found.with_context(|| format!("INFO from {} has no numeric field {name}", self.address))?;
         }
         Ok(numbers)
     }

@@ -46,7 +46,7 @@ impl Recorded<'_> {
         }
         let (mut program, shown) = start_on_terminal(self.command)?;
         let result = work.await?;
-        ensure!(program.try_wait()?.is_none(), "{} has ended by itself", self.typed);
+        ensure!(program.try_wait()?.is_none(), "{} exited early", self.typed);
         program.kill().await?;
         let mut frames = shown.await?;
         for frame in &mut frames {

@@ -329,7 +329,7 @@ impl Cluster {
         replicas: usize,
         limit: Duration,
     ) -> Result<ClusterCheck> {
-        eventually("the nodes to be one whole cluster", limit, async || {
+        eventually("the nodes to form a healthy cluster", limit, async || {
             let node_timeout_ms = Some(self.node_timeout_ms(shards, replicas).await?.into());
             let expected = Expected { shards: Some(shards), replicas: Some(replicas), node_timeout_ms };
             let check = self.check().await?;
@@ -367,7 +367,7 @@ impl Cluster {
                 primaries.contains(address) && shard_of(name) == Some(shard.to_string())
             });
         mine.map(|(name, _)| name)
-            .with_context(|| format!("no node says that it is the primary of shard {shard}"))
+            .with_context(|| format!("no node reports being the primary of shard {shard}"))
     }
 
     /// Returns the addresses of the primaries, as the nodes report them.

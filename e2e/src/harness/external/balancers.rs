@@ -44,7 +44,7 @@ impl Balancers {
         task.spawn(async move {
             loop {
                 if let Err(error) = cloud.assign_addresses().await {
-                    eprintln!("the stand-in for load balancers tries again: {error:#}");
+                    eprintln!("the fake load balancer controller failed and will retry: {error:#}");
                 }
                 tokio::time::sleep(PAUSE).await;
             }

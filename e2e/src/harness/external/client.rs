@@ -44,10 +44,13 @@ impl ExternalClient {
     /// Checks that the client's network has no route to `address`.
     pub(crate) async fn ensure_no_route(&self, address: SocketAddr) -> Result<()> {
         let Err(error) = self.network.connect(address).await else {
-            bail!("the client outside reaches {address}");
+            bail!("the external client should not be able to reach {address}");
         };
         let kind = error.downcast_ref::<io::Error>().map(io::Error::kind);
-        ensure!(kind == Some(io::ErrorKind::NetworkUnreachable), "it has a route to {address}: {error:#}");
+        ensure!(
+            kind == Some(io::ErrorKind::NetworkUnreachable),
+            "the external client should have no route to {address}: {error:#}"
+        );
         Ok(())
     }
 
@@ -109,8 +112,7 @@ impl ExternalClient {
     async fn connect(self, placeholder: SocketAddr) -> io::Result<Socket> {
         let index = usize::from(placeholder.port()).wrapping_sub(1);
         let endpoint = lock(&self.endpoints).get(index).cloned();
-        let Endpoint { host, port } =
-            endpoint.ok_or_else(|| io::Error::other("no endpoint has this number"))?;
+        let Endpoint { host, port } = endpoint.ok_or_else(|| io::Error::other("unknown placeholder port"))?;
         let ip =
             self.zone.address(&host).ok_or_else(|| io::Error::other(format!("{host} has no address")))?;
         let network = self.network.clone();

@@ -122,7 +122,7 @@ impl BulkData {
             pipelines.wait_for_replicas(replicas).await?;
             match replies.iter().find_map(Reply::error) {
                 Some(error) if level == Level::Full && error.starts_with("OOM") => break,
-                Some(error) => bail!("a key is refused after {} of them: {error}", self.count),
+                Some(error) => bail!("a write was rejected after {} keys: {error}", self.count),
                 None => {}
             }
         }
@@ -150,7 +150,7 @@ impl BulkData {
             let deletions = keys.iter().map(|(slot, name)| Command { slot: *slot, words: vec!["DEL", name] });
             let replies = pipelines.send(&deletions.collect::<Vec<_>>()).await?;
             let wrong = replies.iter().find(|reply| reply.number() != Some(1));
-            ensure!(wrong.is_none(), "the deletion of a key that was written is answered with {wrong:?}");
+            ensure!(wrong.is_none(), "deleting an existing key returned {wrong:?}");
         }
         self.count = count;
         Ok(())

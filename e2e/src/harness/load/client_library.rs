@@ -126,8 +126,8 @@ impl Library {
         shell.args(["-c", self.run]).current_dir(program);
         shell.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(File::create(log)?);
         let mut child = tokio::process::Command::from(shell).kill_on_drop(true).spawn()?;
-        let input = child.stdin.take().context("it has no input")?;
-        let output = BufReader::new(child.stdout.take().context("it has no output")?).lines();
+        let input = child.stdin.take().context("the client process has no stdin")?;
+        let output = BufReader::new(child.stdout.take().context("the client process has no stdout")?).lines();
         Ok(Process { child, input, output })
     }
 }

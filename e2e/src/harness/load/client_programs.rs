@@ -157,7 +157,7 @@ impl Application {
         let Ok(Ok(Some(line))) = line else {
             let log = fs::read_to_string(&self.log)?;
             bail!(
-                "the client with {} does not answer:\n{}",
+                "the {} client is unresponsive:\n{}",
                 self.name,
                 last_lines(&log, LOG_TAIL_LINES).join("\n")
             );

@@ -76,7 +76,7 @@ async fn steps_per_second(access: &Access, addr: SocketAddr) -> Result<f64> {
 /// Returns the CPU time that the server has used, in seconds.
 async fn cpu_seconds(connection: &mut Connection) -> Result<f64> {
     let reply = connection.call(&["INFO", "cpu"], REPLY_TIMEOUT).await.map_err(anyhow::Error::msg)?;
-    let text = reply.text().context("INFO is text")?.to_owned();
+    let text = reply.text().context("the INFO reply should be text")?.to_owned();
     let value = |name: &str| text.lines().find_map(|l| l.strip_prefix(name)?.trim().parse::<f64>().ok());
     let (user, system) =
         value("used_cpu_user:").zip(value("used_cpu_sys:")).context("INFO cpu is incomplete")?;

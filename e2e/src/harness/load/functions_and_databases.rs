@@ -69,7 +69,7 @@ pub(crate) async fn keys_in_other_database(cluster: &Cluster) -> Result<i64> {
     let mut keys = 0;
     for mut primary in connections(cluster).await? {
         primary.call(&["SELECT", DATABASE], REPLY).await?;
-        keys += primary.call(&["DBSIZE"], REPLY).await?.number().context("DBSIZE is a number")?;
+        keys += primary.call(&["DBSIZE"], REPLY).await?.number().context("DBSIZE should return a number")?;
     }
     Ok(keys)
 }

@@ -1,4 +1,5 @@
-//! Measures and reports the impact of a fault under write load, consistently across scenarios.
+//! Measures and reports the impact of a fault under write load, consistently across scenarios. A *lane*
+//! is one of the write checker's sequential writers.
 
 use std::time::{Duration, Instant};
 
@@ -56,7 +57,7 @@ impl OutageReport {
     /// If a lane lost more than one write.
     pub(crate) fn nothing_lost_but_last_writes(&self) -> Result<()> {
         let more = self.report.lanes.iter().any(|lane| lane.lost > 1);
-        ensure!(!more, "more than the last acknowledged write of a lane is lost: {}", self.report.summary());
+        ensure!(!more, "a lane lost more than its last acknowledged write: {}", self.report.summary());
         Ok(())
     }
 }
@@ -108,7 +109,7 @@ pub(crate) async fn measure_fault_under(
     let (report, history) = load.end(context, what).await?;
     let below = history.longest_below(replicas + 1).values().max().copied().unwrap_or_default();
     context.say(format_args!(
-        "{what}: whole again after {:.1} s, Ready after {:.1} s, below {} copies for {:.1} s",
+        "{what}: recovered after {:.1} s, Ready after {:.1} s, fewer than {} copies for {:.1} s",
         whole.as_secs_f64(),
         ready.as_secs_f64(),
         replicas + 1,
@@ -124,7 +125,7 @@ pub(crate) async fn measure_fault_under(
 pub(crate) async fn wait_for_new_primary(cluster: &Cluster, shard: u16, former: &str) -> Result<String> {
     eventually("another primary", LIMIT, async || {
         let primary = cluster.primary_of(shard).await?;
-        ensure!(primary != former, "{former} still leads");
+        ensure!(primary != former, "{former} is still the primary");
         Ok(primary)
     })
     .await

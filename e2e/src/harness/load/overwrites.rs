@@ -33,7 +33,7 @@ impl Overwrites {
         let task = tokio::spawn(overwrite(cluster.clone(), data.clone(), counter));
         let this = Self { acknowledged, task, began: Instant::now() };
         eventually("the first overwrite", START_TIMEOUT, async || {
-            ensure!(*this.acknowledged.borrow() > 0, "none is acknowledged");
+            ensure!(*this.acknowledged.borrow() > 0, "no write has been acknowledged");
             Ok(())
         })
         .await?;
@@ -46,7 +46,7 @@ impl Overwrites {
         let Self { acknowledged, task, began } = self;
         let count = u128::try_from(*acknowledged.borrow())?;
         drop(acknowledged);
-        task.await.context("the client that overwrites")?;
+        task.await.context("the overwriting client failed")?;
         Ok(count * 1000 / began.elapsed().as_millis().max(1))
     }
 }

@@ -96,6 +96,6 @@ async fn slot_map(access: &Access, host: &str, reply_timeout: Duration) -> Resul
         Connection::open(access, SocketAddr::new(host.parse()?, CLIENT_PORT), reply_timeout).await?;
     let map = SlotMap::read(&node.call(&["CLUSTER", "SLOTS"], reply_timeout).await?, host);
     let map = map.map_err(anyhow::Error::msg)?;
-    ensure!(map.ranges().next().is_some(), "{host} knows no owner of a slot");
+    ensure!(map.ranges().next().is_some(), "{host} has an empty slot map");
     Ok(map)
 }

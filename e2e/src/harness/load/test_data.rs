@@ -66,7 +66,7 @@ async fn write(access: &Access, addr: SocketAddr, slots: &[u16], count: usize, v
         let commands: Vec<&[&str]> = commands.iter().map(<[&str; 3]>::as_slice).collect();
         let answers = connection.pipeline(&commands, REPLY_TIMEOUT).await.map_err(anyhow::Error::msg)?;
         if let Some(error) = answers.iter().find_map(Reply::error) {
-            bail!("{addr} refuses a key: {error}");
+            bail!("{addr} rejected a write: {error}");
         }
     }
     Ok(())

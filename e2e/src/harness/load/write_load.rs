@@ -1,4 +1,8 @@
 //! Runs a write load during a scenario while sampling each shard's redundancy.
+//!
+//! The load consists of *lanes*, each writing sequentially to one slot. A *plain* lane uses the write
+//! checker's own client rather than a client library. A *gap* is a period without an acknowledged
+//! write.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -200,7 +204,8 @@ pub(crate) async fn light_options(cluster: &Cluster, copies: u16) -> Result<Opti
 /// Formats the results of the client library lanes. Apart from lost writes, they are informational.
 fn client_lane_figures(what: &str, client: &Totals) -> String {
     format!(
-        "{what}, beside it {} lanes of redis-rs: {} acknowledged, {} lost, longest gap {:.0} ms, errors: {}",
+        "{what}, {} additional redis-rs lanes: {} acknowledged, {} lost, longest gap {:.0} ms, \
+         errors: {}",
         client.lanes,
         client.acked,
         client.lost,

@@ -64,8 +64,7 @@ pub(crate) async fn install_on(external: &ExternalCluster, progress: &Progress) 
     let new = existing.is_none();
     match (requested, existing) {
         (None, Some(existing)) => {
-            progress
-                .line(format_args!("the operator that is there is used as it is: {}", image_of(&existing)));
+            progress.line(format_args!("using the existing operator: {}", image_of(&existing)));
         }
         (requested, _) => {
             let kinds: Api<CustomResourceDefinition> = Api::all(client.clone());
@@ -108,8 +107,8 @@ async fn is_sandbox(client: &Client) -> bool {
 fn check_crd_ownership(existing: Option<&CustomResourceDefinition>, context: &str) -> Result<()> {
     let Some(existing) = existing.filter(|crd| !crd::is_ours(crd)) else { return Ok(()) };
     bail!(
-        "another operator owns the kind {} on the cluster of the context {context}: the CustomResourceDefinition has no label \
-         {}={}. Nothing was installed: it would have taken the kind from that operator, with the clusters that it keeps",
+        "another operator owns the kind {} in context {context}: the CustomResourceDefinition has no \
+         label {}={}. Nothing was installed, to avoid taking over that operator's CRD and clusters",
         existing.name_any(),
         crd::OPERATOR_LABEL.0,
         crd::OPERATOR_LABEL.1

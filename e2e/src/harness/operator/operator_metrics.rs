@@ -97,15 +97,17 @@ impl Failures {
             .filter(|(_, count)| *count > 0)
             .partition(|(series, _)| except.is_some_and(|words| series.contains(words)));
         let sum = |all: &[(&String, u64)]| all.iter().map(|(_, count)| count).sum::<u64>();
-        let known = except.map(|words| format!(", {} of {words}", sum(&known))).unwrap_or_default();
-        context.say(format_args!("{what}: {} failed commands of the operator{known}", sum(&others)));
+        let known = except
+            .map(|words| format!(", plus {} expected failures matching {words}", sum(&known)))
+            .unwrap_or_default();
+        context.say(format_args!("{what}: {} failed operator commands{known}", sum(&others)));
         if let Err(why) =
-            context.require_dedicated_operator("counts what fails in all clusters together").await
+            context.require_dedicated_operator("reads failure counters that cover all clusters").await
         {
-            context.skip_part(&format!("{what}: that no command of the operator fails"), &why);
+            context.skip_part(&format!("{what}: the check for failed operator commands"), &why);
             return Ok(());
         }
-        ensure!(others.is_empty(), "{what}: the operator counts as failed {others:?}");
+        ensure!(others.is_empty(), "{what}: the operator recorded failures: {others:?}");
         Ok(())
     }
 }
@@ -130,8 +132,8 @@ pub(crate) async fn http_get(connector: &Connector, at: SocketAddr, path: &str) 
     let mut text = String::new();
     tokio::time::timeout(READ_TIMEOUT, socket.read_to_string(&mut text))
         .await
-        .context("it does not end")??;
-    ensure!(text.starts_with("HTTP/1.0 200"), "it answers {text:?}");
+        .context("timed out reading the response")??;
+    ensure!(text.starts_with("HTTP/1.0 200"), "unexpected HTTP response: {text:?}");
     Ok(text)
 }
 

@@ -124,6 +124,6 @@ impl Drop for OperatorProcess {
 fn program() -> Result<PathBuf> {
     let here = std::env::current_exe()?;
     let path = here.with_file_name("valkey-cluster-operator");
-    ensure!(path.exists(), "there is no {}: `cargo build` makes it", path.display());
+    ensure!(path.exists(), "{} does not exist: run `cargo build`", path.display());
     Ok(path)
 }

@@ -11,7 +11,7 @@ use crate::harness::fault_guard::parse_worker;
 use crate::harness::operator::operator_install::{CONTAINER, NAMESPACE, operator_pods};
 
 /// The skip reason reported outside the sandbox.
-const SKIP_REASON: &str = "reads the kernel's account of the operator";
+const SKIP_REASON: &str = "reads the operator's resource usage from the kernel";
 
 /// Returns each operator Pod's CPU time in seconds, keyed by Pod name.
 pub(crate) async fn cpu_seconds(context: &TestContext) -> Result<BTreeMap<String, f64>> {
@@ -19,7 +19,8 @@ pub(crate) async fn cpu_seconds(context: &TestContext) -> Result<BTreeMap<String
     let mut used = BTreeMap::new();
     for pod in operator_pods(&context.client).await? {
         let (name, uid) = (pod.name_any(), pod.uid().unwrap_or_default());
-        let worker = pod.spec.and_then(|s| s.node_name).with_context(|| format!("{name} is on no worker"))?;
+        let worker =
+            pod.spec.and_then(|s| s.node_name).with_context(|| format!("{name} is not scheduled"))?;
         used.insert(name, sandbox.pod_cpu_seconds(parse_worker(&worker)?, &uid)?);
     }
     Ok(used)

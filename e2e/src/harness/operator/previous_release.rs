@@ -93,9 +93,7 @@ pub(crate) fn earlier_program(
     let commit = earlier.commit;
     let mut known = git(&["cat-file", "-e", commit]);
     if !succeeds_within(&mut known, GIT_TIMEOUT) {
-        let why = format!(
-            "the history of this repository does not go back to {commit}: {PROGRAM} may name a program"
-        );
+        let why = format!("commit {commit} is not in the Git history: set {PROGRAM} to a prebuilt binary");
         return Err(Skipped(why).into());
     }
     let built =
@@ -112,7 +110,7 @@ fn build(
     background: Option<&Background>,
     progress: &Progress,
 ) -> Result<()> {
-    let step = progress.step(&format!("build the operator of {commit:.8}"));
+    let step = progress.step(&format!("build the operator at {commit:.8}"));
     let (source, target) = (dir.join("source"), dir.join("target"));
     std::fs::create_dir_all(&source)?;
     let mut archive = git(&["archive", commit]).stdout(Stdio::piped()).spawn()?;
@@ -144,7 +142,8 @@ fn build(
     run_with_progress(&mut compile, BUILD_TIMEOUT, &step)?;
     let profile = if is_release { "release" } else { "debug" };
     let triple = format!("{}-unknown-linux-gnu", std::env::consts::ARCH);
-    std::fs::copy(target.join(triple).join(profile).join(NAME), dir.join(NAME)).context("where is it?")?;
+    std::fs::copy(target.join(triple).join(profile).join(NAME), dir.join(NAME))
+        .context("copy the built binary")?;
     std::fs::remove_dir_all(&source)?;
     std::fs::remove_dir_all(&target)?;
     step.done("");
@@ -168,8 +167,8 @@ fn copy_compiled_libraries(target: &Path, step: &Step) -> Result<()> {
     const COPY: &str =
         r#"cp -a --parents debug/{.fingerprint,build,deps} "$1"/{.fingerprint,build,deps/lib*} "$0""#;
     let binary = std::env::current_exe()?;
-    let profile = binary.parent().context("the binary is in no directory")?;
-    let own_target = profile.ancestors().nth(2).context("the binary is in no target directory")?;
+    let profile = binary.parent().context("the binary has no parent directory")?;
+    let own_target = profile.ancestors().nth(2).context("the binary is not in a target directory")?;
     std::fs::create_dir_all(target)?;
     let mut copy = Command::new("bash");
     copy.args(["-c", COPY]).arg(target).arg(profile.strip_prefix(own_target)?).current_dir(own_target);

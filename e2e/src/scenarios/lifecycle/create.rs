@@ -26,7 +26,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "clusters of every shape form in seconds, whole and spread",
+    about: "clusters of various sizes form in seconds, fully replicated and spread over the workers",
     run: |context| run(context).boxed_local(),
 };
 
@@ -53,11 +53,14 @@ async fn run(context: &TestContext) -> Result<()> {
     // Seeing each behaviour once is enough. On a busy machine, polling can miss the low timeout, and
     // gossip can connect the nodes before the operator does.
     ensure!(formations.iter().any(|f| f.had_low_timeout), "no cluster formed with a low node timeout");
-    ensure!(formations.iter().any(|f| f.met_directly), "the operator left the introductions to gossip");
+    ensure!(
+        formations.iter().any(|f| f.met_directly),
+        "the operator should introduce nodes directly instead of relying on gossip"
+    );
     let (answered, started): (Vec<_>, Vec<_>) = formations.iter().map(Formation::durations).unzip();
     let median = outage_report::median(started);
     context.say(format_args!(
-        "formed after the last server's first answer, median: {:.2} s; after its start: {:.2} s",
+        "median formation time: {:.2} s from the last server's first reply, {:.2} s from its start",
         outage_report::median(answered).as_secs_f64(),
         median.as_secs_f64()
     ));
@@ -100,8 +103,16 @@ pub(crate) async fn create_and_check(
     let nodes: Vec<_> = cluster.addresses().await?.into_values().collect();
     let check = cluster.check_nodes_once(&nodes).await?;
     let problems = check.problems_against(&expected(shards, replicas));
-    ensure!(problems.is_empty(), "kubectl wait returned, and: {}", problems.join("; "));
-    ensure!(check.covered() == usize::from(ledger::resp::SLOTS), "{} slots are covered", check.covered());
+    ensure!(
+        problems.is_empty(),
+        "the cluster should be healthy when kubectl wait returns: {}",
+        problems.join("; ")
+    );
+    ensure!(
+        check.covered() == usize::from(ledger::resp::SLOTS),
+        "only {} slots are covered",
+        check.covered()
+    );
     check_with_cli(context, &cluster).await?;
     check_spread(context, &cluster, &check).await?;
     wait_for_endpoints(context, &cluster, shards * (1 + replicas)).await?;
@@ -165,11 +176,7 @@ async fn watch(cluster: &Cluster, shards: usize, replicas: usize) -> Result<Form
         }
         tokio::time::sleep(TICK / 2).await;
     }
-    bail!(
-        "{} of {members} servers answered and they formed no cluster within {} s",
-        answered.len(),
-        LIMIT.as_secs()
-    )
+    bail!("no cluster formed; {} of {members} servers replied within {} s", answered.len(), LIMIT.as_secs())
 }
 
 /// Returns the total number of `CLUSTER MEET` commands that the nodes received.
@@ -190,7 +197,7 @@ async fn last_start(cluster: &Cluster) -> Result<Duration> {
         let mut node = Connection::open(&access, addr, REPLY).await?;
         let info = node.call(&["INFO", "server"], REPLY).await?;
         let uptime =
-            uptime(info.text().unwrap_or_default()).with_context(|| format!("{pod} tells no age"))?;
+            uptime(info.text().unwrap_or_default()).with_context(|| format!("{pod} reports no uptime"))?;
         last = last.max(cluster.applied.elapsed().saturating_sub(uptime));
     }
     Ok(last)
@@ -232,7 +239,7 @@ async fn wait_for_endpoints(context: &TestContext, cluster: &Cluster, members: u
                 .await?;
             ensure!(
                 text.split_whitespace().count() == members,
-                "{service} lists {text:?} of {members} members"
+                "{service} should list {members} members, but lists {text:?}"
             );
             Ok(())
         })
@@ -255,13 +262,13 @@ async fn check_altered_labels(context: &TestContext, cluster: &Cluster) -> Resul
         let now = cluster.pods().await?;
         ensure!(
             now.get(&pod).map(ResourceExt::labels) == pods.get(&pod).map(ResourceExt::labels),
-            "{pod} has others"
+            "the labels of {pod} still differ"
         );
         Ok(())
     })
     .await?;
     ensure!(cluster.uids().await? == before, "a member was replaced");
-    ensure!(cluster.primary_of(1).await? == pod, "{pod} does not lead shard 1 any more");
+    ensure!(cluster.primary_of(1).await? == pod, "{pod} is no longer the primary of shard 1");
     Ok(())
 }
 
@@ -279,7 +286,7 @@ async fn check_spread(context: &TestContext, cluster: &Cluster, check: &ClusterC
     }
     let (most, least) =
         (load.values().max().copied().unwrap_or(0), load.values().min().copied().unwrap_or(0));
-    ensure!(most - least <= 1, "primaries over workers: {load:?}");
+    ensure!(most - least <= 1, "primaries are spread unevenly over the workers: {load:?}");
     let all = Api::<Node>::all(context.client.clone()).list(&ListParams::default()).await?.items;
     let is_schedulable = |node: &Node| {
         let spec = node.spec.as_ref();
@@ -291,7 +298,7 @@ async fn check_spread(context: &TestContext, cluster: &Cluster, check: &ClusterC
     let copies = check.shards().iter().map(|s| 1 + s.replicas.len()).max().unwrap_or(0);
     if all.iter().filter(|node| is_schedulable(node)).count() < copies {
         let why = Skipped(format!("needs {copies} schedulable workers"));
-        context.skip_part("the spread of a shard", &why.into());
+        context.skip_part("the shard spread check", &why.into());
         return Ok(());
     }
     let shard = |pod: &Pod| pod.labels().get(labels::SHARD_INDEX).cloned();
