@@ -19,10 +19,10 @@ impl PullFailure {
         containers.iter().find_map(|container| {
             let waiting = container.state.as_ref()?.waiting.as_ref()?;
             let reason = waiting.reason.as_deref()?;
-            let pulls = ["ErrImagePull", "ImagePullBackOff", "InvalidImageName", "ErrImageNeverPull"];
+            let pull_errors = ["ErrImagePull", "ImagePullBackOff", "InvalidImageName", "ErrImageNeverPull"];
             let message = waiting.message.clone().unwrap_or_default();
             let found = Self { image: container.image.clone(), reason: reason.to_owned(), message };
-            pulls.contains(&reason).then_some(found)
+            pull_errors.contains(&reason).then_some(found)
         })
     }
 

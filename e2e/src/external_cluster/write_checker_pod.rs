@@ -45,7 +45,7 @@ pub struct WriteCheckerPod {
     commands: mpsc::UnboundedSender<String>,
     stderr_lines: Mutex<mpsc::UnboundedReceiver<String>>,
     /// Lines read from standard output.
-    printed: mpsc::UnboundedReceiver<String>,
+    stdout_lines: mpsc::UnboundedReceiver<String>,
     next_request_id: AtomicUsize,
 }
 
@@ -65,9 +65,9 @@ impl WriteCheckerPod {
         let pods: Api<Pod> = Api::namespaced(external.client(), namespace);
         let name = format!("ledger-{:08x}", rand::random::<u32>());
         pods.create(&PostParams::default(), &pod(&name, external.ledger_image(), nodes, copies)?).await?;
-        let (commands, written) = mpsc::unbounded_channel();
+        let (commands, pending_commands) = mpsc::unbounded_channel();
         let (lines, stderr_lines) = mpsc::unbounded_channel();
-        let (output, printed) = mpsc::unbounded_channel();
+        let (output, stdout_lines) = mpsc::unbounded_channel();
         let image = external.ledger_image().to_owned();
         let this = Self {
             pods,
@@ -75,12 +75,12 @@ impl WriteCheckerPod {
             image,
             commands,
             stderr_lines: Mutex::new(stderr_lines),
-            printed,
+            stdout_lines,
             next_request_id: AtomicUsize::new(0),
         };
         let listening = async {
-            this.running(external).await?;
-            this.attach(written, output, lines).await
+            this.wait_until_running(external).await?;
+            this.attach(pending_commands, output, lines).await
         };
         if let Err(error) = listening.await {
             this.remove().await;
@@ -89,7 +89,7 @@ impl WriteCheckerPod {
         Ok(this)
     }
 
-    async fn running(&self, external: &ExternalCluster) -> Result<()> {
+    async fn wait_until_running(&self, external: &ExternalCluster) -> Result<()> {
         let began = Instant::now();
         loop {
             let pod = self.pods.get(&self.name).await?;
@@ -117,7 +117,7 @@ impl WriteCheckerPod {
 
     async fn attach(
         &self,
-        mut written: mpsc::UnboundedReceiver<String>,
+        mut pending_commands: mpsc::UnboundedReceiver<String>,
         output: mpsc::UnboundedSender<String>,
         lines: mpsc::UnboundedSender<String>,
     ) -> Result<()> {
@@ -126,10 +126,10 @@ impl WriteCheckerPod {
             self.pods.attach(&self.name, &params).await.context("attach to the write checker's Pod")?;
         let mut stdin = attached.stdin().context("no standard input")?;
         let (stdout, stderr) = (attached.stdout(), attached.stderr());
-        tokio::spawn(listen(stdout.context("no standard output")?, output));
-        tokio::spawn(listen(stderr.context("no standard error")?, lines));
+        tokio::spawn(forward_lines(stdout.context("no standard output")?, output));
+        tokio::spawn(forward_lines(stderr.context("no standard error")?, lines));
         tokio::spawn(async move {
-            while let Some(command) = written.recv().await {
+            while let Some(command) = pending_commands.recv().await {
                 if write_line(&mut stdin, &command).await.is_err() {
                     break;
                 }
@@ -152,13 +152,13 @@ impl WriteCheckerPod {
         let number = self.next_request_id.fetch_add(1, Ordering::Relaxed);
         let mut stderr_lines = self.stderr_lines.lock().await;
         self.send(format!("flowing {number}"));
-        let (yes, no) = (format!("flowing {number}"), format!("not flowing {number}: "));
+        let (success_line, failure_prefix) = (format!("flowing {number}"), format!("not flowing {number}: "));
         let answer = async {
             while let Some(line) = stderr_lines.recv().await {
-                if line == yes {
+                if line == success_line {
                     return Ok(());
                 }
-                if let Some(why) = line.strip_prefix(&no) {
+                if let Some(why) = line.strip_prefix(&failure_prefix) {
                     bail!(why.to_owned());
                 }
                 ensure!(
@@ -190,20 +190,20 @@ impl WriteCheckerPod {
     }
 
     async fn report(&mut self) -> Result<WriteReport> {
-        let ended = timeout(EXIT_TIMEOUT, self.ended()).await.with_context(|| {
+        let terminated = timeout(EXIT_TIMEOUT, self.wait_for_exit()).await.with_context(|| {
             format!("the write checker Pod did not exit within {} s", EXIT_TIMEOUT.as_secs())
         })??;
         let log = self.log().await?;
         ensure!(
-            REPORT_EXIT_CODES.contains(&ended.exit_code),
+            REPORT_EXIT_CODES.contains(&terminated.exit_code),
             "the write checker exited with code {}: {}",
-            ended.exit_code,
+            terminated.exit_code,
             last_lines(&log, LOG_TAIL_LINES).join("; ")
         );
         // Prefer the attached stdout. The container log splits long lines into 16 KiB chunks and may
         // interleave stderr between them, so it is only a fallback in case the connection closed early.
-        let printed = timeout(EXIT_TIMEOUT, self.printed.recv()).await.ok().flatten();
-        if let Some(Ok(report)) = printed.as_deref().map(serde_json::from_str) {
+        let stdout_lines = timeout(EXIT_TIMEOUT, self.stdout_lines.recv()).await.ok().flatten();
+        if let Some(Ok(report)) = stdout_lines.as_deref().map(serde_json::from_str) {
             return Ok(report);
         }
         let line = log.lines().rev().find(|line| line.starts_with('{'));
@@ -213,13 +213,13 @@ impl WriteCheckerPod {
         serde_json::from_str(line).context("parse the report in the write checker's log")
     }
 
-    async fn ended(&self) -> Result<ContainerStateTerminated> {
+    async fn wait_for_exit(&self) -> Result<ContainerStateTerminated> {
         loop {
             let status = self.pods.get(&self.name).await?.status.unwrap_or_default();
             let containers = status.container_statuses.unwrap_or_default();
-            let ended = containers.into_iter().find_map(|container| container.state?.terminated);
-            if let Some(ended) = ended {
-                return Ok(ended);
+            let terminated = containers.into_iter().find_map(|container| container.state?.terminated);
+            if let Some(terminated) = terminated {
+                return Ok(terminated);
             }
             sleep(TICK).await;
         }
@@ -270,7 +270,7 @@ async fn write_line(stdin: &mut (impl AsyncWrite + Unpin), command: &str) -> std
     stdin.flush().await
 }
 
-async fn listen(stream: impl AsyncRead + Unpin, lines: mpsc::UnboundedSender<String>) {
+async fn forward_lines(stream: impl AsyncRead + Unpin, lines: mpsc::UnboundedSender<String>) {
     let mut stream = BufReader::new(stream).lines();
     while let Ok(Some(line)) = stream.next_line().await {
         // The receiver is gone when no more replies are expected.

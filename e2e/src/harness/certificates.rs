@@ -30,7 +30,7 @@ pub(crate) struct Pki {
     first: Ca,
     second: Ca,
     /// The certificate currently in the Secret.
-    now: Mutex<Option<CertificateDer<'static>>>,
+    current: Mutex<Option<CertificateDer<'static>>>,
     /// The PEM lines of every private key ever written to the Secret.
     keys: Mutex<Vec<String>>,
     provider: Arc<CryptoProvider>,
@@ -84,7 +84,7 @@ impl Pki {
             dns: vec![service.clone(), format!("{service}.cluster.local"), format!("*.{nodes}")],
             first,
             second,
-            now: Mutex::default(),
+            current: Mutex::default(),
             keys: Mutex::default(),
             provider,
             presented,
@@ -142,7 +142,7 @@ impl Pki {
         let lines = issued.key.lines().filter(|line| !line.starts_with('-')).map(str::to_owned);
         self.keys.lock().map_err(|_| anyhow::anyhow!("poisoned"))?.extend(lines);
         self.write(client, json!({ "ca.crt": ca.pem, "tls.crt": issued.pem, "tls.key": issued.key })).await?;
-        *self.now.lock().map_err(|_| anyhow::anyhow!("poisoned"))? = Some(certificate(&issued.pem)?);
+        *self.current.lock().map_err(|_| anyhow::anyhow!("poisoned"))? = Some(certificate(&issued.pem)?);
         Ok(())
     }
 
@@ -205,27 +205,31 @@ impl Pki {
     }
 
     /// Adds TLS to a connector.
-    pub(crate) fn connector(&self, over: Connector) -> Connector {
-        tls_connector(over, Arc::clone(&self.config), self.name.clone())
+    pub(crate) fn connector(&self, transport: Connector) -> Connector {
+        tls_connector(transport, Arc::clone(&self.config), self.name.clone())
     }
 
     /// Adds TLS to a connector. The certificate must contain this host name.
     ///
     /// # Errors
     /// If `host` is not a valid host name.
-    pub(crate) fn connector_to(&self, over: Connector, host: &str) -> Result<Connector> {
-        Ok(tls_connector(over, Arc::clone(&self.config), ServerName::try_from(host.to_owned())?))
+    pub(crate) fn connector_to(&self, transport: Connector, host: &str) -> Result<Connector> {
+        Ok(tls_connector(transport, Arc::clone(&self.config), ServerName::try_from(host.to_owned())?))
     }
 
     /// Checks that the node at `addr` presents the most recently issued certificate.
     ///
     /// # Errors
     /// If it presents another certificate, or none.
-    pub(crate) async fn ensure_presented(&self, over: &Connector, addr: std::net::SocketAddr) -> Result<()> {
+    pub(crate) async fn ensure_presented(
+        &self,
+        transport: &Connector,
+        addr: std::net::SocketAddr,
+    ) -> Result<()> {
         let presented =
-            ledger::resp::presented_certificate(over, Arc::clone(&self.config), self.name.clone(), addr)
+            ledger::resp::presented_certificate(transport, Arc::clone(&self.config), self.name.clone(), addr)
                 .await?;
-        let expected = self.now.lock().map_err(|_| anyhow::anyhow!("poisoned"))?.clone();
+        let expected = self.current.lock().map_err(|_| anyhow::anyhow!("poisoned"))?.clone();
         let expected = expected.context("no certificate was issued")?;
         ensure!(
             presented == expected,

@@ -331,8 +331,8 @@ impl TestContext {
             return Ok(());
         }
         let all = Api::<Namespace>::all(self.client.clone()).list_metadata(&ListParams::default()).await?;
-        let left = all.items.iter().map(ResourceExt::name_any).filter(|name| name.starts_with(PREFIX));
-        self.namespaces.lock().map_err(|_| anyhow::anyhow!("poisoned"))?.extend(left);
+        let remaining = all.items.iter().map(ResourceExt::name_any).filter(|name| name.starts_with(PREFIX));
+        self.namespaces.lock().map_err(|_| anyhow::anyhow!("poisoned"))?.extend(remaining);
         self.remove().await
     }
 
@@ -356,10 +356,10 @@ impl TestContext {
                 pods.delete_collection(&params, &ListParams::default()).await.context("remove Pods")?;
             }
             eventually("the namespace to be empty", Duration::from_mins(2), async || {
-                let left = pods.list_metadata(&ListParams::default()).await?.items;
-                match left.first() {
+                let remaining = pods.list_metadata(&ListParams::default()).await?.items;
+                match remaining.first() {
                     None => Ok(()),
-                    Some(pod) => bail!("{} Pods remain, including {}", left.len(), pod.name_any()),
+                    Some(pod) => bail!("{} Pods remain, including {}", remaining.len(), pod.name_any()),
                 }
             })
             .await?;
@@ -373,8 +373,8 @@ impl TestContext {
         let mut out = String::new();
         let mut show = |title: &str, arguments: &[&str]| {
             let text = self.kubernetes.kubectl(arguments).unwrap_or_else(|e| format!("{e:#}"));
-            let (kubectl, shown) = (self.kubernetes.kubectl_display(), arguments.join(" "));
-            out.extend(["--- ", title, " (", &kubectl, " ", &shown, ")\n", &text, "\n"]);
+            let (kubectl, command_line) = (self.kubernetes.kubectl_display(), arguments.join(" "));
+            out.extend(["--- ", title, " (", &kubectl, " ", &command_line, ")\n", &text, "\n"]);
         };
         let namespaces = self.namespaces.lock().map(|n| n.clone()).unwrap_or_default();
         for namespace in &namespaces {

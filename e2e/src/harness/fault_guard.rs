@@ -18,13 +18,13 @@ type Repair = Box<dyn FnOnce() -> Result<()> + Send>;
 
 /// A fault that lasts until [`FaultGuard::repair`] is called or the guard is dropped.
 pub(crate) struct FaultGuard {
-    what: String,
+    description: String,
     repair: Option<Repair>,
 }
 
 impl FaultGuard {
-    fn new(what: String, repair: impl FnOnce() -> Result<()> + Send + 'static) -> Self {
-        Self { what, repair: Some(Box::new(repair)) }
+    fn new(description: String, repair: impl FnOnce() -> Result<()> + Send + 'static) -> Self {
+        Self { description, repair: Some(Box::new(repair)) }
     }
 
     /// Repairs the fault.
@@ -33,7 +33,7 @@ impl FaultGuard {
     /// If the repair fails.
     pub(crate) fn repair(mut self) -> Result<()> {
         let repair = self.repair.take().context("the fault is already repaired")?;
-        tokio::task::block_in_place(repair).with_context(|| format!("cannot repair {}", self.what))
+        tokio::task::block_in_place(repair).with_context(|| format!("cannot repair {}", self.description))
     }
 }
 
@@ -42,7 +42,7 @@ impl Drop for FaultGuard {
         if let Some(repair) = self.repair.take()
             && let Err(error) = tokio::task::block_in_place(repair)
         {
-            eprintln!("cannot repair {}: {error:#}", self.what);
+            eprintln!("cannot repair {}: {error:#}", self.description);
         }
     }
 }
@@ -60,9 +60,9 @@ pub(crate) fn parse_worker(name: &str) -> Result<Worker> {
 /// # Errors
 /// If there is no such worker.
 pub(crate) fn partition_worker(sandbox: &Sandbox, name: &str) -> Result<FaultGuard> {
-    let (at, sandbox) = (parse_worker(name)?, sandbox.clone());
-    sandbox.partition(at)?;
-    Ok(FaultGuard::new(format!("the network partition of {name}"), move || sandbox.heal(at)))
+    let (target, sandbox) = (parse_worker(name)?, sandbox.clone());
+    sandbox.partition(target)?;
+    Ok(FaultGuard::new(format!("the network partition of {name}"), move || sandbox.heal(target)))
 }
 
 /// Makes a worker's firewall reset all inbound and outbound Valkey connections. The kubelet still
@@ -72,9 +72,9 @@ pub(crate) fn partition_worker(sandbox: &Sandbox, name: &str) -> Result<FaultGua
 /// If there is no such worker.
 pub(crate) fn reject_valkey_ports(sandbox: &Sandbox, name: &str) -> Result<FaultGuard> {
     const PORTS: &[u16] = &[CLIENT_PORT, BUS_PORT];
-    let (at, sandbox) = (parse_worker(name)?, sandbox.clone());
-    sandbox.reject(at, PORTS, true)?;
-    Ok(FaultGuard::new(format!("the firewall of {name}"), move || sandbox.reject(at, PORTS, false)))
+    let (target, sandbox) = (parse_worker(name)?, sandbox.clone());
+    sandbox.reject(target, PORTS, true)?;
+    Ok(FaultGuard::new(format!("the firewall of {name}"), move || sandbox.reject(target, PORTS, false)))
 }
 
 /// Emulates another platform's network.
@@ -82,8 +82,10 @@ pub(crate) fn reject_valkey_ports(sandbox: &Sandbox, name: &str) -> Result<Fault
 /// # Errors
 /// If the sandbox cannot emulate it.
 pub(crate) fn imitate(sandbox: &Sandbox, platform: Platform) -> Result<FaultGuard> {
-    let (before, own) = (Platform::of(sandbox.instance()), sandbox.clone());
-    let guard = FaultGuard::new("the network".to_owned(), move || own.imitate(before, &Progress::hidden()));
+    let (before, repair_sandbox) = (Platform::of(sandbox.instance()), sandbox.clone());
+    let guard = FaultGuard::new("the network".to_owned(), move || {
+        repair_sandbox.imitate(before, &Progress::hidden())
+    });
     tokio::task::block_in_place(|| sandbox.imitate(platform, &Progress::hidden()))?;
     Ok(guard)
 }
@@ -93,10 +95,10 @@ pub(crate) fn imitate(sandbox: &Sandbox, platform: Platform) -> Result<FaultGuar
 /// # Errors
 /// If there is no such worker.
 pub(crate) fn suspend_proxy(sandbox: &Sandbox, name: &str) -> Result<FaultGuard> {
-    let (at, sandbox) = (parse_worker(name)?, sandbox.clone());
-    sandbox.signal_proxy(at, Signal::SIGSTOP)?;
+    let (target, sandbox) = (parse_worker(name)?, sandbox.clone());
+    sandbox.signal_proxy(target, Signal::SIGSTOP)?;
     Ok(FaultGuard::new(format!("the kube-proxy of {name}"), move || {
-        sandbox.signal_proxy(at, Signal::SIGCONT)
+        sandbox.signal_proxy(target, Signal::SIGCONT)
     }))
 }
 
@@ -115,11 +117,12 @@ pub(crate) fn suspend_bucket(bucket: &BackupStorage) -> Result<FaultGuard> {
 /// # Errors
 /// If there is no such worker.
 pub(crate) fn power_off(sandbox: &Sandbox, name: &str) -> Result<FaultGuard> {
-    let (at, sandbox) = (parse_worker(name)?, sandbox.clone());
-    let owned = sandbox.clone();
-    let guard =
-        FaultGuard::new(format!("the power failure of {name}"), move || owned.start(at, &Progress::hidden()));
-    tokio::task::block_in_place(|| sandbox.kill(at))?;
+    let (target, sandbox) = (parse_worker(name)?, sandbox.clone());
+    let repair_sandbox = sandbox.clone();
+    let guard = FaultGuard::new(format!("the power failure of {name}"), move || {
+        repair_sandbox.start(target, &Progress::hidden())
+    });
+    tokio::task::block_in_place(|| sandbox.kill(target))?;
     Ok(guard)
 }
 
@@ -149,11 +152,11 @@ impl WorkerLoss {
 pub(crate) async fn taint_worker(context: &TestContext, worker: &str, taint: &str) -> Result<FaultGuard> {
     let (key_value, effect) = taint.split_once(':').context("the taint has no effect field")?;
     let key = key_value.split('=').next().unwrap_or_default();
-    let (off, node, kubernetes) =
+    let (untaint, node, kubernetes) =
         (format!("{key}:{effect}-"), worker.to_owned(), context.kubernetes().clone());
     context.kubectl(&["taint", "node", worker, taint]).await?;
     Ok(FaultGuard::new(format!("the taint {taint} of {worker}"), move || {
-        kubernetes.kubectl(&["taint", "node", &node, &off]).map(drop)
+        kubernetes.kubectl(&["taint", "node", &node, &untaint]).map(drop)
     }))
 }
 
@@ -196,10 +199,10 @@ pub(crate) fn suspend_server(sandbox: &Sandbox, server: Running) -> Result<Fault
 ///
 /// # Errors
 /// If there is no such worker.
-pub(crate) fn isolate_pod(sandbox: &Sandbox, on: &str, pod: std::net::IpAddr) -> Result<FaultGuard> {
-    let (at, sandbox) = (parse_worker(on)?, sandbox.clone());
-    sandbox.isolate(at, pod)?;
-    Ok(FaultGuard::new(format!("the network of {pod}"), move || sandbox.rejoin(at, pod)))
+pub(crate) fn isolate_pod(sandbox: &Sandbox, worker_name: &str, pod: std::net::IpAddr) -> Result<FaultGuard> {
+    let (target, sandbox) = (parse_worker(worker_name)?, sandbox.clone());
+    sandbox.isolate(target, pod)?;
+    Ok(FaultGuard::new(format!("the network of {pod}"), move || sandbox.rejoin(target, pod)))
 }
 
 /// Drops a Pod's traffic on one port, like a firewall. Blocking [`BUS_PORT`] leaves clients,
@@ -210,13 +213,13 @@ pub(crate) fn isolate_pod(sandbox: &Sandbox, on: &str, pod: std::net::IpAddr) ->
 /// If there is no such worker.
 pub(crate) fn block_port(
     sandbox: &Sandbox,
-    on: &str,
+    worker_name: &str,
     pod: std::net::IpAddr,
     port: u16,
 ) -> Result<FaultGuard> {
-    let (at, sandbox) = (parse_worker(on)?, sandbox.clone());
-    sandbox.filter(at, pod, port, true)?;
-    Ok(FaultGuard::new(format!("port {port} of {pod}"), move || sandbox.filter(at, pod, port, false)))
+    let (target, sandbox) = (parse_worker(worker_name)?, sandbox.clone());
+    sandbox.filter(target, pod, port, true)?;
+    Ok(FaultGuard::new(format!("port {port} of {pod}"), move || sandbox.filter(target, pod, port, false)))
 }
 
 /// Looks up a member's server process so that it can be signalled later.

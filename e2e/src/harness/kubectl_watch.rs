@@ -41,8 +41,9 @@ impl KubectlWatch {
         File::open(&self.lines)?.read_to_string(&mut text)?;
         let mut lines: Vec<String> = text.lines().map(|l| l.trim_end().to_owned()).collect();
         // Ignore the last column, the age.
-        let shown = |l: &String| l.rsplit_once(' ').map_or(l.clone(), |(rest, _)| rest.trim_end().to_owned());
-        lines.dedup_by_key(|l| shown(l));
+        let without_age =
+            |l: &String| l.rsplit_once(' ').map_or(l.clone(), |(rest, _)| rest.trim_end().to_owned());
+        lines.dedup_by_key(|l| without_age(l));
         Ok(lines)
     }
 

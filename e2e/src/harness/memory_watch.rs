@@ -81,8 +81,8 @@ impl<'a> MemoryWatch<'a> {
     fn sample_cgroups(&mut self) -> Result<()> {
         let Some(sandbox) = self.context.kubernetes().sandbox() else { return Ok(()) };
         for (uid, pod) in &self.pods {
-            let Some(on) = pod.spec.as_ref().and_then(|spec| spec.node_name.as_ref()) else { continue };
-            let Some(memory) = sandbox.pod_memory(parse_worker(on)?, uid) else { continue };
+            let Some(worker) = pod.spec.as_ref().and_then(|spec| spec.node_name.as_ref()) else { continue };
+            let Some(memory) = sandbox.pod_memory(parse_worker(worker)?, uid) else { continue };
             self.peak_percent = self.peak_percent.max(memory.peak_percent);
             ensure!(memory.kills == 0, "a process in {} was OOM-killed", pod.name_any());
         }
@@ -92,6 +92,6 @@ impl<'a> MemoryWatch<'a> {
 
 fn is_oom_killed(pod: &Pod) -> bool {
     let containers = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
-    let mut ends = containers.filter_map(|container| container.state.as_ref()?.terminated.as_ref());
-    ends.any(|end| end.reason.as_deref() == Some("OOMKilled"))
+    let mut terminations = containers.filter_map(|container| container.state.as_ref()?.terminated.as_ref());
+    terminations.any(|end| end.reason.as_deref() == Some("OOMKilled"))
 }

@@ -137,8 +137,8 @@ impl Prometheus {
             Ok(time.duration_since(SystemTime::UNIX_EPOCH)?.as_secs().to_string())
         };
         let (start, end) = (second(self.began)?, second(SystemTime::now())?);
-        let asked = [("query", expression), ("start", &start), ("end", &end), ("step", "1")];
-        self.get("query_range", &asked).await.with_context(|| expression.to_owned())
+        let range_parameters = [("query", expression), ("start", &start), ("end", &end), ("step", "1")];
+        self.get("query_range", &range_parameters).await.with_context(|| expression.to_owned())
     }
 
     /// Returns the current value of an expression, with its durations divided by `speed`.
@@ -156,7 +156,7 @@ impl Prometheus {
     async fn get(&self, what: &str, parameters: &[(&str, &str)]) -> Result<Value> {
         let mut request = format!("GET /api/v1/{what}?");
         for (name, value) in parameters {
-            request.extend([name, "=", &escaped(value), "&"]);
+            request.extend([name, "=", &percent_encode(value), "&"]);
         }
         request.push_str(" HTTP/1.0\r\n\r\n");
         let mut socket = self.sandbox.connect(ADDRESS).await?;
@@ -318,7 +318,7 @@ fn labels(result: &Value) -> impl Iterator<Item = Firing> {
 }
 
 /// Percent-encodes a string.
-fn escaped(text: &str) -> String {
+fn percent_encode(text: &str) -> String {
     let escape = |byte: u8| match byte {
         b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' => char::from(byte).to_string(),
         _ => format!("%{byte:02X}"),
@@ -351,11 +351,19 @@ mod tests {
         let all = scaling_queries("shop", "orders").unwrap();
         let (hpa, keda) = all.split_at(3);
         assert_eq!(keda.len(), 3);
-        for (one, other) in hpa.iter().zip(keda) {
-            assert_eq!((&one.metric, &one.expression), (&other.metric, &other.expression));
-            let of_primaries =
-                one.expression.matches(r#"{valkey_namespace="shop",valkey_cluster="orders",role="master"}"#);
-            assert_eq!(of_primaries.count(), one.expression.matches("redis_").count(), "{one:?}");
+        for (hpa_query, keda_query) in hpa.iter().zip(keda) {
+            assert_eq!(
+                (&hpa_query.metric, &hpa_query.expression),
+                (&keda_query.metric, &keda_query.expression)
+            );
+            let primary_selectors = hpa_query
+                .expression
+                .matches(r#"{valkey_namespace="shop",valkey_cluster="orders",role="master"}"#);
+            assert_eq!(
+                primary_selectors.count(),
+                hpa_query.expression.matches("redis_").count(),
+                "{hpa_query:?}"
+            );
         }
     }
 

@@ -44,11 +44,11 @@ impl Recorded<'_> {
         if std::env::var_os(RECORD).is_none() {
             return work.await;
         }
-        let (mut program, shown) = start_on_terminal(self.command)?;
+        let (mut program, recording) = start_on_terminal(self.command)?;
         let result = work.await?;
         ensure!(program.try_wait()?.is_none(), "{} exited early", self.typed);
         program.kill().await?;
-        let mut frames = shown.await?;
+        let mut frames = recording.await?;
         for frame in &mut frames {
             frame.text = frame.text.replace(self.namespace, "default");
         }
@@ -92,9 +92,9 @@ mod tests {
     async fn records_redraws_at_configured_size() {
         let mut command = Command::new("sh");
         command.args(["-c", r"printf 'busy\n\033[1F\033[J'; stty size <&1"]);
-        let (mut program, shown) = start_on_terminal(command).unwrap();
+        let (mut program, recording) = start_on_terminal(command).unwrap();
         assert!(program.wait().await.unwrap().success());
-        let frames = shown.await.unwrap();
+        let frames = recording.await.unwrap();
         assert_eq!(frames.last().unwrap().text, format!("{ROWS} {COLUMNS}\r\n"));
     }
 }

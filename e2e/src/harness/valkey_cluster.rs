@@ -161,8 +161,8 @@ impl Cluster {
     /// # Errors
     /// If they cannot be listed.
     pub async fn pods(&self) -> Result<BTreeMap<String, Pod>> {
-        let mine = ListParams::default().labels(&format!("{}={}", labels::CLUSTER, self.name));
-        let list = self.pod_api().list(&mine).await?;
+        let matching = ListParams::default().labels(&format!("{}={}", labels::CLUSTER, self.name));
+        let list = self.pod_api().list(&matching).await?;
         Ok(list.items.into_iter().map(|p| (p.name_any(), p)).collect())
     }
 
@@ -212,9 +212,9 @@ impl Cluster {
     /// If the cluster's Secret cannot be read.
     pub async fn access(&self) -> Result<Access> {
         let secret = self.secret().await?;
-        let known = valkey_cluster_operator::resources::Credentials::from_secret(&secret)
+        let passwords = valkey_cluster_operator::resources::Credentials::from_secret(&secret)
             .map_err(anyhow::Error::msg)?;
-        Ok(self.access_as(OPERATOR_USER, &known.operator))
+        Ok(self.access_as(OPERATOR_USER, &passwords.operator))
     }
 
     /// Returns connection settings with the given credentials.
@@ -362,11 +362,12 @@ impl Cluster {
         let shard_of =
             |name: &String| pods.get(name).and_then(|p| p.labels().get(labels::SHARD_INDEX).cloned());
         let primaries: Vec<SocketAddr> = check.shards().iter().filter_map(|s| s.primary_addr).collect();
-        let mine =
+        let matching =
             self.addresses().await?.into_iter().find(|(name, address)| {
                 primaries.contains(address) && shard_of(name) == Some(shard.to_string())
             });
-        mine.map(|(name, _)| name)
+        matching
+            .map(|(name, _)| name)
             .with_context(|| format!("no node reports being the primary of shard {shard}"))
     }
 
@@ -384,9 +385,9 @@ impl Cluster {
     /// # Errors
     /// If a primary does not reply in time.
     pub async fn primaries(&self) -> Result<Vec<String>> {
-        let leaders = self.primary_addresses().await?;
+        let primary_addrs = self.primary_addresses().await?;
         let all = self.addresses().await?;
-        Ok(all.into_iter().filter(|(_, at)| leaders.contains(at)).map(|(name, _)| name).collect())
+        Ok(all.into_iter().filter(|(_, at)| primary_addrs.contains(at)).map(|(name, _)| name).collect())
     }
 
     /// Returns the name of any Pod in the shard other than `primary`.
@@ -395,8 +396,8 @@ impl Cluster {
     /// If there is none.
     pub async fn replica_of(&self, shard: u16, primary: &str) -> Result<String> {
         let pods = self.pods().await?;
-        let of_shard = |p: &Pod| p.labels().get(labels::SHARD_INDEX) == Some(&shard.to_string());
-        let found = pods.into_iter().find(|(name, p)| name != primary && of_shard(p));
+        let is_in_shard = |p: &Pod| p.labels().get(labels::SHARD_INDEX) == Some(&shard.to_string());
+        let found = pods.into_iter().find(|(name, p)| name != primary && is_in_shard(p));
         found.map(|(name, _)| name).with_context(|| format!("shard {shard} has no replica"))
     }
 

@@ -20,7 +20,7 @@ use crate::harness::external::zone::{Records, Zone};
 /// The annotation from which external-dns 0.22 and later reads a Service's host name.
 const HOST_NAME: &str = "external-dns.kubernetes.io/hostname";
 /// Interval at which Services are polled.
-const PAUSE: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A fake load balancer controller for one namespace. It stops on drop.
 pub(crate) struct Balancers {
@@ -38,7 +38,7 @@ impl Balancers {
             zone: zone.clone(),
             delay,
             quota: Arc::clone(&quota),
-            appeared: BTreeMap::new(),
+            first_seen: BTreeMap::new(),
         };
         let mut task = JoinSet::new();
         task.spawn(async move {
@@ -46,7 +46,7 @@ impl Balancers {
                 if let Err(error) = cloud.assign_addresses().await {
                     eprintln!("the fake load balancer controller failed and will retry: {error:#}");
                 }
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         });
         Self { quota, _task: task }
@@ -65,7 +65,7 @@ struct Cloud {
     delay: Duration,
     quota: Arc<AtomicUsize>,
     /// When each Service was first seen, keyed by UID.
-    appeared: BTreeMap<Option<String>, Instant>,
+    first_seen: BTreeMap<Option<String>, Instant>,
 }
 
 impl Cloud {
@@ -83,9 +83,9 @@ impl Cloud {
         let mut records: Records =
             served.iter().filter_map(|service| record(service, address_of(service)?)).collect();
         self.zone.publish(records.clone());
-        let room = self.quota.load(Ordering::Relaxed).saturating_sub(served.len());
-        for service in waiting.into_iter().take(room) {
-            if self.appeared.entry(service.uid()).or_insert_with(Instant::now).elapsed() < self.delay {
+        let remaining_quota = self.quota.load(Ordering::Relaxed).saturating_sub(served.len());
+        for service in waiting.into_iter().take(remaining_quota) {
+            if self.first_seen.entry(service.uid()).or_insert_with(Instant::now).elapsed() < self.delay {
                 continue;
             }
             let address = free.next().context("all addresses are taken")?;

@@ -111,11 +111,11 @@ impl BothSides {
         }
         let mut found = Findings::default();
         for ((shard, key), clients) in shards {
-            let kept = Server::primary(cluster, shard).await?.call(&["SMEMBERS", &key]).await?;
-            let kept: BTreeSet<&str> =
-                kept.items().unwrap_or_default().iter().filter_map(Reply::text).collect();
+            let stored = Server::primary(cluster, shard).await?.call(&["SMEMBERS", &key]).await?;
+            let stored: BTreeSet<&str> =
+                stored.items().unwrap_or_default().iter().filter_map(Reply::text).collect();
             for write in clients.iter().flat_map(|client| &client.writes) {
-                let is_lost = !kept.contains(write.value.as_str());
+                let is_lost = !stored.contains(write.value.as_str());
                 found.acknowledged += 1;
                 found.lost += usize::from(is_lost);
                 found.lost_although_confirmed += usize::from(is_lost && write.is_confirmed);
@@ -138,7 +138,7 @@ impl Client {
             loop {
                 // Keep retrying an unresponsive node, since its worker may come back.
                 if let Ok(mut node) = Connection::open(&access, address, REPLY_TIMEOUT).await {
-                    let _ = self.write_until_lost(&mut node, &mut attempts).await;
+                    let _ = self.write_until_disconnected(&mut node, &mut attempts).await;
                 }
                 tokio::time::sleep(10 * PAUSE).await;
             }
@@ -147,7 +147,7 @@ impl Client {
         self
     }
 
-    async fn write_until_lost(
+    async fn write_until_disconnected(
         &mut self,
         node: &mut Connection,
         attempts: impl Iterator<Item = u64>,

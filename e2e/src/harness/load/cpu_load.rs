@@ -53,7 +53,7 @@ impl CpuLoad {
         let first = *primaries(cluster).await?.first().context("there is no primary")?;
         let per_second = steps_per_second(&access, first).await?;
         let millicores = Arc::new(AtomicU32::new(0));
-        let task = tokio::spawn(work(cluster.clone(), access, per_second, Arc::clone(&millicores)));
+        let task = tokio::spawn(generate_load(cluster.clone(), access, per_second, Arc::clone(&millicores)));
         Ok(Self { millicores, task })
     }
 
@@ -91,16 +91,16 @@ async fn run(connection: &mut Connection, steps: u64) -> Result<()> {
     Ok(())
 }
 
-async fn work(cluster: Cluster, access: Access, per_second: f64, millicores: Arc<AtomicU32>) {
-    let mut every = interval(PERIOD);
-    every.set_missed_tick_behavior(MissedTickBehavior::Skip);
+async fn generate_load(cluster: Cluster, access: Access, per_second: f64, millicores: Arc<AtomicU32>) {
+    let mut ticker = interval(PERIOD);
+    ticker.set_missed_tick_behavior(MissedTickBehavior::Skip);
     let mut open: Vec<(SocketAddr, Connection)> = Vec::new();
     let mut script_cores = 0.0;
     loop {
         let target_cores = f64::from(millicores.load(Ordering::Relaxed)) / 1000.0;
         let (began, count, before) = (Instant::now(), open.len(), total_cpu_seconds(&mut open).await);
         for _ in 0..10 {
-            every.tick().await;
+            ticker.tick().await;
             run_on_primaries(&mut open, script_cores * per_second).await;
         }
         if let (Ok(before), Ok(after)) = (before, total_cpu_seconds(&mut open).await)
@@ -110,9 +110,9 @@ async fn work(cluster: Cluster, access: Access, per_second: f64, millicores: Arc
             script_cores = (script_cores + GAIN * (target_cores - used_cores)).clamp(0.0, 2.0 * target_cores);
         }
         // Shards come and go: open connections to new primaries once a second.
-        let Ok(leaders) = primaries(&cluster).await else { continue };
-        open.retain(|(addr, _)| leaders.contains(addr));
-        for addr in leaders {
+        let Ok(current_primaries) = primaries(&cluster).await else { continue };
+        open.retain(|(addr, _)| current_primaries.contains(addr));
+        for addr in current_primaries {
             if !open.iter().any(|(known, _)| *known == addr)
                 && let Ok(connection) = Connection::open(&access, addr, REPLY_TIMEOUT).await
             {

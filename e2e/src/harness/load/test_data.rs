@@ -52,16 +52,16 @@ pub(crate) async fn application_access(cluster: &Cluster) -> Result<Access> {
 /// Returns each primary with its slots.
 async fn slot_owners(cluster: &Cluster) -> Result<Vec<(SocketAddr, Vec<u16>)>> {
     let check = cluster.check_with_primaries().await?;
-    let leads = check.answered().filter(|(_, _, me)| me.primary && !me.slots.is_empty());
-    let owned = leads.map(|(addr, _, me)| (addr, me.slots.iter().flat_map(|(a, b)| *a..=*b).collect()));
+    let owners = check.answered().filter(|(_, _, me)| me.primary && !me.slots.is_empty());
+    let owned = owners.map(|(addr, _, me)| (addr, me.slots.iter().flat_map(|(a, b)| *a..=*b).collect()));
     Ok(owned.collect())
 }
 
 async fn write(access: &Access, addr: SocketAddr, slots: &[u16], count: usize, value: &str) -> Result<()> {
     let mut connection = Connection::open(access, addr, REPLY_TIMEOUT).await.map_err(anyhow::Error::msg)?;
     let slots: BTreeSet<u16> = slots.iter().copied().collect();
-    let mine: Vec<String> = (0..count).map(key).filter(|k| slots.contains(&key_slot(k))).collect();
-    for keys in mine.chunks(PIPELINE_SIZE) {
+    let owned_keys: Vec<String> = (0..count).map(key).filter(|k| slots.contains(&key_slot(k))).collect();
+    for keys in owned_keys.chunks(PIPELINE_SIZE) {
         let commands: Vec<[&str; 3]> = keys.iter().map(|k| ["SET", k.as_str(), value]).collect();
         let commands: Vec<&[&str]> = commands.iter().map(<[&str; 3]>::as_slice).collect();
         let answers = connection.pipeline(&commands, REPLY_TIMEOUT).await.map_err(anyhow::Error::msg)?;

@@ -66,7 +66,7 @@ impl Load {
     /// # Errors
     /// If a lane is stalled.
     pub(crate) async fn start_as(context: &TestContext, cluster: &Cluster, access: Access) -> Result<Self> {
-        Self::with(context, cluster, access, 0, context.shares_machine).await
+        Self::start_with(context, cluster, access, 0, context.shares_machine).await
     }
 
     /// Like [`Load::start`], but a write only counts once a replica also has it.
@@ -74,15 +74,15 @@ impl Load {
     /// # Errors
     /// If a lane is stalled.
     pub(crate) async fn confirmed(context: &TestContext, cluster: &Cluster) -> Result<Self> {
-        Self::with(context, cluster, cluster.access().await?, 1, context.shares_machine).await
+        Self::start_with(context, cluster, cluster.access().await?, 1, context.shares_machine).await
     }
 
     /// Like [`Load::start`], at a rate that uses little CPU on the nodes.
     pub(crate) async fn light(context: &TestContext, cluster: &Cluster) -> Result<Self> {
-        Self::with(context, cluster, cluster.access().await?, 0, true).await
+        Self::start_with(context, cluster, cluster.access().await?, 0, true).await
     }
 
-    async fn with(
+    async fn start_with(
         context: &TestContext,
         cluster: &Cluster,
         mut access: Access,
@@ -231,11 +231,11 @@ pub(crate) fn ensure_redundancy(
     copies: usize,
 ) -> Result<()> {
     let longest = history.longest_below(copies);
-    let most = longest.values().max().copied().unwrap_or_default();
+    let worst = longest.values().max().copied().unwrap_or_default();
     context
-        .say(format_args!("{what}: fewer than {copies} copies in sync for {} ms at most", most.as_millis()));
+        .say(format_args!("{what}: fewer than {copies} copies in sync for {} ms at most", worst.as_millis()));
     let allowed = if context.suite == Suite::Full { RESYNC_GRACE } else { BUSY_RESYNC_GRACE };
-    let below: Vec<_> = longest.into_iter().filter(|(_, d)| *d > allowed).collect();
-    ensure!(below.is_empty(), "{what}: fewer than {copies} copies in sync: {below:?}");
+    let violations: Vec<_> = longest.into_iter().filter(|(_, d)| *d > allowed).collect();
+    ensure!(violations.is_empty(), "{what}: fewer than {copies} copies in sync: {violations:?}");
     Ok(())
 }

@@ -93,21 +93,21 @@ impl Failures {
         let now = Self::snapshot(context).await?.0;
         let before = |series: &String| self.0.get(series).copied().unwrap_or_default();
         let new = now.iter().map(|(series, count)| (series, count.saturating_sub(before(series))));
-        let (known, others): (Vec<_>, Vec<_>) = new
+        let (expected, unexpected): (Vec<_>, Vec<_>) = new
             .filter(|(_, count)| *count > 0)
             .partition(|(series, _)| except.is_some_and(|words| series.contains(words)));
         let sum = |all: &[(&String, u64)]| all.iter().map(|(_, count)| count).sum::<u64>();
-        let known = except
-            .map(|words| format!(", plus {} expected failures matching {words}", sum(&known)))
+        let expected = except
+            .map(|words| format!(", plus {} expected failures matching {words}", sum(&expected)))
             .unwrap_or_default();
-        context.say(format_args!("{what}: {} failed operator commands{known}", sum(&others)));
+        context.say(format_args!("{what}: {} failed operator commands{expected}", sum(&unexpected)));
         if let Err(why) =
             context.require_dedicated_operator("reads failure counters that cover all clusters").await
         {
             context.skip_part(&format!("{what}: the check for failed operator commands"), &why);
             return Ok(());
         }
-        ensure!(others.is_empty(), "{what}: the operator recorded failures: {others:?}");
+        ensure!(unexpected.is_empty(), "{what}: the operator recorded failures: {unexpected:?}");
         Ok(())
     }
 }

@@ -86,13 +86,13 @@ pub(crate) fn earlier_program(
     background: Option<&Background>,
     progress: &Progress,
 ) -> Result<PathBuf> {
-    if let Some(given) = program_from_environment() {
-        ensure!(given.is_file(), "{PROGRAM}={} is not an executable file", given.display());
-        return Ok(given);
+    if let Some(prebuilt) = program_from_environment() {
+        ensure!(prebuilt.is_file(), "{PROGRAM}={} is not an executable file", prebuilt.display());
+        return Ok(prebuilt);
     }
     let commit = earlier.commit;
-    let mut known = git(&["cat-file", "-e", commit]);
-    if !succeeds_within(&mut known, GIT_TIMEOUT) {
+    let mut find_commit = git(&["cat-file", "-e", commit]);
+    if !succeeds_within(&mut find_commit, GIT_TIMEOUT) {
         let why = format!("commit {commit} is not in the Git history: set {PROGRAM} to a prebuilt binary");
         return Err(Skipped(why).into());
     }

@@ -196,14 +196,14 @@ async fn last_start(cluster: &Cluster) -> Result<Duration> {
     for (pod, addr) in cluster.addresses().await? {
         let mut node = Connection::open(&access, addr, REPLY).await?;
         let info = node.call(&["INFO", "server"], REPLY).await?;
-        let uptime =
-            uptime(info.text().unwrap_or_default()).with_context(|| format!("{pod} reports no uptime"))?;
+        let uptime = parse_uptime(info.text().unwrap_or_default())
+            .with_context(|| format!("{pod} reports no uptime"))?;
         last = last.max(cluster.applied.elapsed().saturating_sub(uptime));
     }
     Ok(last)
 }
 
-fn uptime(info: &str) -> Option<Duration> {
+fn parse_uptime(info: &str) -> Option<Duration> {
     let lines = info_fields(info);
     let number = |name: &str| lines.get(name)?.parse::<u64>().ok();
     let subsecond = Duration::from_micros(number("server_time_usec")? % 1_000_000);
