@@ -21,7 +21,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "a cluster is gone within seconds of its deletion, whichever way it was deleted",
+    about: "every way of deleting a cluster removes it within seconds",
     run: |context| run(context).boxed_local(),
 };
 
@@ -45,14 +45,14 @@ async fn run(context: &TestContext) -> Result<()> {
     for policy in [PropagationPolicy::Background, PropagationPolicy::Foreground] {
         check_propagation_policy(context, policy.clone()).await.with_context(|| format!("{policy:?}"))?;
     }
-    check_same_name_again(context).await.context("deleted and applied again at once")?;
-    check_starting_server(context).await.context("deleted while it starts")?;
+    check_same_name_again(context).await.context("deleting and immediately recreating a cluster")?;
+    check_starting_server(context).await.context("deleting a cluster during startup")?;
     check_orphaned_pods(context).await.context("orphaned")?;
-    check_deleted_namespace(context).await.context("the namespace")?;
+    check_deleted_namespace(context).await.context("deleting the namespace")?;
     if context.suite == Suite::Ci {
         return Ok(());
     }
-    check_hung_server(context).await.context("the namespace, with a server that hangs")?;
+    check_hung_server(context).await.context("deleting a namespace with a hung server")?;
     if let Err(why) = context.require_dedicated_operator("stops the operator").await {
         context.skip_part("delete without an operator", &why);
         return Ok(());
@@ -98,12 +98,15 @@ async fn wait_until_gone(
     let common = labels::common_name(&cluster.name);
     eventually("everything to be gone", limit, async || {
         let pods = cluster.pods().await?;
-        ensure!(pods.is_empty(), "{} Pods are left", pods.len());
-        ensure!(cluster.api().get_metadata_opt(&cluster.name).await?.is_none(), "the cluster is left");
-        ensure!(services.get_metadata_opt(&common).await?.is_none(), "the Service is left");
-        ensure!(maps.get_metadata_opt(&common).await?.is_none(), "the ConfigMap is left");
+        ensure!(pods.is_empty(), "{} Pods remain", pods.len());
+        ensure!(
+            cluster.api().get_metadata_opt(&cluster.name).await?.is_none(),
+            "the ValkeyCluster still exists"
+        );
+        ensure!(services.get_metadata_opt(&common).await?.is_none(), "the Service still exists");
+        ensure!(maps.get_metadata_opt(&common).await?.is_none(), "the ConfigMap still exists");
         let secret = secrets.get_metadata_opt(&labels::secret_name(&cluster.name)).await?;
-        ensure!(secret.is_none(), "the Secret is left");
+        ensure!(secret.is_none(), "the Secret still exists");
         Ok(began.elapsed())
     })
     .await
@@ -112,7 +115,7 @@ async fn wait_until_gone(
 async fn wait_for_no_pods(cluster: &Cluster, what: &str, limit: Duration) -> Result<()> {
     eventually(what, limit, async || {
         let left = cluster.pods().await?.len();
-        ensure!(left == 0, "{left} Pods are left");
+        ensure!(left == 0, "{left} Pods remain");
         Ok(())
     })
     .await
@@ -148,10 +151,10 @@ async fn check_starting_server(context: &TestContext) -> Result<()> {
     for _ in 0..context.times(STARTUP_DELETIONS.0, STARTUP_DELETIONS.1) {
         let age = Duration::from_millis(random.random_range(0..2000));
         let cluster = context.cluster(spec(context)).await?;
-        eventually("a Pod to have a worker", LIMIT, async || {
+        eventually("a Pod to be scheduled", LIMIT, async || {
             let pods = cluster.pods().await?;
             let bound = |p: &Pod| p.spec.as_ref().is_some_and(|s| s.node_name.is_some());
-            ensure!(pods.values().any(bound), "none of {} Pods has one", pods.len());
+            ensure!(pods.values().any(bound), "none of the {} Pods is scheduled", pods.len());
             Ok(())
         })
         .await?;
@@ -178,7 +181,10 @@ async fn check_orphaned_pods(context: &TestContext) -> Result<()> {
     let (before, uids) = (ids(&cluster).await?, cluster.uids().await?);
     delete(&cluster, PropagationPolicy::Orphan).await?;
     eventually("the cluster to be gone", LIMIT, async || {
-        ensure!(cluster.api().get_metadata_opt(&cluster.name).await?.is_none(), "it is still there");
+        ensure!(
+            cluster.api().get_metadata_opt(&cluster.name).await?.is_none(),
+            "the ValkeyCluster still exists"
+        );
         Ok(())
     })
     .await?;
@@ -188,12 +194,14 @@ async fn check_orphaned_pods(context: &TestContext) -> Result<()> {
     next.ready(next.applied, LIMIT).await?;
     let mine = owned_pod_addresses(&next).await?;
     let check = next.check_nodes_once(&mine).await?;
-    ensure!(check.problems().is_empty(), "the new cluster: {}", check.problems().join("; "));
+    ensure!(check.problems().is_empty(), "the new cluster is unhealthy: {}", check.problems().join("; "));
     let known = check.answered().flat_map(|(_, f, _)| f.view.lines.iter().map(|l| l.id.clone()));
     let met: Vec<String> = known.filter(|id| before.contains(id)).collect();
-    ensure!(met.is_empty(), "the new cluster met orphans: {met:?}");
-    context
-        .say(format_args!("orphaned: {} Pods live on, and the new cluster knows none of them", uids.len()));
+    ensure!(met.is_empty(), "the new cluster joined orphaned nodes: {met:?}");
+    context.say(format_args!(
+        "orphaned: {} Pods keep running, and the new cluster joined none of them",
+        uids.len()
+    ));
     Ok(())
 }
 
@@ -212,20 +220,21 @@ async fn check_deleted_namespace(context: &TestContext) -> Result<()> {
     let (cluster, empty) = (create_ready_cluster(context).await?, context.namespace().await?);
     let pods = async {
         let began = Instant::now();
-        wait_for_no_pods(&cluster, "its Pods to be gone", context.bound(DELETION_TIMEOUT)).await?;
+        wait_for_no_pods(&cluster, "the cluster's Pods to be gone", context.bound(DELETION_TIMEOUT)).await?;
         Ok(began.elapsed())
     };
     let ends = (delete_namespace(context, &cluster.namespace), delete_namespace(context, &empty), pods);
     let (took, alone, pods) = try_join!(ends.0, ends.1, ends.2)?;
     context.say(format_args!(
-        "the namespace: Pods gone after {:.1} s, itself after {:.1} s, an empty one after {:.1} s",
+        "namespace deletion: Pods gone after {:.1} s, namespace after {:.1} s (empty namespace: {:.1} \
+         s)",
         pods.as_secs_f64(),
         took.as_secs_f64(),
         alone.as_secs_f64()
     ));
     ensure!(
         took < alone + context.bound(MAX_NAMESPACE_DELAY),
-        "an empty namespace is gone after {alone:?}, this one after {took:?}"
+        "deleting the namespace took {took:?}, compared with {alone:?} for an empty namespace"
     );
     Ok(())
 }
@@ -246,10 +255,10 @@ async fn delete_namespace(context: &TestContext, name: &str) -> Result<Duration>
 
 /// Checks that a hung server is removed even though it responds to neither the operator nor SIGTERM.
 async fn check_hung_server(context: &TestContext) -> Result<()> {
-    let sandbox = match context.sandbox("stops a server where it stands") {
+    let sandbox = match context.sandbox("suspends a server") {
         Ok(sandbox) => sandbox,
         Err(why) => {
-            context.skip_part("the end of a namespace with a server that hangs", &why);
+            context.skip_part("deleting a namespace with a hung server", &why);
             return Ok(());
         }
     };
@@ -259,9 +268,9 @@ async fn check_hung_server(context: &TestContext) -> Result<()> {
     let api: Api<Namespace> = Api::all(context.client.clone());
     let began = Instant::now();
     api.delete(&cluster.namespace, &DeleteParams::default()).await?;
-    wait_for_no_pods(&cluster, "its Pods to be gone", context.bound(KILL_TIMEOUT)).await?;
+    wait_for_no_pods(&cluster, "the cluster's Pods to be gone", context.bound(KILL_TIMEOUT)).await?;
     context.say(format_args!(
-        "the namespace, with a server that hangs: Pods gone after {:.1} s",
+        "namespace deletion with a hung server: Pods gone after {:.1} s",
         began.elapsed().as_secs_f64()
     ));
     Ok(())

@@ -25,7 +25,7 @@ use sandbox::Sandbox;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "a settled cluster causes no write and hardly any work",
+    about: "an idle cluster causes no API writes and almost no operator CPU use",
     run: |context| run(context).boxed_local(),
 };
 
@@ -52,9 +52,16 @@ async fn run(context: &TestContext) -> Result<()> {
     let shares = cpu_shares(context, &used).await?;
     let now = self::resource_versions(context, &cluster).await?;
     let changed: Vec<_> = now.iter().filter(|(k, v)| versions.get(*k) != Some(*v)).collect();
-    ensure!(now.len() == versions.len() && changed.is_empty(), "changed while settled: {changed:?}");
+    ensure!(
+        now.len() == versions.len() && changed.is_empty(),
+        "objects changed while the cluster was idle: {changed:?}"
+    );
     let writes = operator_writes(sandbox, from, &cluster)?;
-    ensure!(writes.is_empty(), "the operator wrote while settled: {}", writes.join("; "));
+    ensure!(
+        writes.is_empty(),
+        "the operator sent API writes while the cluster was idle: {}",
+        writes.join("; ")
+    );
     let limit = if context.suite == Suite::Full { MAX_CPU_SHARE } else { 2.0 * MAX_CPU_SHARE };
     for (pod, share) in shares {
         context.say(format_args!("{pod}: {:.2} % of a core, no write", share * 100.0));
@@ -142,7 +149,7 @@ fn operator_writes(sandbox: &Sandbox, from: u64, cluster: &Cluster) -> Result<Ve
 /// Returns the fraction of a core that each operator Pod used during [`WATCH_DURATION`].
 async fn cpu_shares(context: &TestContext, before: &BTreeMap<String, f64>) -> Result<Vec<(String, f64)>> {
     let now = cpu_seconds(context).await?.into_iter().map(|(pod, seconds)| {
-        let before = before.get(&pod).with_context(|| format!("{pod} is new"))?;
+        let before = before.get(&pod).with_context(|| format!("{pod} started during the measurement"))?;
         Ok((pod, (seconds - before) / WATCH_DURATION.as_secs_f64()))
     });
     now.collect()

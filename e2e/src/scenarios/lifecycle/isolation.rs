@@ -77,10 +77,10 @@ async fn run(context: &TestContext) -> Result<()> {
     if context.suite == Suite::Ci {
         return Ok(());
     }
-    match context.sandbox("says which address a Pod gets") {
+    match context.sandbox("controls Pod IP assignment") {
         Ok(sandbox) => check_address_reuse(context, sandbox, &one, &namesake).await,
         Err(why) => {
-            context.skip_part("isolation with used addresses", &why);
+            context.skip_part("isolation with reused addresses", &why);
             Ok(())
         }
     }
@@ -140,7 +140,7 @@ async fn check_address_reuse(
     };
     check_separation(one, other).await?;
     for (cluster, load) in loads {
-        let (report, _) = load.end(context, &format!("used addresses, {}", cluster.namespace)).await?;
+        let (report, _) = load.end(context, &format!("reused addresses, {}", cluster.namespace)).await?;
         ensure!(report.lost() == 0, "acknowledged writes are lost: {}", report.summary());
         let gap = report.longest_gap();
         ensure!(gap < context.bound(GAP), "no write for {gap:?}: {}", report.summary());
@@ -151,7 +151,8 @@ async fn check_address_reuse(
         .await?;
     }
     context.say(format_args!(
-        "{reused} addresses of a namesake used again: never an id, a link, a key or a write of the other"
+        "{reused} addresses reused between clusters with the same name: no node, replication link or \
+         key was shared"
     ));
     Ok(())
 }
@@ -166,7 +167,7 @@ async fn reuse_addresses(sandbox: &Sandbox, from: &Cluster, to: &Cluster) -> Res
     replace_replicas(to).await?;
     let now: BTreeSet<IpAddr> = to.addresses().await?.values().map(SocketAddr::ip).collect();
     let reused = freed.iter().filter(|(_, address)| now.contains(address)).count();
-    ensure!(reused > 0, "no address was used again: {freed:?} and {now:?}");
+    ensure!(reused > 0, "no address was reused: freed {freed:?}, now in use {now:?}");
     Ok(reused)
 }
 
@@ -178,13 +179,13 @@ async fn replace_replicas(cluster: &Cluster) -> Result<Vec<(String, IpAddr)>> {
     let mut freed = Vec::new();
     for (pod, at) in all.iter().filter(|(pod, _)| !primaries.contains(pod)) {
         cluster.delete_pod(pod).await?;
-        let worker = workers.get(pod).with_context(|| format!("{pod} is on no worker"))?;
+        let worker = workers.get(pod).with_context(|| format!("{pod} is not scheduled"))?;
         freed.push((worker.clone(), at.ip()));
     }
     eventually("the deleted Pods to be gone", LIMIT, async || {
         let left = cluster.pods().await?;
         let old = all.keys().find(|pod| !primaries.contains(pod) && left.contains_key(*pod));
-        ensure!(old.is_none(), "{old:?} is left");
+        ensure!(old.is_none(), "{old:?} still exists");
         Ok(())
     })
     .await?;
@@ -213,11 +214,11 @@ async fn check_replication(cluster: &Cluster, check: &ClusterCheck, other: &Clus
         let foreign_source = from.filter(|ip| !contains_ip(&here, *ip));
         ensure!(
             foreign_source.is_none(),
-            "{at} of {owner} copies from {foreign_source:?}, which is none of its own"
+            "{at} in {owner} replicates from {foreign_source:?}, which is outside its cluster"
         );
         let to = facts.replication.replicas.iter().filter_map(|r| r.ip.parse::<IpAddr>().ok());
         let foreign: Vec<_> = to.filter(|ip| contains_ip(&there, *ip)).collect();
-        ensure!(foreign.is_empty(), "{at} of {owner} passes writes on to {foreign:?} of {}", other.namespace);
+        ensure!(foreign.is_empty(), "{at} in {owner} replicates to {foreign:?} in {}", other.namespace);
     }
     Ok(())
 }
@@ -235,7 +236,7 @@ async fn write(cluster: &Cluster) -> Result<()> {
             taken += usize::from(node.call(set, REPLY).await?.error().is_none());
         }
     }
-    ensure!(taken == sets.len(), "{taken} of {} keys were taken", sets.len());
+    ensure!(taken == sets.len(), "only {taken} of {} writes were accepted", sets.len());
     Ok(())
 }
 
@@ -257,7 +258,7 @@ async fn ensure_only_own_keys(cluster: &Cluster, run: &str) -> Result<()> {
             found += usize::from(mine);
         }
     }
-    ensure!(found == 200, "{found} copies of a hundred keys");
+    ensure!(found == 200, "expected 200 copies of the 100 keys, found {found}");
     Ok(())
 }
 

@@ -20,7 +20,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "ten clusters that are applied together take at most twice as long as their Pods alone",
+    about: "creating ten clusters concurrently takes at most twice as long as starting bare Pods",
     run: |context| run(context).boxed_local(),
 };
 
@@ -50,7 +50,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let (bare, formed) = (median(bare), median(formed));
     ensure!(
         formed <= context.bound(bare.mul_f64(MAX_SLOWDOWN)),
-        "medians: formed after {formed:.1?}, bare Pods after {bare:.1?}"
+        "formation is too slow: median {formed:.1?}, compared with {bare:.1?} for bare Pods"
     );
     Ok(())
 }

@@ -17,7 +17,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "a cluster that is broken in every way does not slow down the others of the same operator",
+    about: "a badly broken cluster does not slow down the operator's other clusters",
     run: |context| run(context).boxed_local(),
 };
 
@@ -29,7 +29,7 @@ const MAX_SLOWDOWN: u32 = 2;
 const NOISE: Duration = Duration::from_millis(200);
 
 async fn run(context: &TestContext) -> Result<()> {
-    let sandbox = context.sandbox("breaks servers on workers")?;
+    let sandbox = context.sandbox("suspends, isolates and kills servers")?;
     let names: Vec<String> = (0..context.times(5, 19)).map(|n| format!("c{n}")).collect();
     let namespace = context.namespace().await?;
     let applied = names.iter().map(|name| context.apply(&namespace, name, spec("noeviction")));
@@ -45,13 +45,14 @@ async fn run(context: &TestContext) -> Result<()> {
     for shard in 0..3 {
         primaries.push(broken.primary_of(shard).await?);
     }
-    let [first, second, third] = primaries.as_slice() else { anyhow::bail!("three shards") };
+    let [first, second, third] = primaries.as_slice() else { anyhow::bail!("expected three primaries") };
     let (addresses, workers) = (broken.addresses().await?, broken.workers().await?);
     let _hung = suspend_server(
         sandbox,
         running_server(context, &broken, &broken.replica_of(0, first).await?).await?,
     )?;
-    let isolated = addresses.get(second).zip(workers.get(second)).context("it has no address")?;
+    let isolated =
+        addresses.get(second).zip(workers.get(second)).context("the primary has no address or worker")?;
     let _isolation = isolate_pod(sandbox, isolated.1, isolated.0.ip())?;
     kill_server(context, &broken, third).await?;
     broken
@@ -62,11 +63,15 @@ async fn run(context: &TestContext) -> Result<()> {
     let during = median(time_setting_changes(&clusters, "allkeys-lfu").await?);
 
     context.say(format_args!(
-        "a live setting of each of {} clusters, median until Ready: {before:?}, beside a broken one {during:?}",
+        "median time to apply a setting across {} clusters: {before:?} normally, {during:?} alongside \
+         a broken cluster",
         clusters.len()
     ));
     let factor = if context.suite == Suite::Ci { 10 * MAX_SLOWDOWN } else { MAX_SLOWDOWN };
-    ensure!(during <= (before * factor).max(NOISE), "{during:?} instead of {before:?}");
+    ensure!(
+        during <= (before * factor).max(NOISE),
+        "the broken cluster slowed changes from {before:?} to {during:?}"
+    );
     Ok(())
 }
 

@@ -1,4 +1,5 @@
 //! Tests the full lifecycle of a cluster with a module, from adding the module to restoring a backup.
+//! The test module's keys are called *notes*.
 
 use std::time::{Duration, Instant};
 
@@ -94,7 +95,7 @@ async fn ensure_configured(cluster: &Cluster) -> Result<()> {
         ensure!(value == SETTING.1, "{pod} has {} {value}", SETTING.0);
         let info = server.call(&["INFO", "note"]).await?;
         let label = info.text().unwrap_or_default().lines().find_map(|line| line.strip_prefix("note_label:"));
-        ensure!(label == Some(LABEL), "{pod} has got the argument {label:?}");
+        ensure!(label == Some(LABEL), "{pod} received the wrong module argument: {label:?}");
     }
     Ok(())
 }
@@ -137,8 +138,8 @@ async fn check_failover_waits_for_indexes(subject: &Subject<'_>) -> Result<()> {
             .flat_map(|status| &status.waiting)
             .any(|step| step.message.ends_with("to build its search indexes"))
     };
-    cluster.wait_for_status("the hand-over to wait for the indexes", limit, waits).await?;
-    ensure!(cluster.primary_of(0).await? == primary, "{replica} leads with incomplete indexes");
+    cluster.wait_for_status("the planned failover to wait for the indexes", limit, waits).await?;
+    ensure!(cluster.primary_of(0).await? == primary, "{replica} was promoted with incomplete indexes");
     server.call(&["FT.BACKFILL"]).await?;
     wait_for_new_primary(cluster, 0, &primary).await?;
     patch(cluster, request(None)).await
@@ -154,9 +155,10 @@ async fn scale_out(subject: &mut Subject<'_>) -> Result<()> {
     let (spec, limit) = (subject.spec.clone(), subject.trial.limit);
     let scale = async |cluster: &Cluster| {
         cluster.change(spec).await?;
-        let primary = eventually("the new shard to have a copy", limit, async || new_primary(cluster).await);
+        let primary =
+            eventually("the new shard to have a replica", limit, async || new_primary(cluster).await);
         let mut primary = primary.await?;
-        cluster.wait_for_status("the status to name the indexes", limit, waits_for_indexes).await?;
+        cluster.wait_for_status("the status to mention the indexes", limit, waits_for_indexes).await?;
         let began = Instant::now();
         while began.elapsed() < WATCH_DURATION {
             let owners = cluster.check().await?.shards().iter().filter(|shard| shard.slots > 0).count();
@@ -199,15 +201,13 @@ async fn back_up_and_restore(subject: &Subject<'_>, volume: &BackupStorage) -> R
     let is_refused = |cr: &ValkeyCluster| {
         cr.status.as_ref().is_some_and(|s| s.reason == "RestoreFailed" && s.message.contains("module note"))
     };
-    restored
-        .wait_for_status("the restore to be refused with the name of the module", *limit, is_refused)
-        .await?;
+    restored.wait_for_status("the restore to fail and report the missing module", *limit, is_refused).await?;
     restored.change(Modules::Both.in_spec(&spec)).await?;
     subject.trial.wait_until_whole(&restored).await.context("the restore with the module")?;
     subject.notes.ensure_kept(&restored).await.context("the restore")?;
     let last = restored.get().await?.status.and_then(|status| status.last_restore);
     let warning = last.and_then(|last| last.warning).unwrap_or_default();
-    ensure!(warning.contains("Vk-Search"), "the index is not named as left out: {warning:?}");
-    context.say(format_args!("a restore brings all {} notes, and says: {warning}", subject.notes.count()));
+    ensure!(warning.contains("Vk-Search"), "the warning should mention the skipped index: {warning:?}");
+    context.say(format_args!("restored all {} notes, with the warning: {warning}", subject.notes.count()));
     Ok(())
 }

@@ -12,7 +12,8 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "keys of a module survive its addition, a crash, scaling, the attempt to remove it, and a restore",
+    about: "module keys survive a rolling update, a crash, scaling, an attempt to remove the module, \
+            and a restore",
     run: |context| run(context).boxed_local(),
 };
 
@@ -20,7 +21,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const LIMIT: Duration = Duration::from_mins(2);
 
 async fn run(context: &TestContext) -> Result<()> {
-    context.sandbox("gives the workers an image with a module")?;
+    context.sandbox("loads a module image onto the workers")?;
     Lifecycle { version: "9.1", upgrade: None, is_full: false }
         .run(&Trial::begin(context, LIMIT).await?)
         .await

@@ -1,4 +1,5 @@
-//! Tests modules on Valkey 8.1 and 9.1: every change on both empty and full nodes, plus edge cases.
+//! Tests modules on Valkey 8.1 and 9.1: every change on both empty and full nodes, plus edge cases. The
+//! test module's keys are called *notes*.
 
 use std::time::Duration;
 
@@ -19,7 +20,8 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "keys of a module survive on 8.1 and 9.1, on full nodes, without replicas, and when they come late",
+    about: "module keys survive on 8.1 and 9.1, on full nodes, without replicas, and when first \
+            written during the module's removal",
     run: |context| run(context).boxed_local(),
 };
 
@@ -41,7 +43,7 @@ struct Row {
 }
 
 async fn run(context: &TestContext) -> Result<()> {
-    context.sandbox("gives the workers an image with a module")?;
+    context.sandbox("loads a module image onto the workers")?;
     let lifecycles = [false, true].map(|is_full| Kind::Lifecycle { is_full });
     let syncs = [true, false].map(|has_limit| Kind::SecondSync { has_limit });
     let kinds = lifecycles.into_iter().chain([Kind::NoReplicas, Kind::LateKeys, Kind::NoKeys]).chain(syncs);

@@ -85,7 +85,7 @@ impl Notes {
             .map(|(key, text)| Command { slot: key_slot(key), words: vec!["NOTE.SET", key, text] })
             .collect();
         if let Some(error) = pipelines.send(&commands).await?.iter().find_map(Reply::error) {
-            bail!("a note is refused after {} of them: {error}", self.count());
+            bail!("a write was rejected after {} notes: {error}", self.count());
         }
         self.acknowledged.extend(notes);
         pipelines.wait_for_replicas(copies).await
@@ -152,8 +152,13 @@ async fn read_notes(cluster: &Cluster, node: SocketAddr, notes: &[Note]) -> Resu
         let commands: Vec<&[&str]> = commands.iter().map(<[_; 2]>::as_slice).collect();
         for (note, reply) in batch.iter().zip(connection.pipeline(&commands, REPLY_TIMEOUT).await?) {
             let what =
-                || reply.error().unwrap_or(if reply.text().is_some() { "another text" } else { "nil" });
-            ensure!(reply.text() == Some(&note.text()), "{node} answers for {} with {}", note.key(), what());
+                || reply.error().unwrap_or(if reply.text().is_some() { "a different value" } else { "nil" });
+            ensure!(
+                reply.text() == Some(&note.text()),
+                "reading {} from {node} returned {}",
+                note.key(),
+                what()
+            );
         }
     }
     Ok(())
@@ -182,17 +187,21 @@ impl Client<'_> {
             let Some(error) = replies.last().context("there is no reply")?.error() else {
                 if copies > 0 {
                     let confirmed = connection.call(&["WAIT", &copies_text, "500"], WRITE_TIMEOUT).await?;
-                    ensure!(confirmed.number() >= Some(copies.into()), "no replica confirms it");
+                    ensure!(
+                        confirmed.number() >= Some(copies.into()),
+                        "too few replicas confirmed the write"
+                    );
                 }
                 return Ok(());
             };
-            let (to, word) = match Redirect::read(error, &node.ip().to_string()).context("it is refused")? {
-                Redirect::Moved(to) => (to, "PING"),
-                Redirect::Ask(to) => (to, "ASKING"),
-            };
+            let (to, word) =
+                match Redirect::read(error, &node.ip().to_string()).context("the write was rejected")? {
+                    Redirect::Moved(to) => (to, "PING"),
+                    Redirect::Ask(to) => (to, "ASKING"),
+                };
             (node, first) = (SocketAddr::new(to.host.parse()?, to.port), word);
         }
-        bail!("the redirects do not end")
+        bail!("too many redirects")
     }
 
     async fn first_node(&mut self) -> Result<SocketAddr> {

@@ -1,5 +1,5 @@
 //! Removes a module from the spec when it has keys, when it has none, and when its first keys arrive
-//! during the removal.
+//! during the removal. The test module's keys are called *notes*.
 
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ pub(super) async fn attempt_removal(subject: &mut Subject<'_>, rest: Modules) ->
 
 /// Waits until the status reports the missing module, then gives the operator time to retry.
 async fn wait_for_refusal(trial: &Trial<'_>, cluster: &Cluster) -> Result<()> {
-    let message = eventually("the status to name the module", trial.limit, async || {
+    let message = eventually("the status to report the missing module", trial.limit, async || {
         let ValkeyClusterStatus { reason, message, .. } = cluster.get().await?.status.unwrap_or_default();
         ensure!(reason == "ModuleMissing" && message.contains("libnote.so"), "{reason}: {message}");
         Ok(message)
@@ -88,26 +88,31 @@ pub(super) async fn with_late_keys(trial: &Trial<'_>, version: &str) -> Result<(
     quota::limit_pods(trial.context, &trial.namespace, 3).await?;
     cluster.change(Modules::None.in_spec(&subject.spec)).await?;
     eventually("the first replacement", limit, async || {
-        ensure!(cluster.pods().await?.len() == 3, "it is not there");
+        ensure!(cluster.pods().await?.len() == 3, "the replacement Pod does not exist yet");
         Ok(())
     })
     .await?;
     quota::limit_pods(trial.context, &trial.namespace, 0).await?;
     eventually("the only replica to lack the module", limit, async || ensure_mixed(cluster).await).await?;
-    ensure!(count_keys(cluster).await? == 1, "the cluster has other keys than the string");
+    ensure!(count_keys(cluster).await? == 1, "the cluster should contain only the string key");
 
     let resume_update = async |cluster: &Cluster| {
         eventually("the primary to have a note", limit, async || {
             let scan = ["SCAN", "0", "COUNT", "1000000", "TYPE", "note-text"];
             let reply = Server::primary(cluster, 0).await?.call(&scan).await?;
-            ensure!(reply.items().and_then(|pair| pair.last()?.items()?.first()).is_some(), "it has none");
+            ensure!(
+                reply.items().and_then(|pair| pair.last()?.items()?.first()).is_some(),
+                "the primary has no notes"
+            );
             Ok(())
         })
         .await?;
         quota::remove_limit(trial.context, &trial.namespace).await?;
         wait_for_refusal(trial, cluster).await
     };
-    subject.run_with_writes("first notes beside a replica without the module", 0, resume_update).await?;
+    subject
+        .run_with_writes("writing the first notes while the replica lacks the module", 0, resume_update)
+        .await?;
     restore_module(&mut subject).await
 }
 

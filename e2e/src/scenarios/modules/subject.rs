@@ -1,4 +1,5 @@
-//! A cluster with the test module, and the checks that follow each of its changes.
+//! A cluster with the test module, and the checks that follow each of its changes. The module's keys
+//! are called *notes*.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -50,7 +51,7 @@ impl Modules {
 /// Loads an image with the given Valkey minor version and both modules onto the workers, and returns
 /// its name.
 pub(super) fn load_image(context: &TestContext, version: &str) -> Result<String> {
-    let sandbox = context.sandbox("gives the workers an image with a module")?;
+    let sandbox = context.sandbox("loads a module image onto the workers")?;
     tokio::task::block_in_place(|| {
         let folder = tempfile::tempdir()?;
         let path = folder.path().join("module.so");

@@ -18,7 +18,7 @@ use sandbox::cli::ClusterOptions;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "the same scenarios through a kubeconfig alone, with the write checker as a Pod",
+    about: "scenarios run with only a kubeconfig, with the write checker in a Pod",
     run: |context| run(context).boxed_local(),
 };
 
@@ -50,9 +50,12 @@ async fn run(context: &TestContext) -> Result<()> {
 }
 
 async fn check(external_context: &TestContext, without_image: &ExternalCluster) -> Result<()> {
-    ensure!(external_context.sandbox("must not be at hand here").is_err(), "the sandbox is within reach");
-    create::create_and_check(external_context, 3, 1).await.context("a creation")?;
-    check_replica_replacement(external_context).await.context("a replica is deleted under a write load")?;
+    ensure!(
+        external_context.sandbox("checks that the sandbox is unavailable").is_err(),
+        "an external context should have no sandbox"
+    );
+    create::create_and_check(external_context, 3, 1).await.context("creating a cluster")?;
+    check_replica_replacement(external_context).await.context("deleting a replica under write load")?;
     check_missing_image(external_context, without_image).await.context("an image that does not exist")
 }
 
@@ -76,10 +79,10 @@ async fn check_replica_replacement(external_context: &TestContext) -> Result<()>
     load.flowing().await?;
     let (report, history) = load.end(external_context, "a replica replaced, write checker as a Pod").await?;
     ensure!(report.judged.acked > 0, "the write checker's Pod wrote nothing");
-    ensure!(report.mark_ms("loss").is_some(), "the write checker's Pod did not hear of the loss");
+    ensure!(report.mark_ms("loss").is_some(), "the write checker's report should contain the `loss` mark");
     ensure!(report.lost() == 0, "acknowledged writes are lost: {}", report.summary());
     ensure!(!history.by_second().is_empty(), "the nodes were never sampled");
-    ensure_redundancy(external_context, &history, "the Pod was to serve until it was replaced", 2)?;
+    ensure_redundancy(external_context, &history, "replacing the deleted Pod", 2)?;
     external_context.say(history.summary());
     Ok(())
 }
@@ -90,11 +93,14 @@ async fn check_missing_image(external_context: &TestContext, without_image: &Ext
     let node = "127.0.0.1:6379".parse()?;
     let began = std::time::Instant::now();
     let Err(error) = WriteCheckerPod::start(without_image, &namespace, &[node], 0).await else {
-        bail!("{NO_IMAGE} was found");
+        bail!("pulling {NO_IMAGE} should fail");
     };
     let text = format!("{error:#}");
-    ensure!(text.contains(NO_IMAGE) && text.contains("kind load image-archive"), "it says: {text}");
-    ensure!(began.elapsed() < REPORT_TIMEOUT, "it was said after {:?}", began.elapsed());
+    ensure!(
+        text.contains(NO_IMAGE) && text.contains("kind load image-archive"),
+        "the error should name the image and the load command: {text}"
+    );
+    ensure!(began.elapsed() < REPORT_TIMEOUT, "reporting the missing image took {:?}", began.elapsed());
     external_context.say(text);
     Ok(())
 }

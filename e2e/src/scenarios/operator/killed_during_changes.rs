@@ -16,7 +16,8 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "an operator that is killed at any moment of an upgrade or a drain finishes it when it is back; nothing is lost",
+    about: "upgrades and drains complete without data loss when the operator is killed at random \
+            points",
     run: |context| run(context).boxed_local(),
 };
 
@@ -30,7 +31,7 @@ const IMAGE: &str = "docker.io/valkey/valkey:9.1.2";
 const IMAGE_ALIAS: &str = "docker.io/valkey/valkey:9.1";
 
 async fn run(context: &TestContext) -> Result<()> {
-    let why = "kills an operator that runs beside the cluster, in its network";
+    let why = "runs and kills a local operator process in the cluster's network";
     with_killable_operator(context, why, async |victim| changes(context, victim).await).await
 }
 
@@ -50,7 +51,7 @@ async fn changes(context: &TestContext, victim: &mut RestartingOperator<'_>) -> 
         cluster.wait_healthy(3, 1, LIMIT).await?;
         context.say(format_args!("round {round}: drained {worker}, {killed}"));
     }
-    load.stop_and_check(context, "the operator killed in upgrades and drains", 2, GAP).await
+    load.stop_and_check(context, "operator killed during upgrades and drains", 2, GAP).await
 }
 
 fn spec(image: &str) -> Value {
@@ -69,7 +70,7 @@ async fn upgrade(cluster: &Cluster, image: &str, victim: &mut RestartingOperator
             let other = server.is_none_or(|c| c.image.as_deref() != Some(image));
             pod.metadata.deletion_timestamp.is_none() && other
         });
-        ensure!(old.is_none(), "{:?} has another image", old.map(|(name, _)| name));
+        ensure!(old.is_none(), "{:?} runs the wrong image", old.map(|(name, _)| name));
         Ok(())
     };
     result.await.map(|()| killed.clone()).context(killed)

@@ -13,7 +13,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "an operator that is killed at any moment of a creation finishes it when it is back",
+    about: "cluster creation completes when the operator is killed at random points",
     run: |context| run(context).boxed_local(),
 };
 
@@ -24,7 +24,7 @@ const KILLS: usize = 3;
 const LIMIT: Duration = Duration::from_mins(2);
 
 async fn run(context: &TestContext) -> Result<()> {
-    let why = "kills an operator that runs beside the cluster, in its network";
+    let why = "runs and kills a local operator process in the cluster's network";
     with_killable_operator(context, why, async |victim| create_clusters(context, victim).await).await
 }
 

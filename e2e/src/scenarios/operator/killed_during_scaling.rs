@@ -20,7 +20,8 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "the operator, a source and a target are killed while slots move: all ends as it should, nothing is lost",
+    about: "scaling completes when the operator, a source node or a target node is killed during slot \
+            migration",
     run: |context| run(context).boxed_local(),
 };
 
@@ -34,7 +35,7 @@ const SIZE: usize = 2000;
 const IN_FLIGHT: u64 = 12;
 
 async fn run(context: &TestContext) -> Result<()> {
-    let why = "kills an operator that runs beside the cluster, and processes on workers";
+    let why = "kills a local operator process and processes on the workers";
     with_killable_operator(context, why, async |victim| changes(context, victim).await).await
 }
 
@@ -47,7 +48,12 @@ async fn changes(context: &TestContext, victim: &mut RestartingOperator<'_>) -> 
         kubectl_scale(context, &filled.cluster, shards).await?;
         let killed = victim.kill_repeatedly(1, KILL_WINDOW).await?;
         filled
-            .verify_scaled(context, load, shards, (&format!("to {shards} shards, the operator {killed}"), 0))
+            .verify_scaled(
+                context,
+                load,
+                shards,
+                (&format!("scaling to {shards} shards, operator {killed}"), 0),
+            )
             .await?;
     }
     filled.kill_source_and_target(context).await?;
@@ -79,7 +85,9 @@ impl FilledCluster {
     /// Kills the source of one slot migration, then the target of another.
     async fn kill_source_and_target(&self, context: &TestContext) -> Result<()> {
         let cluster = &self.cluster;
-        for (end, what) in [(End::Source, "a source killed"), (End::Target, "the target killed")] {
+        for (end, what) in
+            [(End::Source, "migration source killed"), (End::Target, "migration target killed")]
+        {
             // Start from three shards, whatever the previous rounds have left.
             kubectl_scale(context, cluster, 3).await?;
             cluster.wait_healthy(3, 1, LIMIT).await?;
@@ -113,11 +121,11 @@ impl FilledCluster {
         let remaining = count_keys(cluster).await?;
         ensure!(
             usize::try_from(remaining)? >= self.count,
-            "{what}: {remaining} keys are left of {}",
+            "{what}: only {remaining} of {} keys remain",
             self.count
         );
         context.say(format_args!(
-            "{what}: whole {:.1} s later, {remaining} keys",
+            "{what}: healthy {:.1} s later, {remaining} keys",
             began.elapsed().as_secs_f64()
         ));
         Ok(())

@@ -16,7 +16,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "the other operator takes over in the middle of a creation and finishes it",
+    about: "the standby operator takes over during cluster creation and completes it",
     run: |context| run(context).boxed_local(),
 };
 
@@ -26,7 +26,7 @@ const MAX_TAKEOVER_TIME: Duration = Duration::from_secs(20);
 const LIMIT: Duration = Duration::from_mins(2);
 
 async fn run(context: &TestContext) -> Result<()> {
-    context.require_dedicated_operator("removes the leading operator").await?;
+    context.require_dedicated_operator("deletes the operator's leader Pod").await?;
     let leader = operator_install::leader_pod(&context.client).await?;
     let cluster = context.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
     eventually("the first Pod", LIMIT, async || {
@@ -41,17 +41,17 @@ async fn run(context: &TestContext) -> Result<()> {
     let ready = cluster.ready(lost, LIMIT).await?;
     cluster.wait_healthy(3, 1, LIMIT).await?;
     let now = cluster.uids().await?;
-    ensure!(now.len() == 6, "there are {} Pods", now.len());
-    ensure!(initial_pods.is_subset(&now), "Pods of the first operator were replaced by the second");
+    ensure!(now.len() == 6, "expected 6 Pods, found {}", now.len());
+    ensure!(initial_pods.is_subset(&now), "the new leader replaced Pods that the old leader had created");
     let next = operator_install::leader_pod(&context.client).await?;
     ensure!(next != leader, "{leader} still holds the lease");
     context.say(format_args!(
-        "{next} finished what {leader} began, Ready {:.1} s after its loss",
+        "{next} took over from {leader}, Ready {:.1} s after the deletion",
         ready.as_secs_f64()
     ));
     ensure!(
         ready < context.bound(MAX_TAKEOVER_TIME),
-        "that is more than {:?}",
+        "the takeover took longer than {:?}",
         context.bound(MAX_TAKEOVER_TIME)
     );
     operator_install::scale_operator(&context.client, 2).await

@@ -15,7 +15,8 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "a primary is evicted while no operator runs: it hands over before it stops, even as the only voter",
+    about: "a primary evicted while the operator is down fails over before it stops, even in a \
+            single-shard cluster",
     run: |context| run(context).boxed_local(),
 };
 

@@ -14,7 +14,8 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "the operator rolls out on a single worker, and its Pods move apart when the others are uncordoned",
+    about: "the operator rolls out on a single worker, and its Pods spread out once more workers are \
+            uncordoned",
     run: |context| run(context).boxed_local(),
 };
 
@@ -42,7 +43,11 @@ async fn wait_for_workers(context: &TestContext, expected: usize) -> Result<()> 
         });
         let workers: BTreeSet<_> =
             pods.iter().filter_map(|pod| pod.spec.as_ref()?.node_name.as_ref()).collect();
-        ensure!(pods.len() == 2 && workers.len() == expected, "{} run on {workers:?}", pods.len());
+        ensure!(
+            pods.len() == 2 && workers.len() == expected,
+            "{} Pods are running on {workers:?}",
+            pods.len()
+        );
         Ok(())
     })
     .await

@@ -46,8 +46,10 @@ const OLD_CONFIG_LINE: &str = "# An earlier operator wrote this line.\n";
 const NEW_PERMISSION: &str = "client|kill";
 
 async fn run(context: &TestContext) -> Result<()> {
-    let sandbox = context.sandbox("replaces the operator, with whatever else it looks after")?;
-    upgrade_from_simulated_release(context, sandbox).await.context("what an earlier build may have left")?;
+    let sandbox = context.sandbox("replaces the operator, which affects every cluster it manages")?;
+    upgrade_from_simulated_release(context, sandbox)
+        .await
+        .context("the upgrade from a simulated old release")?;
     for earlier in previous_release::upgrade_sources(context.suite) {
         let what = format!("the upgrade from {:.8}", earlier.commit);
         let program = previous_release::earlier_program(&earlier, None, &context.progress);
@@ -75,11 +77,11 @@ async fn upgrade_from_simulated_release(context: &TestContext, sandbox: &Sandbox
     operator_install::scale_operator(&context.client, 2).await?;
     written?;
     operator_install::restart_operator(sandbox, &context.client).await?;
-    eventually("everything to be this operator's", LIMIT, async || assert_migrated(context, &cluster).await)
+    eventually("all resources to be migrated", LIMIT, async || assert_migrated(context, &cluster).await)
         .await?;
     ensure_same_pods(&cluster, &before, began).await?;
     context.say(format_args!(
-        "replaced twice within {:.1} s: the same six Pods, and nothing is left of what an earlier one wrote",
+        "operator replaced twice in {:.1} s: all resources migrated, no Pod replaced",
         began.elapsed().as_secs_f64()
     ));
     load.stop_and_check(context, "operator replaced", 2, GAP).await
@@ -106,18 +108,18 @@ async fn upgrade_from_release(
     let began = Instant::now();
     operator_install::scale_operator(&context.client, 2).await?;
     let (before, cluster, load) = created?;
-    eventually("everything to be this operator's", LIMIT, async || assert_migrated(context, &cluster).await)
+    eventually("all resources to be migrated", LIMIT, async || assert_migrated(context, &cluster).await)
         .await?;
     ensure_same_pods(&cluster, &before, began).await?;
     context
-        .say(format_args!("taken over from an earlier build within {:.1} s", began.elapsed().as_secs_f64()));
+        .say(format_args!("adopted an earlier release's cluster in {:.1} s", began.elapsed().as_secs_f64()));
     let began = Instant::now();
     kubectl_scale(context, &cluster, 4).await?;
     cluster.wait_healthy(4, 1, LIMIT).await?;
     cluster.ready(began, LIMIT).await?;
     check_even_slots(&cluster, 4).await?;
     load.follow(&cluster).await?;
-    load.stop_and_check(context, "taken over from an earlier build, and a shard more", 2, GAP).await
+    load.stop_and_check(context, "operator upgrade followed by a scale-out", 2, GAP).await
 }
 
 /// Fills a cache created by an old release, then starts the current version. The nodes must get the
@@ -145,7 +147,7 @@ async fn upgrade_with_full_cache(
     let began = Instant::now();
     operator_install::scale_operator(&context.client, 2).await?;
     let (pods, before, cluster) = created?;
-    eventually("a limit for the clients of every node", LIMIT, async || {
+    eventually("maxmemory-clients to be set on every node", LIMIT, async || {
         for pod in cluster.addresses().await?.into_keys() {
             let limit = query_node(&cluster, &pod, &["CONFIG", "GET", "maxmemory-clients"]).await?;
             ensure!(limit.lines().last().is_some_and(|bytes| bytes != "0"), "{pod} has {limit}");
@@ -156,7 +158,8 @@ async fn upgrade_with_full_cache(
     ensure_same_pods(&cluster, &pods, began).await?;
     let after = count_keys(&cluster).await?;
     ensure!(after == before, "{after} of {before} keys are left");
-    context.say(format_args!("a full cache of an earlier build has the memory budget, and all {after} keys"));
+    context
+        .say(format_args!("an earlier release's full cache got the memory budget and kept all {after} keys"));
     Ok(())
 }
 
@@ -226,14 +229,21 @@ async fn assert_migrated(context: &TestContext, cluster: &Cluster) -> Result<()>
     for shard in (0..3).map(Shard) {
         let budget = budgets(context, cluster).get(&labels::budget_name(&cluster.name, shard)).await?;
         let counted = budget.status.map(|status| (status.expected_pods, status.desired_healthy));
-        ensure!(counted == Some((2, 1)), "the budget of shard {shard} selects and keeps {counted:?} Pods");
+        ensure!(
+            counted == Some((2, 1)),
+            "the disruption budget of shard {shard} has (expected, desired healthy) Pod counts \
+             {counted:?}"
+        );
     }
     let status = cluster.get().await?.status.unwrap_or_default();
     ensure!(status.shape.is_some() && status.selector.is_some(), "the status lacks fields: {status:?}");
     for pod in cluster.addresses().await?.into_keys() {
         let users = query_node(cluster, &pod, &["ACL", "LIST"]).await?;
         let own = users.lines().find(|l| l.starts_with(&format!("user {OPERATOR_USER} ")));
-        ensure!(own.is_some_and(|l| l.contains(NEW_PERMISSION)), "{pod} says of the operator's user {own:?}");
+        ensure!(
+            own.is_some_and(|l| l.contains(NEW_PERMISSION)),
+            "the operator's user on {pod} lacks the new permission: {own:?}"
+        );
     }
     Ok(())
 }

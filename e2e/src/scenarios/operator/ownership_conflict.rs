@@ -17,7 +17,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "objects of another manager are not touched, and names that others hold are passed over",
+    about: "another manager's objects are left untouched, and Pod names already in use are skipped",
     run: |context| run(context).boxed_local(),
 };
 
@@ -25,11 +25,11 @@ const LIMIT: Duration = Duration::from_mins(2);
 const REASON: &str = "ForeignOperator";
 
 async fn run(context: &TestContext) -> Result<()> {
-    service(context).await.context("a Service of another manager")?;
+    service(context).await.context("another manager's Service")?;
     config_map(context).await.context("a ConfigMap without a label or an owner")?;
-    check_edited_objects(context).await.context("changes of the operator's own objects")?;
-    match context.sandbox("has a Pod of an image that only the sandbox has") {
-        Ok(_) => pod(context).await.context("a Pod of another manager"),
+    check_edited_objects(context).await.context("edits to the operator's own objects")?;
+    match context.sandbox("uses an image that only the sandbox has") {
+        Ok(_) => pod(context).await.context("another manager's Pod"),
         Err(why) => {
             context.skip_part("foreign Pod", &why);
             Ok(())
@@ -47,7 +47,7 @@ async fn ensure_blocked(cluster: &Cluster, words: &str) -> Result<()> {
         cr.status.as_ref().is_some_and(|s| s.reason == REASON && s.message.contains(words))
     };
     cluster.wait_for_status("the status to name the other manager", LIMIT, foreign).await?;
-    ensure!(cluster.pods().await?.is_empty(), "Pods were created");
+    ensure!(cluster.pods().await?.is_empty(), "no Pods should be created during the conflict");
     Ok(())
 }
 
@@ -74,7 +74,10 @@ async fn config_map(context: &TestContext) -> Result<()> {
     let created = api.create(&PostParams::default(), &serde_json::from_value(object)?).await?;
     let cluster = context.apply(&namespace, "demo", json!({ "shards": 1 })).await?;
     ensure_blocked(&cluster, "ConfigMap valkey-demo").await?;
-    ensure!(api.get("valkey-demo").await?.resource_version() == created.resource_version(), "it was changed");
+    ensure!(
+        api.get("valkey-demo").await?.resource_version() == created.resource_version(),
+        "the ConfigMap was changed"
+    );
     Ok(())
 }
 
@@ -124,6 +127,9 @@ async fn pod(context: &TestContext) -> Result<()> {
     let pods = cluster.pods().await?;
     let names: Vec<&String> = pods.keys().collect();
     ensure!(!pods.contains_key("valkey-demo-0-0"), "the foreign Pod was adopted");
-    context.say(format_args!("a taken name passed over, Ready after {:.1} s: {names:?}", took.as_secs_f64()));
+    context.say(format_args!(
+        "skipped the conflicting Pod name, Ready after {:.1} s: {names:?}",
+        took.as_secs_f64()
+    ));
     Ok(())
 }

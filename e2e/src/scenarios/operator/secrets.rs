@@ -26,18 +26,21 @@ pub(crate) async fn check_no_secret_leaks(
     let secrets: Vec<&String> = system.iter().chain(others).collect();
     ensure!(
         secrets.iter().all(|secret| secret.len() >= MIN_SECRET_LENGTH),
-        "a secret is too short to be looked for"
+        "a secret is too short to search for reliably"
     );
     let log = context
         .kubectl(&["logs", "-n", operator_install::NAMESPACE, "-l", operator_install::SELECTOR, "--tail=-1"])
         .await?;
-    ensure!(log.contains(&cluster.namespace), "the operator's log does not tell of {}", cluster.namespace);
+    ensure!(log.contains(&cluster.namespace), "the operator's log does not mention {}", cluster.namespace);
     let json = ["get", "-n", &cluster.namespace, OBJECTS, "-o", "json", "--show-managed-fields"];
     let objects = context.kubectl(&json).await?;
     for (place, text) in [("the operator's log", log), (OBJECTS, objects)] {
         let found = secrets.iter().filter(|secret| text.contains(secret.as_str())).count();
-        ensure!(found == 0, "{found} of {} secrets are in {place}", secrets.len());
+        ensure!(found == 0, "{found} of {} secrets leaked into {place}", secrets.len());
     }
-    context.say(format_args!("{} secrets are neither in the operator's log nor in {OBJECTS}", secrets.len()));
+    context.say(format_args!(
+        "none of the {} secrets appears in the operator's log or in {OBJECTS}",
+        secrets.len()
+    ));
     Ok(())
 }

@@ -22,7 +22,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "kubectl valkey check names what is wrong with an installation, and what to do",
+    about: "kubectl valkey check reports installation problems and how to fix them",
     run: |context| run(context).boxed_local(),
 };
 
@@ -54,7 +54,7 @@ const CHANGES: [(&[&str], &str); 5] = [
 ];
 
 async fn run(context: &TestContext) -> Result<()> {
-    let sandbox = context.sandbox("breaks the installation of the operator")?;
+    let sandbox = context.sandbox("breaks the operator installation")?;
     let namespace = context.namespace().await?;
     let cluster = context.apply_tls(&namespace, "demo", spec("32mb")).await?;
     let plugin = Plugin::new(context, sandbox, &namespace).await?;
@@ -62,8 +62,11 @@ async fn run(context: &TestContext) -> Result<()> {
     let is_expected = |f: &Finding| f.level == "ok" || WARNINGS.iter().any(|text| f.text.contains(text));
     eventually("Kubernetes to count the members as Ready", TIMEOUT, async || {
         let all = findings(&plugin)?;
-        ensure!(all.iter().all(is_expected), "a healthy installation: {all:?}");
-        ensure!(all.iter().any(|f| f.text.ends_with("follow a redirect")), "no client was tried: {all:?}");
+        ensure!(all.iter().all(is_expected), "unexpected findings for a healthy installation: {all:?}");
+        ensure!(
+            all.iter().any(|f| f.text.ends_with("follow a redirect")),
+            "the client connection check did not run: {all:?}"
+        );
         Ok(())
     })
     .await?;
@@ -131,12 +134,15 @@ async fn broken_cluster(
     plugin: &Plugin,
     cluster: &Cluster,
 ) -> Result<()> {
-    let error = write_keys(context, cluster, 50_000, 1000).await.err().context("50 MB fit into 32 MB")?;
+    let error = write_keys(context, cluster, 50_000, 1000)
+        .await
+        .err()
+        .context("writing 50 MB should exceed a maxmemory of 32 MB")?;
     ensure!(format!("{error:#}").contains("OOM"), "{error:#}");
     wait_for_finding(context, plugin, "of maxmemory is in use").await?;
 
     let mut wrong = spec("128mb");
-    let fields = wrong.as_object_mut().context("a spec is an object")?;
+    let fields = wrong.as_object_mut().context("the spec should be an object")?;
     fields.insert("image".to_owned(), json!("docker.io/valkey/valkey:missing"));
     cluster.change(wrong).await?;
     wait_for_finding(context, plugin, "ImagePullBackOff").await?;
@@ -150,7 +156,8 @@ async fn broken_cluster(
 
     let replica = cluster.replica_of(0, &cluster.primary_of(0).await?).await?;
     let (addresses, workers) = (cluster.addresses().await?, cluster.workers().await?);
-    let at = addresses.get(&replica).zip(workers.get(&replica)).context("it has no address")?;
+    let at =
+        addresses.get(&replica).zip(workers.get(&replica)).context("the replica has no address or worker")?;
     // The other nodes still reach it over the cluster bus, so the operator does not replace it, and
     // the fault lasts until it is repaired.
     let firewall = block_port(sandbox, at.1, at.0.ip(), CLIENT_PORT)?;
@@ -176,7 +183,7 @@ async fn broken_installation(context: &TestContext, plugin: &Plugin) -> Result<(
     operator_install::scale_operator(&context.client, 0).await?;
     wait_for_finding(context, plugin, "it is scaled to 0").await?;
     let waited = plugin.output(&["status", "demo", "--until", "Ready", "--timeout", "2s"])?;
-    ensure!(waited.status.code() == Some(1), "an old status counts as Ready: {waited:?}");
+    ensure!(waited.status.code() == Some(1), "a stale status should not count as Ready: {waited:?}");
     for (change, text) in CHANGES {
         context.kubectl(change).await?;
         wait_for_finding(context, plugin, text).await?;

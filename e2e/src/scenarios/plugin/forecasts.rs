@@ -44,7 +44,10 @@ pub(super) async fn check_forecasts(context: &TestContext, plugin: &Plugin, clus
         } else {
             applying.await?
         };
-        ensure!(predicted == actual, "{change}: plan said {predicted:?}, and it was {actual:?}");
+        ensure!(
+            predicted == actual,
+            "{change}: plan predicted {predicted:?}, but the actual cost was {actual:?}"
+        );
         context.say(format_args!("{change}: {actual:?}, {:.1} s", began.elapsed().as_secs_f64()));
     }
     write_keys(context, &cluster, 100, 10).await?;
@@ -83,7 +86,7 @@ async fn forecast_and_apply(
     plugin.run(&["status", "demo", "--until", "Ready"])?;
     let members = usize::from(shards) * usize::from(1 + replicas);
     cluster.wait_healthy(shards.into(), replicas.into(), LIMIT).await?;
-    let now = eventually("the former Pods to be gone", LIMIT, async || {
+    let now = eventually("the old Pods to be gone", LIMIT, async || {
         let now = cluster.uids().await?;
         ensure!(now.len() == members, "{} Pods", now.len());
         Ok(now)
@@ -99,12 +102,15 @@ async fn check_purge_forecast(plugin: &Plugin, cluster: &Cluster, mut spec: Valu
     let words = ["plan", "demo", "-o", "json", "--set", changes[0], "--set", changes[1]];
     let predicted: Forecast = serde_json::from_str(&plugin.run(&words)?)?;
     let before = count_keys(cluster).await?;
-    ensure!(predicted.drops_keys && before > 0, "{before} keys, and plan said {predicted:?}");
+    ensure!(
+        predicted.drops_keys && before > 0,
+        "plan should predict dropping the {before} keys: {predicted:?}"
+    );
     assign(&mut spec, &changes)?;
     cluster.change(spec).await?;
     plugin.run(&["status", "demo", "--until", "Ready"])?;
     let left = count_keys(cluster).await?;
-    ensure!(left == 0, "plan said that all keys are dropped, and {left} of {before} are left");
+    ensure!(left == 0, "plan predicted dropping all keys, but {left} of {before} remain");
     Ok(())
 }
 

@@ -91,7 +91,10 @@ async fn check_permissions(
     let printed = String::from_utf8_lossy(&refused.stderr);
     let explained = printed.contains("requires permission to get valkeyclusters")
         && printed.contains("kubectl valkey rights");
-    ensure!(refused.status.code() == Some(UNREADABLE) && explained, "without permissions: {printed}");
+    ensure!(
+        refused.status.code() == Some(UNREADABLE) && explained,
+        "the command should fail and explain the missing permission: {printed}"
+    );
     let roles: Api<Role> = Api::namespaced(context.client.clone(), &plugin.namespace);
     let mut role: Role = serde_saphyr::from_str(&plugin.run(&["rights", command])?)?;
     role.metadata.name = Some(ACCOUNT.to_owned());
@@ -105,10 +108,10 @@ async fn check_permissions(
     });
     let result = result.await;
     roles.delete(ACCOUNT, &DeleteParams::default()).await?;
-    eventually("the API server to forget the Role", LIMIT, async || {
+    eventually("the Role's deletion to take effect", LIMIT, async || {
         ensure!(
             plugin.run_restricted(&["status", "demo"])?.status.code() == Some(UNREADABLE),
-            "it still applies"
+            "the Role still grants access"
         );
         Ok(())
     })
@@ -190,7 +193,10 @@ async fn check_foreign_cluster(context: &TestContext, plugin: &Plugin) -> Result
     let status = Patch::Merge(json!({ "status": { "state": "Ready" } }));
     let before = theirs.api().patch_status(&theirs.name, &manager, &status).await?;
     expect_all_reject(plugin, &theirs.name, "belongs to another operator")?;
-    ensure!(theirs.get().await?.metadata == before.metadata, "a command has changed the cluster");
+    ensure!(
+        theirs.get().await?.metadata == before.metadata,
+        "a command modified the other operator's cluster"
+    );
     theirs.api().delete(&theirs.name, &DeleteParams::default()).await?;
     Ok(())
 }

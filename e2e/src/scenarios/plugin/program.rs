@@ -49,10 +49,10 @@ impl Plugin {
     pub(crate) async fn new(context: &TestContext, sandbox: &Sandbox, namespace: &str) -> Result<Self> {
         let program = tokio::task::block_in_place(build)?;
         let kubectl = sandbox.instance().path("bin");
-        let folders = [program.parent().context("a program in no folder")?, &kubectl];
+        let folders = [program.parent().context("the binary has no parent directory")?, &kubectl];
         let known = std::env::var("PATH")?;
         let folders = folders.into_iter().map(Path::to_path_buf).chain(std::env::split_paths(&known));
-        let path = std::env::join_paths(folders)?.into_string().ok().context("a PATH that is no text")?;
+        let path = std::env::join_paths(folders)?.into_string().ok().context("PATH is not valid UTF-8")?;
         let accounts: Api<ServiceAccount> = Api::namespaced(context.client.clone(), namespace);
         let account = serde_json::from_value(json!({ "metadata": { "name": ACCOUNT } }))?;
         accounts.create(&PostParams::default(), &account).await?;

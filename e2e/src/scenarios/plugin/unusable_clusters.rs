@@ -20,7 +20,7 @@ use crate::scenarios::transfer::steps::patch;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "kubectl valkey check follows the path of a client, and names where it ends",
+    about: "kubectl valkey check connects as a client would, and reports the step that fails",
     run: |context| run(context).boxed_local(),
 };
 
@@ -85,7 +85,7 @@ async fn run(context: &TestContext) -> Result<()> {
 
 /// Waits until `check` succeeds, prints all of `texts` and skips nothing.
 async fn wait_until_usable(plugin: &Plugin, texts: &[&str]) -> Result<()> {
-    eventually("a client to work", LIMIT, async || {
+    eventually("the client checks to pass", LIMIT, async || {
         let checked = plugin.run(&["check", "demo", "--verbose"])?;
         ensure!(texts.iter().chain(&[" 0 unchecked"]).all(|text| checked.contains(text)), "{checked}");
         Ok(())
@@ -154,7 +154,7 @@ async fn check_hot_slots_as_tenant(context: &TestContext, plugin: &Plugin) -> Re
         .kubectl(&["create", "rolebinding", "team", "--clusterrole=edit", &account, "-n", &plugin.namespace])
         .await?;
     plugin.run(&["cli", "demo", "--user", "app", "--", "set", "shop:{a}", "1"])?;
-    eventually("the slot of the key to be shown", LIMIT, async || {
+    eventually("the key's slot to be listed", LIMIT, async || {
         let shown = plugin.run_restricted(&["top", "demo", "--slots"])?;
         let text = String::from_utf8_lossy(&shown.stdout);
         ensure!(shown.status.success() && text.contains("getkeysinslot 15495 10"), "{shown:?}");

@@ -22,7 +22,8 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "canaryShards limits a new image to some shards, and repairs and drains keep the old one elsewhere",
+    about: "canaryShards limits a new image to some shards; the others keep the old image through \
+            repairs and drains",
     run: |context| run(context).boxed_local(),
 };
 
@@ -70,13 +71,17 @@ async fn update(
     patch(cluster, json!({ "image": image, "canaryShards": limit })).await?;
     settled(cluster).await?;
     let replaced = before.difference(&cluster.uids().await?).count();
-    ensure!(replaced == plan.replaced, "{change} replaced {replaced} Pods, and plan said {}", plan.replaced);
+    ensure!(
+        replaced == plan.replaced,
+        "{change} replaced {replaced} Pods, but plan predicted {}",
+        plan.replaced
+    );
     ensure_images(cluster, expected).await.context(change)
 }
 
 async fn ensure_images(cluster: &Cluster, expected: [&str; 3]) -> Result<()> {
     for (name, pod) in cluster.pods().await? {
-        let (shard, _) = shard_and_index(&name).context("a Pod is no member")?;
+        let (shard, _) = shard_and_index(&name).context("the Pod name is not a member name")?;
         let image = pod.spec.and_then(|spec| spec.containers.into_iter().next()?.image);
         ensure!(image.as_deref() == expected.get(usize::from(shard.0)).copied(), "{name} runs {image:?}");
     }
@@ -93,12 +98,12 @@ async fn lose_shard(context: &TestContext, cluster: &Cluster, shard: u16) -> Res
     let mut ids = Vec::new();
     for pod in [cluster.replica_of(shard, &primary).await?, primary] {
         let id = Server::of_pod(cluster, &pod).await?.call(&["CLUSTER", "MYID"]).await?;
-        ids.push(id.text().context("the node ID is no text")?.to_owned());
+        ids.push(id.text().context("the node ID should be a string")?.to_owned());
         kill_server(context, cluster, &pod).await?;
         cluster.pod_api().delete(&pod, &DeleteParams::default()).await?;
     }
-    eventually("the Pods of the shard to be gone", LIMIT, async || {
-        ensure!(cluster.pods().await?.len() == 4, "they still exist");
+    eventually("the shard's Pods to be gone", LIMIT, async || {
+        ensure!(cluster.pods().await?.len() == 4, "the Pods still exist");
         Ok(())
     })
     .await?;

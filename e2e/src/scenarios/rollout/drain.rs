@@ -18,7 +18,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "workers are drained while an application writes: nothing lost, never fewer copies than wanted",
+    about: "draining workers under write load loses no writes and keeps every shard fully replicated",
     run: |context| run(context).boxed_local(),
 };
 
@@ -29,7 +29,7 @@ const REBALANCE_TIMEOUT: Duration = Duration::from_secs(30);
 async fn run(context: &TestContext) -> Result<()> {
     if !std::env::var("DRAIN_WORKERS").is_ok_and(|consent| consent == "yes") {
         context.sandbox(
-            "it drains every worker, with whatever else runs there; DRAIN_WORKERS=yes allows that",
+            "drains every worker, including unrelated workloads; set DRAIN_WORKERS=yes to allow that",
         )?;
     }
     let cluster = context.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
@@ -51,7 +51,7 @@ async fn run(context: &TestContext) -> Result<()> {
     for worker in &workers {
         context.kubectl(&["uncordon", worker]).await?;
     }
-    both.context("two at once")
+    both.context("draining two workers concurrently")
 }
 
 /// Drains two of three workers concurrently. All members must move to the remaining worker without
@@ -94,7 +94,7 @@ async fn drain(context: &TestContext, cluster: &Cluster, worker: &str, all: &[St
     cluster.wait_healthy(3, 1, LIMIT).await?;
     let open: Vec<&String> = all.iter().filter(|w| *w != worker).collect();
     let even = eventually(
-        "primaries to be even over the open workers",
+        "primaries to spread evenly over the schedulable workers",
         context.bound(REBALANCE_TIMEOUT),
         async || {
             let spread = primaries(cluster, &open).await?;
@@ -107,7 +107,7 @@ async fn drain(context: &TestContext, cluster: &Cluster, worker: &str, all: &[St
     let left = cluster.workers().await?.into_values().filter(|w| w == worker).count();
     ensure!(left == 0, "{left} Pods are still on {worker}");
     context.say(format_args!(
-        "{worker} with {here} members: kubectl drain ended after {:.1} s, even after {:.1} s",
+        "{worker} with {here} members: drained after {:.1} s, primaries balanced after {:.1} s",
         drained.as_secs_f64(),
         even.as_secs_f64()
     ));

@@ -19,7 +19,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "a primary that is deleted or evicted, and a deleted only member, serve until they are replaced",
+    about: "a deleted or evicted primary keeps serving until it is replaced, even without replicas",
     run: |context| run(context).boxed_local(),
 };
 

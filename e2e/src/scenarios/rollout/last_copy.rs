@@ -20,15 +20,16 @@ use crate::scenarios::transfer::steps::{condition, patch};
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "no eviction takes the last copy of a shard: not without room, not under a quota, and not in a pause",
+    about: "a shard's last copy cannot be evicted, even with no spare worker, an exhausted quota or a \
+            paused cluster",
     run: |context| run(context).boxed_local(),
 };
 
 const LIMIT: Duration = Duration::from_mins(2);
 
 async fn run(context: &TestContext) -> Result<()> {
-    drain_without_capacity(context).await.context("a drain without room")?;
-    pause_during_upgrade(context).await.context("a pause in an upgrade")
+    drain_without_capacity(context).await.context("draining without spare capacity")?;
+    pause_during_upgrade(context).await.context("pausing during an upgrade")
 }
 
 /// Drains a cluster that has no replicas, first with no other schedulable worker and then with an
@@ -38,8 +39,8 @@ async fn drain_without_capacity(context: &TestContext) -> Result<()> {
     cluster.ready(cluster.applied, LIMIT).await?;
     let load = Load::start(context, &cluster).await?;
     let only_copy = cluster.primary_of(0).await?;
-    let worker = cluster.workers().await?.remove(&only_copy).context("it has no worker")?;
-    ensure_refused(&cluster, &only_copy).await.context("on an open worker")?;
+    let worker = cluster.workers().await?.remove(&only_copy).context("the Pod is not scheduled")?;
+    ensure_refused(&cluster, &only_copy).await.context("on a schedulable worker")?;
 
     quota::limit_pods(context, &cluster.namespace, 2).await?;
     let mut other_cordons = Vec::new();
@@ -52,7 +53,7 @@ async fn drain_without_capacity(context: &TestContext) -> Result<()> {
 
     drop(other_cordons);
     wait_for_advice(&cluster, "raise the quota").await?;
-    ensure_refused(&cluster, &only_copy).await.context("under a full quota")?;
+    ensure_refused(&cluster, &only_copy).await.context("with an exhausted quota")?;
 
     quota::remove_limit(context, &cluster.namespace).await?;
     let members = format!("--pod-selector={}={}", labels::CLUSTER, cluster.name);
@@ -60,7 +61,7 @@ async fn drain_without_capacity(context: &TestContext) -> Result<()> {
     cluster.wait_healthy(2, 0, LIMIT).await?;
     cluster.ready(Instant::now(), LIMIT).await?;
     cordon.repair()?;
-    load.stop_and_check_data(context, "a drain that had to wait", 1).await.map(drop)
+    load.stop_and_check_data(context, "a temporarily blocked drain", 1).await.map(drop)
 }
 
 /// Pauses a cluster while one shard has a replacement Pod, then tries to evict both copies of the other
@@ -74,7 +75,7 @@ async fn pause_during_upgrade(context: &TestContext) -> Result<()> {
     quota::limit_pods(context, &cluster.namespace, 5).await?;
     patch(&cluster, json!({ "spec": { "restartedAt": "1" } })).await?;
     eventually("the first replacement", LIMIT, async || {
-        ensure!(cluster.pods().await?.len() == 5, "it is not there");
+        ensure!(cluster.pods().await?.len() == 5, "the replacement Pod does not exist yet");
         Ok(())
     })
     .await?;
