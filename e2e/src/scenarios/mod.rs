@@ -264,7 +264,7 @@ fn is_selected(name: &str, names: &[String], suite: Suite) -> bool {
     if names.is_empty() {
         suite == Suite::Full || !FULL_ONLY.contains(&name)
     } else {
-        names.iter().any(|given| resolve_alias(given) == name)
+        names.iter().any(|requested| resolve_alias(requested) == name)
     }
 }
 
@@ -354,14 +354,14 @@ pub fn run(names: &[String], contexts: &[TestContext]) -> Vec<TestResult> {
 /// Runs each scenario on a free context. CPU-heavy scenarios go first, on as many contexts as the cores
 /// allow. Each context has its own thread, because scenarios block while running subprocesses.
 fn run_concurrently(scenarios: &[Scenario], contexts: &[TestContext], limit: Duration) -> Vec<TestResult> {
-    let (waiting, busy): (VecDeque<_>, VecDeque<_>) =
+    let (mostly_idle, busy): (VecDeque<_>, VecDeque<_>) =
         scenarios.iter().partition(|scenario| MOSTLY_IDLE.contains(&scenario.name()));
-    let (waiting, busy) = (Mutex::new(waiting), Mutex::new(busy));
+    let (mostly_idle, busy) = (Mutex::new(mostly_idle), Mutex::new(busy));
     let busy_contexts =
         std::thread::available_parallelism().map_or(1, |cores| (cores.get() / CORES_PER_SCENARIO).max(1));
     let next = |number: usize| {
         let scenario = if number < busy_contexts { lock(&busy).pop_front() } else { None };
-        scenario.or_else(|| lock(&waiting).pop_front())
+        scenario.or_else(|| lock(&mostly_idle).pop_front())
     };
     let runtime = tokio::runtime::Handle::current();
     let work = |(number, context): (usize, &TestContext)| -> Vec<TestResult> {
@@ -455,11 +455,11 @@ mod tests {
     }
 
     fn selected_by(name: &str) -> Vec<&'static str> {
-        let given = [name.to_owned()];
+        let requested = [name.to_owned()];
         all_scenarios()
             .iter()
             .map(Scenario::name)
-            .filter(|name| is_selected(name, &given, Suite::Ci))
+            .filter(|name| is_selected(name, &requested, Suite::Ci))
             .collect()
     }
 }

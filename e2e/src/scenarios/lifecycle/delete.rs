@@ -57,9 +57,9 @@ async fn run(context: &TestContext) -> Result<()> {
         context.skip_part("delete without an operator", &why);
         return Ok(());
     }
-    let alone = without_operator(context).await.context("without an operator");
+    let result = without_operator(context).await.context("without an operator");
     operator_install::scale_operator(&context.client, 2).await?;
-    alone
+    result
 }
 
 /// Returns the number of shards. The scenario creates ten clusters, so CI keeps them small.
@@ -79,8 +79,8 @@ async fn create_ready_cluster(context: &TestContext) -> Result<Cluster> {
 
 async fn delete(cluster: &Cluster, policy: PropagationPolicy) -> Result<Instant> {
     let began = Instant::now();
-    let how = DeleteParams { propagation_policy: Some(policy), ..DeleteParams::default() };
-    cluster.api().delete(&cluster.name, &how).await?;
+    let params = DeleteParams { propagation_policy: Some(policy), ..DeleteParams::default() };
+    cluster.api().delete(&cluster.name, &params).await?;
     Ok(began)
 }
 
@@ -192,12 +192,12 @@ async fn check_orphaned_pods(context: &TestContext) -> Result<()> {
     ensure!(uids.is_subset(&left), "Pods were removed: {} of {} are left", left.len(), uids.len());
     let next = context.apply(&cluster.namespace, &cluster.name, spec(context)).await?;
     next.ready(next.applied, LIMIT).await?;
-    let mine = owned_pod_addresses(&next).await?;
-    let check = next.check_nodes_once(&mine).await?;
+    let addresses = owned_pod_addresses(&next).await?;
+    let check = next.check_nodes_once(&addresses).await?;
     ensure!(check.problems().is_empty(), "the new cluster is unhealthy: {}", check.problems().join("; "));
     let known = check.answered().flat_map(|(_, f, _)| f.view.lines.iter().map(|l| l.id.clone()));
-    let met: Vec<String> = known.filter(|id| before.contains(id)).collect();
-    ensure!(met.is_empty(), "the new cluster joined orphaned nodes: {met:?}");
+    let joined_orphans: Vec<String> = known.filter(|id| before.contains(id)).collect();
+    ensure!(joined_orphans.is_empty(), "the new cluster joined orphaned nodes: {joined_orphans:?}");
     context.say(format_args!(
         "orphaned: {} Pods keep running, and the new cluster joined none of them",
         uids.len()
@@ -208,10 +208,14 @@ async fn check_orphaned_pods(context: &TestContext) -> Result<()> {
 /// Returns the addresses of the Pods whose controller has this cluster's UID.
 async fn owned_pod_addresses(cluster: &Cluster) -> Result<Vec<std::net::SocketAddr>> {
     let uid = cluster.get().await?.uid().context("a custom resource without a UID")?;
-    let mine = |p: &Pod| p.owner_references().iter().any(|o| o.controller == Some(true) && o.uid == uid);
+    let is_owned = |p: &Pod| p.owner_references().iter().any(|o| o.controller == Some(true) && o.uid == uid);
     let pods = cluster.pods().await?;
     let addresses = cluster.addresses().await?;
-    Ok(addresses.into_iter().filter(|(name, _)| pods.get(name).is_some_and(mine)).map(|(_, a)| a).collect())
+    Ok(addresses
+        .into_iter()
+        .filter(|(name, _)| pods.get(name).is_some_and(is_owned))
+        .map(|(_, a)| a)
+        .collect())
 }
 
 /// Checks that deleting the namespace removes the Pods immediately, and takes no longer than deleting
@@ -223,18 +227,18 @@ async fn check_deleted_namespace(context: &TestContext) -> Result<()> {
         wait_for_no_pods(&cluster, "the cluster's Pods to be gone", context.bound(DELETION_TIMEOUT)).await?;
         Ok(began.elapsed())
     };
-    let ends = (delete_namespace(context, &cluster.namespace), delete_namespace(context, &empty), pods);
-    let (took, alone, pods) = try_join!(ends.0, ends.1, ends.2)?;
+    let deletions = (delete_namespace(context, &cluster.namespace), delete_namespace(context, &empty), pods);
+    let (took, baseline, pods) = try_join!(deletions.0, deletions.1, deletions.2)?;
     context.say(format_args!(
         "namespace deletion: Pods gone after {:.1} s, namespace after {:.1} s (empty namespace: {:.1} \
          s)",
         pods.as_secs_f64(),
         took.as_secs_f64(),
-        alone.as_secs_f64()
+        baseline.as_secs_f64()
     ));
     ensure!(
-        took < alone + context.bound(MAX_NAMESPACE_DELAY),
-        "deleting the namespace took {took:?}, compared with {alone:?} for an empty namespace"
+        took < baseline + context.bound(MAX_NAMESPACE_DELAY),
+        "deleting the namespace took {took:?}, compared with {baseline:?} for an empty namespace"
     );
     Ok(())
 }
@@ -288,13 +292,13 @@ async fn without_operator(context: &TestContext) -> Result<()> {
     let began = delete(&cluster, PropagationPolicy::Background).await?;
     let limit = Duration::from_secs(grace.unsigned_abs()) + LEEWAY;
     wait_for_no_pods(&cluster, "the Pods to be gone without an operator", limit).await?;
-    let alone = began.elapsed();
+    let took = began.elapsed();
     operator_install::scale_operator(&context.client, 2).await?;
     // The operator cleans up the remaining resources once it is back.
     wait_until_gone(context, &cluster, began, LIMIT).await?;
     context.say(format_args!(
         "without an operator: Pods gone after {:.1} s (grace {grace} s)",
-        alone.as_secs_f64()
+        took.as_secs_f64()
     ));
     Ok(())
 }

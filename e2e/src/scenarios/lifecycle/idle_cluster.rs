@@ -136,12 +136,12 @@ fn operator_writes(sandbox: &Sandbox, from: u64, cluster: &Cluster) -> Result<Ve
     let events = text.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
     let field =
         |event: &Value, path: &str| event.pointer(path).and_then(Value::as_str).unwrap_or("").to_owned();
-    let places = ["", operator_install::NAMESPACE, &cluster.namespace];
-    let ours = events.filter(|event| field(event, "/user/username") == ACCOUNT);
-    let writes = ours.filter(|event| {
+    let namespaces = ["", operator_install::NAMESPACE, &cluster.namespace];
+    let operator_events = events.filter(|event| field(event, "/user/username") == ACCOUNT);
+    let writes = operator_events.filter(|event| {
         !["get", "list", "watch"].contains(&field(event, "/verb").as_str())
             && field(event, "/objectRef/resource") != "leases"
-            && places.contains(&field(event, "/objectRef/namespace").as_str())
+            && namespaces.contains(&field(event, "/objectRef/namespace").as_str())
     });
     Ok(writes.map(|event| format!("{} {}", field(&event, "/verb"), field(&event, "/requestURI"))).collect())
 }

@@ -33,52 +33,52 @@ const LIMIT: Duration = Duration::from_mins(2);
 const GAP: Duration = Duration::from_millis(500);
 /// The pause between isolation checks, each of which lists the Pods and connects to twelve nodes. A
 /// foreign node would stay listed for much longer than this.
-const BETWEEN_CHECKS: Duration = Duration::from_millis(250);
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// The write checker's user, and the Secret with its password.
 const USER: &str = "app";
 const LOGIN: &str = "login";
 
 async fn run(context: &TestContext) -> Result<()> {
-    let (here, there) = (context.namespace().await?, context.namespace().await?);
-    for namespace in [&here, &there] {
+    let (namespace_a, namespace_b) = (context.namespace().await?, context.namespace().await?);
+    for namespace in [&namespace_a, &namespace_b] {
         write_password(context, namespace).await?;
     }
-    let (one, two, namesake) = tokio::try_join!(
-        apply(context, &here, "one"),
-        apply(context, &here, "two"),
-        apply(context, &there, "one")
+    let (first, second, same_name) = tokio::try_join!(
+        apply(context, &namespace_a, "one"),
+        apply(context, &namespace_a, "two"),
+        apply(context, &namespace_b, "one")
     )?;
     // In a healthy cluster, each node lists exactly that cluster's nodes, at their correct addresses.
     let checks = tokio::try_join!(
-        one.wait_healthy(3, 1, LIMIT),
-        two.wait_healthy(3, 1, LIMIT),
-        namesake.wait_healthy(3, 1, LIMIT)
+        first.wait_healthy(3, 1, LIMIT),
+        second.wait_healthy(3, 1, LIMIT),
+        same_name.wait_healthy(3, 1, LIMIT)
     )?;
     let known: Vec<BTreeSet<String>> = [&checks.0, &checks.1, &checks.2].into_iter().map(ids).collect();
-    for (i, mine) in known.iter().enumerate() {
-        ensure!(mine.len() == 6, "cluster {i} lists {} ids", mine.len());
+    for (i, node_ids) in known.iter().enumerate() {
+        ensure!(node_ids.len() == 6, "cluster {i} lists {} ids", first_view.len());
         for other in known.iter().skip(i + 1) {
             ensure!(
-                mine.is_disjoint(other),
+                node_ids.is_disjoint(other),
                 "two clusters share nodes: {:?}",
-                mine.intersection(other).collect::<Vec<_>>()
+                node_ids.intersection(other).collect::<Vec<_>>()
             );
         }
     }
     tokio::try_join!(
-        one.ready(one.applied, LIMIT),
-        two.ready(two.applied, LIMIT),
-        namesake.ready(namesake.applied, LIMIT)
+        first.ready(first.applied, LIMIT),
+        second.ready(second.applied, LIMIT),
+        same_name.ready(same_name.applied, LIMIT)
     )?;
     context.say(format_args!(
         "three clusters at once: all Ready after {:.2} s",
-        one.applied.elapsed().as_secs_f64()
+        first.applied.elapsed().as_secs_f64()
     ));
     if context.suite == Suite::Ci {
         return Ok(());
     }
     match context.sandbox("controls Pod IP assignment") {
-        Ok(sandbox) => check_address_reuse(context, sandbox, &one, &namesake).await,
+        Ok(sandbox) => check_address_reuse(context, sandbox, &first, &same_name).await,
         Err(why) => {
             context.skip_part("isolation with reused addresses", &why);
             Ok(())
@@ -114,31 +114,31 @@ async fn write_password(context: &TestContext, namespace: &str) -> Result<()> {
 async fn check_address_reuse(
     context: &TestContext,
     sandbox: &Sandbox,
-    one: &Cluster,
+    first: &Cluster,
     other: &Cluster,
 ) -> Result<()> {
-    for cluster in [one, other] {
+    for cluster in [first, other] {
         write(cluster).await?;
     }
-    let loads = [(one, Load::start(context, one).await?), (other, Load::start(context, other).await?)];
+    let loads = [(first, Load::start(context, first).await?), (other, Load::start(context, other).await?)];
     let monitor = async {
         loop {
-            check_separation(one, other).await?;
-            tokio::time::sleep(BETWEEN_CHECKS).await;
+            check_separation(first, other).await?;
+            tokio::time::sleep(CHECK_INTERVAL).await;
         }
     };
     let changes = async {
         let mut reused = 0;
-        for (from, to) in [(one, other), (other, one)].repeat(4) {
+        for (from, to) in [(first, other), (other, first)].repeat(4) {
             reused += reuse_addresses(sandbox, from, to).await?;
         }
         Ok::<_, anyhow::Error>(reused)
     };
     let reused = tokio::select! {
-        met = monitor => return met,
+        violation = monitor => return violation,
         reused = changes => reused?,
     };
-    check_separation(one, other).await?;
+    check_separation(first, other).await?;
     for (cluster, load) in loads {
         let (report, _) = load.end(context, &format!("reused addresses, {}", cluster.namespace)).await?;
         ensure!(report.lost() == 0, "acknowledged writes are lost: {}", report.summary());
@@ -194,30 +194,30 @@ async fn replace_replicas(cluster: &Cluster) -> Result<Vec<(String, IpAddr)>> {
 }
 
 /// Checks that the two clusters neither list nor replicate with each other's nodes.
-async fn check_separation(one: &Cluster, other: &Cluster) -> Result<()> {
-    let (mine, theirs) = tokio::try_join!(one.check(), other.check())?;
-    let (mine_ids, their_ids) = (ids(&mine), ids(&theirs));
-    let shared: Vec<_> = mine_ids.intersection(&their_ids).collect();
-    ensure!(shared.is_empty(), "{} and {} share nodes: {shared:?}", one.namespace, other.namespace);
-    check_replication(one, &mine, other).await?;
-    check_replication(other, &theirs, one).await
+async fn check_separation(first: &Cluster, other: &Cluster) -> Result<()> {
+    let (first_view, other_view) = tokio::try_join!(first.check(), other.check())?;
+    let (first_ids, other_ids) = (ids(&first_view), ids(&other_view));
+    let shared: Vec<_> = first_ids.intersection(&other_ids).collect();
+    ensure!(shared.is_empty(), "{} and {} share nodes: {shared:?}", first.namespace, other.namespace);
+    check_replication(first, &first_view, other).await?;
+    check_replication(other, &other_view, first).await
 }
 
 /// Checks that every replica replicates from its own cluster, and that no node has a replica in the
 /// other cluster.
 async fn check_replication(cluster: &Cluster, check: &ClusterCheck, other: &Cluster) -> Result<()> {
-    let (here, there) = tokio::try_join!(cluster.addresses(), other.addresses())?;
+    let (own_addresses, other_addresses) = tokio::try_join!(cluster.addresses(), other.addresses())?;
     let contains_ip = |all: &BTreeMap<String, SocketAddr>, ip: IpAddr| all.values().any(|at| at.ip() == ip);
     let owner = &cluster.namespace;
     for (at, facts, _) in check.answered() {
         let from = facts.replication.primary_host.as_ref().and_then(|host| host.parse::<IpAddr>().ok());
-        let foreign_source = from.filter(|ip| !contains_ip(&here, *ip));
+        let foreign_source = from.filter(|ip| !contains_ip(&own_addresses, *ip));
         ensure!(
             foreign_source.is_none(),
             "{at} in {owner} replicates from {foreign_source:?}, which is outside its cluster"
         );
         let to = facts.replication.replicas.iter().filter_map(|r| r.ip.parse::<IpAddr>().ok());
-        let foreign: Vec<_> = to.filter(|ip| contains_ip(&there, *ip)).collect();
+        let foreign: Vec<_> = to.filter(|ip| contains_ip(&other_addresses, *ip)).collect();
         ensure!(foreign.is_empty(), "{at} in {owner} replicates to {foreign:?} in {}", other.namespace);
     }
     Ok(())
@@ -229,14 +229,14 @@ async fn write(cluster: &Cluster) -> Result<()> {
     let name = &cluster.namespace;
     let sets: Vec<[String; 3]> =
         (0..100).map(|n| ["SET".to_owned(), format!("{name}:{n}"), name.clone()]).collect();
-    let (access, mut taken) = (application_access(cluster).await?, 0);
+    let (access, mut accepted) = (application_access(cluster).await?, 0);
     for at in cluster.addresses().await?.into_values() {
         let mut node = Connection::open(&access, at, REPLY).await?;
         for set in &sets {
-            taken += usize::from(node.call(set, REPLY).await?.error().is_none());
+            accepted += usize::from(node.call(set, REPLY).await?.error().is_none());
         }
     }
-    ensure!(taken == sets.len(), "only {taken} of {} writes were accepted", sets.len());
+    ensure!(accepted == sets.len(), "only {accepted} of {} writes were accepted", sets.len());
     Ok(())
 }
 
@@ -253,9 +253,9 @@ async fn ensure_only_own_keys(cluster: &Cluster, run: &str) -> Result<()> {
         let keys = node.call(&["KEYS", "*"], REPLY).await?;
         for key in keys.items().with_context(|| format!("{pod}: {keys:?}"))? {
             let key = key.text().unwrap_or_default();
-            let mine = key.starts_with(&own);
-            ensure!(mine || key.starts_with(&checker), "{pod} has the key {key} of another cluster");
-            found += usize::from(mine);
+            let is_own = key.starts_with(&own);
+            ensure!(is_own || key.starts_with(&checker), "{pod} has the key {key} of another cluster");
+            found += usize::from(is_own);
         }
     }
     ensure!(found == 200, "expected 200 copies of the 100 keys, found {found}");

@@ -71,8 +71,8 @@ async fn time_bare_pods(context: &TestContext) -> Result<Duration> {
         "spec": { "containers": [server], "automountServiceAccountToken": false } }))?;
     let (began, params) = (Instant::now(), PostParams::default());
     try_join_all((0..CLUSTERS * MEMBERS).map(|_| pods.create(&params, &pod))).await?;
-    let runs = |pod: &Pod| pod.status.as_ref().is_some_and(|s| s.phase.as_deref() == Some("Running"));
-    watch_until(pods, CLUSTERS * MEMBERS, runs).await?;
+    let is_running = |pod: &Pod| pod.status.as_ref().is_some_and(|s| s.phase.as_deref() == Some("Running"));
+    watch_until(pods, CLUSTERS * MEMBERS, is_running).await?;
     Ok(began.elapsed())
 }
 
@@ -102,10 +102,10 @@ where
     K: Resource + Clone + std::fmt::Debug + serde::de::DeserializeOwned + Send + 'static,
 {
     let mut watch = std::pin::pin!(watcher(api, watcher::Config::default()).applied_objects());
-    let mut met = std::collections::BTreeSet::new();
-    while met.len() < count {
+    let mut matched = std::collections::BTreeSet::new();
+    while matched.len() < count {
         let changed = tokio::time::timeout(LIMIT, watch.try_next()).await??;
-        met.extend(changed.filter(&condition).map(|object| object.name_any()));
+        matched.extend(changed.filter(&condition).map(|object| object.name_any()));
     }
     Ok(())
 }

@@ -111,7 +111,7 @@ async fn second_sync(trial: &Trial<'_>, version: &str, has_limit: bool) -> Resul
     }
     suspended.repair()?;
     trial.wait_until_whole(&cluster).await?;
-    notes.ensure_kept(&cluster).await?;
+    notes.ensure_on_all_copies(&cluster).await?;
     let [after] = primary.info(["sync_full"]).await?;
     ensure!(after > syncs, "there was no full sync");
     trial.note(format_args!("{} notes after {} full syncs", notes.count(), after - syncs));

@@ -108,7 +108,7 @@ impl Notes {
 
     /// Checks that each note is on its primary and on all of that shard's replicas. Must not be called
     /// during a slot migration.
-    pub(super) async fn ensure_kept(&self, cluster: &Cluster) -> Result<()> {
+    pub(super) async fn ensure_on_all_copies(&self, cluster: &Cluster) -> Result<()> {
         let (owners, mut found) = (Pipelines::new(cluster, REPLY_TIMEOUT).await?, 0);
         let routes = cluster.routes().await?;
         let pod_of = |note: &Note| routes.pod_behind(&owners.owner(key_slot(&note.key()))?.ip().to_string());

@@ -19,11 +19,11 @@ use crate::scenarios::full_nodes::trial::Trial;
 /// How long to let the operator retry before the notes are verified.
 const RETRY_PERIOD: Duration = Duration::from_secs(2);
 
-/// Removes the note module from the spec, leaving only `rest`, and then adds it back.
-pub(super) async fn attempt_removal(subject: &mut Subject<'_>, rest: Modules) -> Result<()> {
-    let (without, trial) = (rest.in_spec(&subject.spec), subject.trial);
+/// Removes the note module from the spec, leaving only `remaining_modules`, and then adds it back.
+pub(super) async fn attempt_removal(subject: &mut Subject<'_>, remaining_modules: Modules) -> Result<()> {
+    let (reduced_spec, trial) = (remaining_modules.in_spec(&subject.spec), subject.trial);
     let remove = async |cluster: &Cluster| {
-        cluster.change(without).await?;
+        cluster.change(reduced_spec).await?;
         wait_for_refusal(trial, cluster).await
     };
     subject.run_with_writes("attempt to remove the module", 0, remove).await?;

@@ -92,12 +92,12 @@ impl<'a> Subject<'a> {
         act: impl AsyncFnOnce(&Cluster) -> Result<()>,
     ) -> Result<()> {
         let (trial, before) = (self.trial, self.notes.count());
-        let until_whole = async |cluster: &Cluster| {
+        let act_and_recover = async |cluster: &Cluster| {
             act(cluster).await?;
             trial.wait_until_whole(cluster).await
         };
-        let took = self.run_with_writes(what, copies, until_whole).await?.as_secs_f64();
-        self.notes.ensure_kept(&self.cluster).await.context(what.to_owned())?;
+        let took = self.run_with_writes(what, copies, act_and_recover).await?.as_secs_f64();
+        self.notes.ensure_on_all_copies(&self.cluster).await.context(what.to_owned())?;
         let (all, new) = (self.notes.count(), self.notes.count() - before);
         trial
             .context

@@ -42,14 +42,15 @@ async fn changes(context: &TestContext, victim: &mut RestartingOperator<'_>) -> 
     let load = Load::start(context, &cluster).await?;
     for round in 0..context.times(1, 5) {
         let image = if round % 2 == 0 { IMAGE_ALIAS } else { IMAGE };
-        let killed = upgrade(&cluster, image, victim).await.with_context(|| format!("upgrade {round}"))?;
-        context.say(format_args!("round {round}: upgraded, {killed}"));
+        let kill_summary =
+            upgrade(&cluster, image, victim).await.with_context(|| format!("upgrade {round}"))?;
+        context.say(format_args!("round {round}: upgraded, {kill_summary}"));
         let worker = workers.get(round % workers.len().max(1)).context("no worker")?;
         let drained = drain(context, &cluster, worker, victim).await;
         context.kubectl(&["uncordon", worker]).await?;
-        let killed = drained.with_context(|| format!("drain {round} of {worker}"))?;
+        let kill_summary = drained.with_context(|| format!("drain {round} of {worker}"))?;
         cluster.wait_healthy(3, 1, LIMIT).await?;
-        context.say(format_args!("round {round}: drained {worker}, {killed}"));
+        context.say(format_args!("round {round}: drained {worker}, {kill_summary}"));
     }
     load.stop_and_check(context, "operator killed during upgrades and drains", 2, GAP).await
 }
@@ -61,19 +62,19 @@ fn spec(image: &str) -> Value {
 async fn upgrade(cluster: &Cluster, image: &str, victim: &mut RestartingOperator<'_>) -> Result<String> {
     let began = Instant::now();
     cluster.change(spec(image)).await?;
-    let killed = victim.kill_repeatedly(KILLS, KILL_WINDOW).await?;
+    let kill_summary = victim.kill_repeatedly(KILLS, KILL_WINDOW).await?;
     let result = async {
         cluster.ready(began, LIMIT).await?;
         cluster.wait_healthy(3, 1, LIMIT).await?;
         let old = cluster.pods().await?.into_iter().find(|(_, pod)| {
             let server = pod.spec.as_ref().and_then(|s| s.containers.first());
-            let other = server.is_none_or(|c| c.image.as_deref() != Some(image));
-            pod.metadata.deletion_timestamp.is_none() && other
+            let has_wrong_image = server.is_none_or(|c| c.image.as_deref() != Some(image));
+            pod.metadata.deletion_timestamp.is_none() && has_wrong_image
         });
         ensure!(old.is_none(), "{:?} runs the wrong image", old.map(|(name, _)| name));
         Ok(())
     };
-    result.await.map(|()| killed.clone()).context(killed)
+    result.await.map(|()| kill_summary.clone()).context(kill_summary)
 }
 
 async fn drain(
@@ -83,9 +84,9 @@ async fn drain(
     victim: &mut RestartingOperator<'_>,
 ) -> Result<String> {
     let arguments = ["drain", worker, "--ignore-daemonsets", "--timeout=170s"];
-    let (drained, killed) =
+    let (drained, kill_summary) =
         tokio::join!(context.kubectl(&arguments), victim.kill_repeatedly(KILLS, KILL_WINDOW));
-    let killed = killed?;
+    let kill_summary = kill_summary?;
     let result = async {
         drained?;
         cluster.wait_healthy(3, 1, LIMIT).await?;
@@ -96,5 +97,5 @@ async fn drain(
         })
         .await
     };
-    result.await.map(|()| killed.clone()).context(killed)
+    result.await.map(|()| kill_summary.clone()).context(kill_summary)
 }

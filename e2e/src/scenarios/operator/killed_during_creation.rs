@@ -31,12 +31,12 @@ async fn run(context: &TestContext) -> Result<()> {
 async fn create_clusters(context: &TestContext, victim: &mut RestartingOperator<'_>) -> Result<()> {
     for round in 0..context.times(1, 20) {
         let cluster = context.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
-        let killed = victim.kill_repeatedly(KILLS, KILL_WINDOW).await?;
-        let ready = cluster.ready(cluster.applied, LIMIT).await.with_context(|| killed.clone())?;
-        cluster.wait_healthy(3, 1, LIMIT).await.with_context(|| killed.clone())?;
+        let kill_summary = victim.kill_repeatedly(KILLS, KILL_WINDOW).await?;
+        let ready = cluster.ready(cluster.applied, LIMIT).await.with_context(|| kill_summary.clone())?;
+        cluster.wait_healthy(3, 1, LIMIT).await.with_context(|| kill_summary.clone())?;
         let pods = cluster.pods().await?.len();
-        ensure!(pods == 6, "{pods} Pods, {killed}");
-        context.say(format_args!("round {round}: {killed}, Ready after {:.1} s", ready.as_secs_f64()));
+        ensure!(pods == 6, "{pods} Pods, {kill_summary}");
+        context.say(format_args!("round {round}: {kill_summary}, Ready after {:.1} s", ready.as_secs_f64()));
         // Start the next round with an operator that has nothing to do.
         context.clean().await?;
     }

@@ -46,13 +46,13 @@ async fn changes(context: &TestContext, victim: &mut RestartingOperator<'_>) -> 
         let shards = if round % 2 == 0 { 4 } else { 3 };
         let load = Load::start(context, &filled.cluster).await?;
         kubectl_scale(context, &filled.cluster, shards).await?;
-        let killed = victim.kill_repeatedly(1, KILL_WINDOW).await?;
+        let kill_summary = victim.kill_repeatedly(1, KILL_WINDOW).await?;
         filled
             .verify_scaled(
                 context,
                 load,
                 shards,
-                (&format!("scaling to {shards} shards, operator {killed}"), 0),
+                (&format!("scaling to {shards} shards, operator {kill_summary}"), 0),
             )
             .await?;
     }
@@ -108,7 +108,7 @@ impl FilledCluster {
         context: &TestContext,
         load: Load,
         shards: u16,
-        (what, may_lose): (&str, u64),
+        (what, max_lost): (&str, u64),
     ) -> Result<()> {
         let (cluster, began) = (&self.cluster, Instant::now());
         cluster.wait_healthy(usize::from(shards), 1, LIMIT).await.with_context(|| what.to_owned())?;
@@ -117,7 +117,7 @@ impl FilledCluster {
         cluster.ready(began, LIMIT).await.with_context(|| what.to_owned())?;
         check_even_slots(cluster, shards).await.with_context(|| what.to_owned())?;
         let (report, _) = load.end(context, what).await?;
-        ensure!(report.lost() <= may_lose, "{what}: {} acknowledged writes are lost", report.lost());
+        ensure!(report.lost() <= max_lost, "{what}: {} acknowledged writes are lost", report.lost());
         let remaining = count_keys(cluster).await?;
         ensure!(
             usize::try_from(remaining)? >= self.count,

@@ -35,10 +35,10 @@ async fn run(context: &TestContext) -> Result<()> {
     })
     .await?;
     let pods: Api<Pod> = Api::namespaced(context.client.clone(), operator_install::NAMESPACE);
-    let lost = Instant::now();
+    let deleted_at = Instant::now();
     pods.delete(&leader, &DeleteParams::default().grace_period(0)).await?;
     let initial_pods = cluster.uids().await?;
-    let ready = cluster.ready(lost, LIMIT).await?;
+    let ready = cluster.ready(deleted_at, LIMIT).await?;
     cluster.wait_healthy(3, 1, LIMIT).await?;
     let now = cluster.uids().await?;
     ensure!(now.len() == 6, "expected 6 Pods, found {}", now.len());

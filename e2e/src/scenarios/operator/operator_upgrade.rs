@@ -182,9 +182,9 @@ async fn simulate_old_release(context: &TestContext, cluster: &Cluster) -> Resul
     write_old_config_map(context, cluster).await?;
     policies(context, cluster).delete(&labels::common_name(&cluster.name), &DeleteParams::default()).await?;
     let budgets = budgets(context, cluster);
-    let for_all = json!({ "spec": { "minAvailable": 5, "selector": { "matchLabels": { labels::SHARD_INDEX: null } } } });
+    let cluster_wide = json!({ "spec": { "minAvailable": 5, "selector": { "matchLabels": { labels::SHARD_INDEX: null } } } });
     budgets
-        .patch(&labels::common_name(&cluster.name), &PatchParams::default(), &Patch::Merge(for_all))
+        .patch(&labels::common_name(&cluster.name), &PatchParams::default(), &Patch::Merge(cluster_wide))
         .await?;
     for shard in [Shard(1), Shard(2)] {
         budgets.delete(&labels::budget_name(&cluster.name, shard), &DeleteParams::default()).await?;
@@ -192,12 +192,12 @@ async fn simulate_old_release(context: &TestContext, cluster: &Cluster) -> Resul
     let old_status = Patch::Merge(json!({ "status": { "shape": null, "selector": null } }));
     cluster.api().patch_status(&cluster.name, &PatchParams::default(), &old_status).await?;
     for pod in cluster.primaries().await? {
-        let bare = Patch::Merge(json!({ "metadata": { "labels": { labels::ROLE: null } } }));
-        cluster.pod_api().patch_metadata(&pod, &PatchParams::default(), &bare).await?;
+        let remove_role = Patch::Merge(json!({ "metadata": { "labels": { labels::ROLE: null } } }));
+        cluster.pod_api().patch_metadata(&pod, &PatchParams::default(), &remove_role).await?;
     }
-    let narrower = format!("-{NEW_PERMISSION}");
+    let revoke_rule = format!("-{NEW_PERMISSION}");
     for pod in cluster.addresses().await?.into_keys() {
-        query_node(cluster, &pod, &["ACL", "SETUSER", OPERATOR_USER, &narrower]).await?;
+        query_node(cluster, &pod, &["ACL", "SETUSER", OPERATOR_USER, &revoke_rule]).await?;
     }
     Ok(())
 }
@@ -239,10 +239,10 @@ async fn assert_migrated(context: &TestContext, cluster: &Cluster) -> Result<()>
     ensure!(status.shape.is_some() && status.selector.is_some(), "the status lacks fields: {status:?}");
     for pod in cluster.addresses().await?.into_keys() {
         let users = query_node(cluster, &pod, &["ACL", "LIST"]).await?;
-        let own = users.lines().find(|l| l.starts_with(&format!("user {OPERATOR_USER} ")));
+        let operator_acl = users.lines().find(|l| l.starts_with(&format!("user {OPERATOR_USER} ")));
         ensure!(
-            own.is_some_and(|l| l.contains(NEW_PERMISSION)),
-            "the operator's user on {pod} lacks the new permission: {own:?}"
+            operator_acl.is_some_and(|l| l.contains(NEW_PERMISSION)),
+            "the operator's user on {pod} lacks the new permission: {operator_acl:?}"
         );
     }
     Ok(())

@@ -25,11 +25,11 @@ const LIMIT: Duration = Duration::from_mins(2);
 const REASON: &str = "ForeignOperator";
 
 async fn run(context: &TestContext) -> Result<()> {
-    service(context).await.context("another manager's Service")?;
-    config_map(context).await.context("a ConfigMap without a label or an owner")?;
+    check_foreign_service(context).await.context("another manager's Service")?;
+    check_foreign_config_map(context).await.context("a ConfigMap without a label or an owner")?;
     check_edited_objects(context).await.context("edits to the operator's own objects")?;
     match context.sandbox("uses an image that only the sandbox has") {
-        Ok(_) => pod(context).await.context("another manager's Pod"),
+        Ok(_) => check_foreign_pod(context).await.context("another manager's Pod"),
         Err(why) => {
             context.skip_part("foreign Pod", &why);
             Ok(())
@@ -42,16 +42,16 @@ fn metadata(name: &str) -> Value {
 }
 
 /// Checks that nothing is created while another manager holds the name.
-async fn ensure_blocked(cluster: &Cluster, words: &str) -> Result<()> {
+async fn ensure_blocked(cluster: &Cluster, expected_text: &str) -> Result<()> {
     let foreign = |cr: &valkey_cluster_operator::api::ValkeyCluster| {
-        cr.status.as_ref().is_some_and(|s| s.reason == REASON && s.message.contains(words))
+        cr.status.as_ref().is_some_and(|s| s.reason == REASON && s.message.contains(expected_text))
     };
     cluster.wait_for_status("the status to name the other manager", LIMIT, foreign).await?;
     ensure!(cluster.pods().await?.is_empty(), "no Pods should be created during the conflict");
     Ok(())
 }
 
-async fn service(context: &TestContext) -> Result<()> {
+async fn check_foreign_service(context: &TestContext) -> Result<()> {
     let namespace = context.namespace().await?;
     let api: Api<Service> = Api::namespaced(context.client.clone(), &namespace);
     let object = json!({ "metadata": metadata("valkey-demo"), "spec": { "ports": [{ "port": 80 }] } });
@@ -67,7 +67,7 @@ async fn service(context: &TestContext) -> Result<()> {
     Ok(())
 }
 
-async fn config_map(context: &TestContext) -> Result<()> {
+async fn check_foreign_config_map(context: &TestContext) -> Result<()> {
     let namespace = context.namespace().await?;
     let api: Api<ConfigMap> = Api::namespaced(context.client.clone(), &namespace);
     let object = json!({ "metadata": { "name": "valkey-demo" }, "data": { "theirs": "yes" } });
@@ -86,8 +86,8 @@ async fn config_map(context: &TestContext) -> Result<()> {
 async fn check_edited_objects(context: &TestContext) -> Result<()> {
     let cluster = context.cluster(json!({ "shards": 1, "replicas": 1 })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
-    let kubectl = async |verb: &str, kind: &str, more: &[&str]| {
-        context.kubectl(&[&[verb, "-n", &cluster.namespace, kind, "valkey-demo"], more].concat()).await
+    let kubectl = async |verb: &str, kind: &str, extra_args: &[&str]| {
+        context.kubectl(&[&[verb, "-n", &cluster.namespace, kind, "valkey-demo"], extra_args].concat()).await
     };
     let port = r#"-p={"spec":{"ports":[{"name":"added","port":9999}]}}"#;
     kubectl("patch", "service", &[port]).await?;
@@ -111,7 +111,7 @@ async fn check_edited_objects(context: &TestContext) -> Result<()> {
 }
 
 /// Tests a foreign Pod that has taken the first member's name.
-async fn pod(context: &TestContext) -> Result<()> {
+async fn check_foreign_pod(context: &TestContext) -> Result<()> {
     let namespace = context.namespace().await?;
     let api: Api<Pod> = Api::namespaced(context.client.clone(), &namespace);
     let security = json!({ "allowPrivilegeEscalation": false, "capabilities": { "drop": ["ALL"] } });

@@ -19,11 +19,11 @@ const OBJECTS: &str = "vkc,pods,services,configmaps,events";
 pub(crate) async fn check_no_secret_leaks(
     context: &TestContext,
     cluster: &Cluster,
-    others: &[String],
+    extra_secrets: &[String],
 ) -> Result<()> {
-    let known = Credentials::from_secret(&cluster.secret().await?).map_err(anyhow::Error::msg)?;
-    let system = [known.operator, known.replication, known.exporter];
-    let secrets: Vec<&String> = system.iter().chain(others).collect();
+    let credentials = Credentials::from_secret(&cluster.secret().await?).map_err(anyhow::Error::msg)?;
+    let system = [credentials.operator, credentials.replication, credentials.exporter];
+    let secrets: Vec<&String> = system.iter().chain(extra_secrets).collect();
     ensure!(
         secrets.iter().all(|secret| secret.len() >= MIN_SECRET_LENGTH),
         "a secret is too short to search for reliably"

@@ -141,10 +141,10 @@ async fn broken_cluster(
     ensure!(format!("{error:#}").contains("OOM"), "{error:#}");
     wait_for_finding(context, plugin, "of maxmemory is in use").await?;
 
-    let mut wrong = spec("128mb");
-    let fields = wrong.as_object_mut().context("the spec should be an object")?;
+    let mut broken_spec = spec("128mb");
+    let fields = broken_spec.as_object_mut().context("the spec should be an object")?;
     fields.insert("image".to_owned(), json!("docker.io/valkey/valkey:missing"));
-    cluster.change(wrong).await?;
+    cluster.change(broken_spec).await?;
     wait_for_finding(context, plugin, "ImagePullBackOff").await?;
     cluster.change(spec("128mb")).await?;
     cluster.ready(std::time::Instant::now(), TIMEOUT).await?;
@@ -156,11 +156,11 @@ async fn broken_cluster(
 
     let replica = cluster.replica_of(0, &cluster.primary_of(0).await?).await?;
     let (addresses, workers) = (cluster.addresses().await?, cluster.workers().await?);
-    let at =
+    let location =
         addresses.get(&replica).zip(workers.get(&replica)).context("the replica has no address or worker")?;
     // The other nodes still reach it over the cluster bus, so the operator does not replace it, and
     // the fault lasts until it is repaired.
-    let firewall = block_port(sandbox, at.1, at.0.ip(), CLIENT_PORT)?;
+    let firewall = block_port(sandbox, location.1, location.0.ip(), CLIENT_PORT)?;
     wait_for_finding(context, plugin, "network: ").await?;
     firewall.repair()
 }

@@ -58,11 +58,11 @@ pub(super) async fn check_forecasts(context: &TestContext, plugin: &Plugin, clus
 #[derive(Debug, PartialEq, Eq)]
 struct Cost {
     /// The number of Pods deleted.
-    ended: usize,
+    pods_deleted: usize,
     /// The number of Pods created.
-    started: usize,
+    pods_created: usize,
     /// The number of slots migrated.
-    moved: u16,
+    slots_moved: u16,
 }
 
 /// Plans and applies a change. Returns the predicted and the actual cost.
@@ -76,9 +76,9 @@ async fn forecast_and_apply(
     let predicted: Forecast =
         serde_json::from_str(&plugin.run(&["plan", "demo", "--set", change, "-o", "json"])?)?;
     let predicted = Cost {
-        ended: predicted.replaced + predicted.removed,
-        started: predicted.replaced + predicted.added,
-        moved: predicted.slots,
+        pods_deleted: predicted.replaced + predicted.removed,
+        pods_created: predicted.replaced + predicted.added,
+        slots_moved: predicted.slots,
     };
     let (pods, slots) = (cluster.uids().await?, owners(cluster).await?);
     assign(spec, &[change])?;
@@ -92,8 +92,11 @@ async fn forecast_and_apply(
         Ok(now)
     });
     let now = now.await?;
-    let (ended, started) = (pods.difference(&now).count(), now.difference(&pods).count());
-    Ok((predicted, Cost { ended, started, moved: moved_slots(&slots, &owners(cluster).await?) }))
+    let (pods_deleted, pods_created) = (pods.difference(&now).count(), now.difference(&pods).count());
+    Ok((
+        predicted,
+        Cost { pods_deleted, pods_created, slots_moved: moved_slots(&slots, &owners(cluster).await?) },
+    ))
 }
 
 /// Checks that `plan` warns when a change drops all keys.

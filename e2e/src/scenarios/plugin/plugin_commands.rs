@@ -59,7 +59,7 @@ async fn run_all(context: &TestContext) -> Result<()> {
     context.say(format_args!("{} commands in {:.1} s", COMMANDS.len(), began.elapsed().as_secs_f64()));
     // Pods from before the restart must not count as the cost of a later change.
     settled(&cluster).await?;
-    wrong_names(&plugin)?;
+    check_typo_suggestions(&plugin)?;
     check_kubectl_conventions(&plugin)?;
     probe_during_flush(context, &plugin)?;
     check_forecasts(context, &plugin, &cluster).await?;
@@ -86,8 +86,8 @@ async fn check_permissions(
     extra_args: &[&str],
     code: i32,
 ) -> Result<()> {
-    let words = [&[command, "demo"], extra_args].concat();
-    let refused = plugin.run_restricted(&words)?;
+    let args = [&[command, "demo"], extra_args].concat();
+    let refused = plugin.run_restricted(&args)?;
     let printed = String::from_utf8_lossy(&refused.stderr);
     let explained = printed.contains("requires permission to get valkeyclusters")
         && printed.contains("kubectl valkey rights");
@@ -101,9 +101,9 @@ async fn check_permissions(
     roles.create(&PostParams::default(), &role).await?;
     // A new Role takes a moment to propagate.
     let result = eventually("the permissions to take effect", Duration::from_secs(5), async || {
-        let done = plugin.run_restricted(&words)?;
-        let printed = String::from_utf8_lossy(&done.stderr);
-        ensure!(done.status.code() == Some(code), "{}: {printed}", done.status);
+        let output = plugin.run_restricted(&args)?;
+        let printed = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.code() == Some(code), "{}: {printed}", output.status);
         Ok(())
     });
     let result = result.await;
@@ -120,7 +120,7 @@ async fn check_permissions(
 }
 
 /// Checks that a misspelled cluster name or command gets a suggestion.
-fn wrong_names(plugin: &Plugin) -> Result<()> {
+fn check_typo_suggestions(plugin: &Plugin) -> Result<()> {
     expect_all_reject(plugin, "dmo", "similar names: demo")?;
     expect_exit(plugin, &["status", "dmo"], UNREADABLE, &plugin.namespace)?;
     expect_exit(plugin, &["statsu", "demo"], 2, "status")?;
@@ -146,13 +146,13 @@ fn check_kubectl_conventions(plugin: &Plugin) -> Result<()> {
 }
 
 /// Checks a command's exit code, and that its stderr contains `expected`.
-fn expect_exit(plugin: &Plugin, words: &[&str], code: i32, expected: &str) -> Result<()> {
-    let done = plugin.output(words)?;
-    let printed = String::from_utf8_lossy(&done.stderr);
+fn expect_exit(plugin: &Plugin, args: &[&str], code: i32, expected: &str) -> Result<()> {
+    let output = plugin.output(args)?;
+    let printed = String::from_utf8_lossy(&output.stderr);
     ensure!(
-        done.status.code() == Some(code) && printed.contains(expected),
-        "{words:?}: {}: {printed}",
-        done.status
+        output.status.code() == Some(code) && printed.contains(expected),
+        "{args:?}: {}: {printed}",
+        output.status
     );
     Ok(())
 }
@@ -168,36 +168,38 @@ fn expect_all_reject(plugin: &Plugin, name: &str, expected: &str) -> Result<()> 
 /// suggested next step.
 fn without_operator(plugin: &Plugin) -> Result<()> {
     for (command, extra_args, _) in COMMANDS {
-        let words = [&[command, "demo"], extra_args].concat();
+        let args = [&[command, "demo"], extra_args].concat();
         match command {
-            "check" => expect_exit(plugin, &words, 1, "")?,
+            "check" => expect_exit(plugin, &args, 1, "")?,
             // Use a new node ID, because the status still holds the result for the ID in `COMMANDS`.
-            "gone" => times_out(plugin, &[command, "demo", &"f".repeat(40)])?,
-            "pause" | "resume" | "rotate-passwords" | "failover" | "restart" => times_out(plugin, &words)?,
-            _ => expect_exit(plugin, &words, 0, "")?,
+            "gone" => expect_timeout(plugin, &[command, "demo", &"f".repeat(40)])?,
+            "pause" | "resume" | "rotate-passwords" | "failover" | "restart" => {
+                expect_timeout(plugin, &args)?
+            }
+            _ => expect_exit(plugin, &args, 0, "")?,
         }
     }
     Ok(())
 }
 
-fn times_out(plugin: &Plugin, words: &[&str]) -> Result<()> {
-    expect_exit(plugin, &[words, &["--timeout", "1s"]].concat(), 1, "kubectl valkey check demo")
+fn expect_timeout(plugin: &Plugin, args: &[&str]) -> Result<()> {
+    expect_exit(plugin, &[args, &["--timeout", "1s"]].concat(), 1, "kubectl valkey check demo")
 }
 
 /// Simulates another operator that manages the same resource kind, by writing a cluster's status. No
 /// command may modify that cluster.
 async fn check_foreign_cluster(context: &TestContext, plugin: &Plugin) -> Result<()> {
-    let theirs = Cluster::existing(context.kubernetes(), &context.client, &plugin.namespace, "theirs");
-    theirs.change(json!({ "shards": 1 })).await?;
+    let foreign = Cluster::existing(context.kubernetes(), &context.client, &plugin.namespace, "theirs");
+    foreign.change(json!({ "shards": 1 })).await?;
     let manager = PatchParams { field_manager: Some("manager".to_owned()), ..PatchParams::default() };
     let status = Patch::Merge(json!({ "status": { "state": "Ready" } }));
-    let before = theirs.api().patch_status(&theirs.name, &manager, &status).await?;
-    expect_all_reject(plugin, &theirs.name, "belongs to another operator")?;
+    let before = foreign.api().patch_status(&foreign.name, &manager, &status).await?;
+    expect_all_reject(plugin, &foreign.name, "belongs to another operator")?;
     ensure!(
-        theirs.get().await?.metadata == before.metadata,
+        foreign.get().await?.metadata == before.metadata,
         "a command modified the other operator's cluster"
     );
-    theirs.api().delete(&theirs.name, &DeleteParams::default()).await?;
+    foreign.api().delete(&foreign.name, &DeleteParams::default()).await?;
     Ok(())
 }
 
@@ -205,9 +207,13 @@ async fn check_foreign_cluster(context: &TestContext, plugin: &Plugin) -> Result
 fn probe_during_flush(context: &TestContext, plugin: &Plugin) -> Result<()> {
     let flush =
         ["kubectl", "valkey", "-n", &plugin.namespace, "cli", "demo", "--shard", "0", "--", "FLUSHALL"];
-    let done = plugin.output(&[&["probe", "demo", "--for", "1s", "--while"], &flush[..]].concat())?;
-    let printed = String::from_utf8_lossy(&done.stdout).into_owned();
-    ensure!(done.status.code() == Some(1) && !printed.contains("  0 lost  "), "{}: {printed}", done.status);
+    let output = plugin.output(&[&["probe", "demo", "--for", "1s", "--while"], &flush[..]].concat())?;
+    let printed = String::from_utf8_lossy(&output.stdout).into_owned();
+    ensure!(
+        output.status.code() == Some(1) && !printed.contains("  0 lost  "),
+        "{}: {printed}",
+        output.status
+    );
     context.say(format_args!("after FLUSHALL on a shard: {}", printed.lines().last().unwrap_or_default()));
     Ok(())
 }

@@ -50,8 +50,9 @@ impl Plugin {
         let program = tokio::task::block_in_place(build)?;
         let kubectl = sandbox.instance().path("bin");
         let folders = [program.parent().context("the binary has no parent directory")?, &kubectl];
-        let known = std::env::var("PATH")?;
-        let folders = folders.into_iter().map(Path::to_path_buf).chain(std::env::split_paths(&known));
+        let inherited_path = std::env::var("PATH")?;
+        let folders =
+            folders.into_iter().map(Path::to_path_buf).chain(std::env::split_paths(&inherited_path));
         let path = std::env::join_paths(folders)?.into_string().ok().context("PATH is not valid UTF-8")?;
         let accounts: Api<ServiceAccount> = Api::namespaced(context.client.clone(), namespace);
         let account = serde_json::from_value(json!({ "metadata": { "name": ACCOUNT } }))?;

@@ -35,7 +35,7 @@ fn spec() -> Value {
 
 /// Spec mistakes, each with the findings expected from `check`.
 fn mistakes() -> Vec<(Value, &'static [&'static str])> {
-    let only = |commands: Value| json!([{ "name": "app", "commands": commands, "keys": { "readWrite": ["*"] } }, { "name": "default", "enabled": false }]);
+    let users_allowing = |commands: Value| json!([{ "name": "app", "commands": commands, "keys": { "readWrite": ["*"] } }, { "name": "default", "enabled": false }]);
     let misspelt = json!([{ "podSelector": { "matchLabels": { "app": "shpo" } } }]);
     let external = json!({ "mode": "NodePort", "domain": "valkey.cluster.local" });
     vec![
@@ -44,7 +44,10 @@ fn mistakes() -> Vec<(Value, &'static [&'static str])> {
             &["svc.wrong.cluster.local:6379 does not resolve", "the nodes keep what they announce"],
         ),
         (json!({ "users": [{ "name": "default", "enabled": false }] }), &["no client can log in"]),
-        (json!({ "users": only(json!({ "allow": ["@read", "@write"] })) }), &["may not run CLUSTER SLOTS"]),
+        (
+            json!({ "users": users_allowing(json!({ "allow": ["@read", "@write"] })) }),
+            &["may not run CLUSTER SLOTS"],
+        ),
         (json!({ "imagePullSecrets": [{ "name": "absent" }] }), &["the Secret absent does not exist"]),
         (
             json!({ "networking": { "external": external, "allowedClients": misspelt } }),
@@ -67,9 +70,9 @@ async fn run(context: &TestContext) -> Result<()> {
     check_hot_slots_as_tenant(context, &plugin).await?;
     check_unapplied_password(context, &plugin, &cluster).await?;
     for (change, texts) in mistakes() {
-        let mut wrong = spec();
-        json_patch::merge(&mut wrong, &change);
-        cluster.change(wrong).await?;
+        let mut broken_spec = spec();
+        json_patch::merge(&mut broken_spec, &change);
+        cluster.change(broken_spec).await?;
         for text in texts {
             wait_for_finding(context, &plugin, text).await?;
         }
@@ -131,13 +134,13 @@ async fn stable_addresses_with_tls(
 
     patch(&cluster, json!({ "spec": { "paused": true } })).await?;
     wait_for_finding(context, &plugin, "the cluster is paused").await?;
-    let nowhere = r#"{"spec": {"ports": [{"port": 6379, "targetPort": 1}]}}"#;
+    let wrong_target_port = r#"{"spec": {"ports": [{"port": 6379, "targetPort": 1}]}}"#;
     let arguments = [
         "patch",
         "service",
         "valkey-demo-1-0",
         "-p",
-        nowhere,
+        wrong_target_port,
         "-o=jsonpath={.spec.clusterIP}",
         "-n",
         &namespace,
@@ -155,9 +158,9 @@ async fn check_hot_slots_as_tenant(context: &TestContext, plugin: &Plugin) -> Re
         .await?;
     plugin.run(&["cli", "demo", "--user", "app", "--", "set", "shop:{a}", "1"])?;
     eventually("the key's slot to be listed", LIMIT, async || {
-        let shown = plugin.run_restricted(&["top", "demo", "--slots"])?;
-        let text = String::from_utf8_lossy(&shown.stdout);
-        ensure!(shown.status.success() && text.contains("getkeysinslot 15495 10"), "{shown:?}");
+        let output = plugin.run_restricted(&["top", "demo", "--slots"])?;
+        let text = String::from_utf8_lossy(&output.stdout);
+        ensure!(output.status.success() && text.contains("getkeysinslot 15495 10"), "{output:?}");
         Ok(())
     })
     .await

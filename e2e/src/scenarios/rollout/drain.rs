@@ -36,17 +36,17 @@ async fn run(context: &TestContext) -> Result<()> {
     cluster.ready(cluster.applied, LIMIT).await?;
     fill_one_shard(&cluster, 0).await?;
     let workers: Vec<String> = context.workers().await?;
-    let mut broken = Vec::new();
+    let mut errors = Vec::new();
     for worker in workers.iter().take(context.times(1, workers.len())) {
         let drained = drain(context, &cluster, worker, &workers).await;
         // Uncordon the worker for the next scenario, whatever the result.
         context.kubectl(&["uncordon", worker.as_str()]).await?;
         if let Err(error) = drained {
-            broken.push(format!("{worker}: {error:#}"));
+            errors.push(format!("{worker}: {error:#}"));
         }
         cluster.wait_healthy(3, 1, LIMIT).await?;
     }
-    ensure!(broken.is_empty(), "{}", broken.join("; "));
+    ensure!(errors.is_empty(), "{}", errors.join("; "));
     let both = drain_two_workers(context, &cluster, &workers).await;
     for worker in &workers {
         context.kubectl(&["uncordon", worker]).await?;
@@ -56,8 +56,8 @@ async fn run(context: &TestContext) -> Result<()> {
 
 /// Drains two of three workers concurrently. All members must move to the remaining worker without
 /// losing writes.
-async fn drain_two_workers(context: &TestContext, cluster: &Cluster, all: &[String]) -> Result<()> {
-    let [first, second, rest @ ..] = all else { bail!("fewer than two workers") };
+async fn drain_two_workers(context: &TestContext, cluster: &Cluster, all_workers: &[String]) -> Result<()> {
+    let [first, second, rest @ ..] = all_workers else { bail!("fewer than two workers") };
     ensure!(!rest.is_empty(), "no worker would be left");
     let load = Load::start(context, cluster).await?;
     let failovers = Failovers::snapshot(cluster).await?;
@@ -68,13 +68,16 @@ async fn drain_two_workers(context: &TestContext, cluster: &Cluster, all: &[Stri
     let drain = async |worker: &str| {
         context.kubectl(&["drain", worker, "--ignore-daemonsets", "--timeout=170s"]).await
     };
-    let (one, other) = tokio::join!(drain(first), drain(second));
-    one?;
-    other?;
+    let (first_result, second_result) = tokio::join!(drain(first), drain(second));
+    first_result?;
+    second_result?;
     let drained = began.elapsed();
     cluster.wait_healthy(3, 1, LIMIT).await?;
-    let on = cluster.workers().await?;
-    ensure!(on.values().all(|w| rest.contains(w)), "Pods are still on a drained worker: {on:?}");
+    let placement = cluster.workers().await?;
+    ensure!(
+        placement.values().all(|w| rest.contains(w)),
+        "Pods are still on a drained worker: {placement:?}"
+    );
     context.say(format_args!(
         "{first} and {second} at once: both drains ended after {:.1} s",
         drained.as_secs_f64()
@@ -83,21 +86,21 @@ async fn drain_two_workers(context: &TestContext, cluster: &Cluster, all: &[Stri
     load.stop_and_check(context, "two workers drained at once", 2, GAP).await
 }
 
-async fn drain(context: &TestContext, cluster: &Cluster, worker: &str, all: &[String]) -> Result<()> {
+async fn drain(context: &TestContext, cluster: &Cluster, worker: &str, all_workers: &[String]) -> Result<()> {
     let load = Load::start(context, cluster).await?;
-    let here = cluster.workers().await?.into_values().filter(|w| w == worker).count();
+    let member_count = cluster.workers().await?.into_values().filter(|w| w == worker).count();
     let failovers = Failovers::snapshot(cluster).await?;
     load.mark(worker);
     let began = Instant::now();
     context.kubectl(&["drain", worker, "--ignore-daemonsets", "--timeout=170s"]).await?;
     let drained = began.elapsed();
     cluster.wait_healthy(3, 1, LIMIT).await?;
-    let open: Vec<&String> = all.iter().filter(|w| *w != worker).collect();
-    let even = eventually(
+    let schedulable: Vec<&String> = all_workers.iter().filter(|w| *w != worker).collect();
+    let balanced_after = eventually(
         "primaries to spread evenly over the schedulable workers",
         context.bound(REBALANCE_TIMEOUT),
         async || {
-            let spread = primaries(cluster, &open).await?;
+            let spread = primaries(cluster, &schedulable).await?;
             let (most, least) = (spread.values().max(), spread.values().min());
             ensure!(most.zip(least).is_some_and(|(m, l)| m - l <= 1), "{spread:?}");
             Ok(began.elapsed())
@@ -107,9 +110,9 @@ async fn drain(context: &TestContext, cluster: &Cluster, worker: &str, all: &[St
     let left = cluster.workers().await?.into_values().filter(|w| w == worker).count();
     ensure!(left == 0, "{left} Pods are still on {worker}");
     context.say(format_args!(
-        "{worker} with {here} members: drained after {:.1} s, primaries balanced after {:.1} s",
+        "{worker} with {member_count} members: drained after {:.1} s, primaries balanced after {:.1} s",
         drained.as_secs_f64(),
-        even.as_secs_f64()
+        balanced_after.as_secs_f64()
     ));
     failovers.ensure_planned(context).await?;
     load.stop_and_check(context, &format!("drain {worker}"), 2, GAP).await
@@ -117,10 +120,10 @@ async fn drain(context: &TestContext, cluster: &Cluster, worker: &str, all: &[St
 
 /// Returns the number of primaries on each of these workers.
 async fn primaries(cluster: &Cluster, workers: &[&String]) -> Result<BTreeMap<String, usize>> {
-    let on = cluster.workers().await?;
+    let placement = cluster.workers().await?;
     let mut out: BTreeMap<String, usize> = workers.iter().map(|w| ((*w).clone(), 0)).collect();
     for shard in 0..3 {
-        if let Some(worker) = on.get(&cluster.primary_of(shard).await?) {
+        if let Some(worker) = placement.get(&cluster.primary_of(shard).await?) {
             *out.entry(worker.clone()).or_default() += 1;
         }
     }

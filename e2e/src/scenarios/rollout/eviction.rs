@@ -33,11 +33,11 @@ async fn run(context: &TestContext) -> Result<()> {
         lose_primary(context, &cluster, 3, 1, evict).await?;
     }
     // No replacement could start within this grace period, so the operator must extend it.
-    let alone =
+    let single_node =
         context.cluster(json!({ "shards": 1, "replicas": 0, "terminationGracePeriodSeconds": 10 })).await?;
-    alone.ready(alone.applied, LIMIT).await?;
-    fill_one_shard(&alone, 0).await?;
-    lose_primary(context, &alone, 1, 0, false).await
+    single_node.ready(single_node.applied, LIMIT).await?;
+    fill_one_shard(&single_node, 0).await?;
+    lose_primary(context, &single_node, 1, 0, false).await
 }
 
 async fn lose_primary(
