@@ -51,7 +51,7 @@ async fn run(context: &TestContext, table: &Table) -> Result<()> {
         };
         let rate = |time: Duration| Figure::new(f64::from(WRITES) / time.as_secs_f64(), "writes/s");
         table.add(match work {
-            Work::PlannedFailover => gap("hand-over"),
+            Work::PlannedFailover => gap("planned failover"),
             Work::Crash => gap("crash"),
             Work::Writes => Row::new("one connection through a stable address", rate(time))
                 .against("a Pod address", rate(baseline))

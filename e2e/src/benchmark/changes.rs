@@ -120,8 +120,8 @@ async fn time_change_under_load(
     cluster: &Cluster,
     change: Change,
 ) -> Result<Duration> {
-    let nodes = eventually("the Pods of the last change to be gone", LIMIT, async || {
-        ensure!(cluster.pods().await?.len() == 6, "some are left");
+    let nodes = eventually("the previous change's Pods to be gone", LIMIT, async || {
+        ensure!(cluster.pods().await?.len() == 6, "old Pods still exist");
         Ok(cluster.addresses().await?.into_values().collect::<Vec<_>>())
     })
     .await?;
@@ -149,7 +149,7 @@ async fn time_change_under_load(
     let report = checker.stop().await?;
     ensure!(
         change == Change::Crash || report.lost() == 0,
-        "acknowledged writes are lost: {}",
+        "acknowledged writes were lost: {}",
         report.summary()
     );
     Ok(time)

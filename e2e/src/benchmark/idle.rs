@@ -24,7 +24,7 @@ const SETTLE_TIME: Duration = Duration::from_secs(3);
 const SAMPLE_WINDOW: Duration = Duration::from_secs(30);
 
 async fn run(context: &TestContext, table: &Table) -> Result<()> {
-    let sandbox = context.sandbox("reads the kernel's account of the operator")?;
+    let sandbox = context.sandbox("reads the operator's resource usage from the kernel")?;
     // Restart the operator, because it retains memory allocated during earlier measurements.
     operator_install::restart_operator(sandbox, &context.client).await?;
     let namespace = context.namespace().await?;

@@ -141,7 +141,7 @@ pub async fn run_benchmark(
 
 async fn within_limit(measurement: impl Future<Output = Result<()>>) -> Result<()> {
     let ended = tokio::time::timeout(LIMIT, measurement).await;
-    ended.with_context(|| format!("it did not end within {} s", LIMIT.as_secs()))?
+    ended.with_context(|| format!("the measurement timed out after {} s", LIMIT.as_secs()))?
 }
 
 /// Prepares the sandbox and deploys the given operator binary.

@@ -1,4 +1,5 @@
-//! Compares the downtime of a rewind with a restore of the same data into a new cluster.
+//! Compares the downtime of a rewind with a restore of the same data into a new cluster. A rewind
+//! rolls a running cluster back to an earlier point in its continuous backup.
 
 use std::cell::RefCell;
 use std::time::Duration;

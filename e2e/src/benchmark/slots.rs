@@ -122,7 +122,7 @@ fn fraction_per_second(slots: u16, took: Duration) -> f64 {
 
 /// Creates three shards with one replica each, and writes `keys` values of `bytes` bytes each.
 async fn three_shards(context: &TestContext, mut spec: Value, (keys, bytes): (u32, u32)) -> Result<Cluster> {
-    let fields = spec.as_object_mut().context("a spec is an object")?;
+    let fields = spec.as_object_mut().context("the spec should be an object")?;
     fields.extend([("shards".to_owned(), json!(3)), ("replicas".to_owned(), json!(1))]);
     let cluster = context.cluster(spec).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
@@ -149,7 +149,7 @@ async fn scale(context: &TestContext, cluster: &Cluster, shards: u16) -> Result<
         kubectl_scale(context, cluster, shards).await?;
         eventually("the new servers to answer", LIMIT, async || {
             let answered = cluster.check().await?.answered().count();
-            ensure!(answered == 2 * usize::from(shards), "{answered} answer");
+            ensure!(answered == 2 * usize::from(shards), "{answered} nodes responded");
             Ok(())
         })
         .await?;
@@ -159,14 +159,15 @@ async fn scale(context: &TestContext, cluster: &Cluster, shards: u16) -> Result<
     let gap = longest_gap(context, load, &format!("to {shards} shards in {took:.2?}")).await?;
     cluster.ready(scaled, LIMIT).await?;
     let left = count_keys(cluster).await?;
-    ensure!(left == keys, "{keys} keys became {left}");
+    ensure!(left == keys, "the key count changed from {keys} to {left}");
     Ok((took, gap))
 }
 
 /// Uses `valkey-cli` with default options to move slots to one shard from all the others.
 async fn reshard_with_cli(context: &TestContext, cluster: &Cluster) -> Result<(Duration, Duration)> {
     let mut watch = SlotWatch::open(cluster).await?;
-    let target = watch.nodes().await?.into_iter().find(|node| !node.slots.is_empty()).context("no owner")?;
+    let target =
+        watch.nodes().await?.into_iter().find(|node| !node.slots.is_empty()).context("no node owns slots")?;
     let password = Credentials::from_secret(&cluster.secret().await?).map_err(anyhow::Error::msg)?.operator;
     let pod = cluster.primary_of(0).await?;
     // `valkey-cli` passes this address to the source nodes, so `localhost` would make them connect to
@@ -219,7 +220,7 @@ async fn migrate_there_and_back(context: &TestContext, cluster: &Cluster) -> Res
 /// Stops the load and returns its longest gap. Fails if a write was lost.
 async fn longest_gap(context: &TestContext, load: Load, what: &str) -> Result<Duration> {
     let (report, _) = load.end(context, what).await?;
-    ensure!(report.lost() == 0, "acknowledged writes are lost: {}", report.summary());
+    ensure!(report.lost() == 0, "acknowledged writes were lost: {}", report.summary());
     Ok(report.longest_gap())
 }
 
@@ -284,7 +285,7 @@ async fn connect(cluster: &Cluster, addr: SocketAddr) -> Result<Connection> {
 /// Sends a command that returns a string.
 async fn query(node: &mut Connection, command: &[&str]) -> Result<String> {
     let reply = node.call(command, REPLY_TIMEOUT).await.map_err(anyhow::Error::msg)?;
-    ensure!(reply.error().is_none(), "{command:?} is refused: {reply:?}");
+    ensure!(reply.error().is_none(), "{command:?} was rejected: {reply:?}");
     Ok(reply.text().unwrap_or_default().to_owned())
 }
 

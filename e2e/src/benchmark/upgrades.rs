@@ -71,8 +71,9 @@ async fn upgrade_with_data(context: &TestContext, table: &Table) -> Result<()> {
     let (target, second_start) = start_bare_server(&cluster, "target").await?;
     fill_bare_server(&cluster, source, data.count).await?;
     let sync = bare_sync(&cluster, source, target).await?;
-    context
-        .say(format_args!("bare sync {sync:.2?}, starts of Pods {first_start:.2?} and {second_start:.2?}"));
+    context.say(format_args!(
+        "unmanaged sync {sync:.2?}, Pod startups {first_start:.2?} and {second_start:.2?}"
+    ));
     let bare = 2 * sync + first_start + second_start;
     let row = Row::new("upgrade of a 1×1 with 1 GB", time).against("two bare syncs and two Pod starts", bare);
     table.add(row.with_goal(Goal::RatioAtMost(1.3)));
@@ -81,12 +82,12 @@ async fn upgrade_with_data(context: &TestContext, table: &Table) -> Result<()> {
 
 /// Changes the image of this spec, and returns the time until the cluster is Ready with new Pods.
 async fn upgrade(cluster: &Cluster, mut spec: Value) -> Result<Duration> {
-    spec.as_object_mut().context("a spec is an object")?.insert("image".to_owned(), TO.into());
+    spec.as_object_mut().context("the spec should be an object")?.insert("image".to_owned(), TO.into());
     let (before, began) = (cluster.addresses().await?, Instant::now());
     cluster.change(spec).await?;
     let time = cluster.ready(began, LIMIT).await?;
     let after = cluster.addresses().await?;
-    ensure!(after.iter().all(|(pod, at)| before.get(pod) != Some(at)), "a Pod of before is left: {after:?}");
+    ensure!(after.iter().all(|(pod, at)| before.get(pod) != Some(at)), "an old Pod remains: {after:?}");
     Ok(time)
 }
 
@@ -100,9 +101,9 @@ async fn start_bare_server(cluster: &Cluster, name: &str) -> Result<(SocketAddr,
             "securityContext": { "allowPrivilegeEscalation": false, "capabilities": { "drop": ["ALL"] } } }] } });
     let (pods, began) = (cluster.pod_api(), Instant::now());
     pods.create(&PostParams::default(), &serde_json::from_value(pod)?).await?;
-    eventually("a bare server to start", LIMIT, async || {
+    eventually("an unmanaged server to start", LIMIT, async || {
         let ip =
-            pods.get(name).await?.status.and_then(|status| status.pod_ip).context("it has no address")?;
+            pods.get(name).await?.status.and_then(|status| status.pod_ip).context("the Pod has no IP")?;
         let address = SocketAddr::new(ip.parse()?, CLIENT_PORT);
         Server::at(cluster, address).await?.call(&["PING"]).await?;
         Ok((address, began.elapsed()))
@@ -125,7 +126,7 @@ async fn bare_sync(cluster: &Cluster, source: SocketAddr, target: SocketAddr) ->
     let keys = Server::at(cluster, source).await?.number(&["DBSIZE"]).await?;
     let (mut replica, began) = (Server::at(cluster, target).await?, Instant::now());
     replica.call(&["REPLICAOF", &source.ip().to_string(), &source.port().to_string()]).await?;
-    eventually("a bare sync to end", LIMIT, async || {
+    eventually("the unmanaged sync to finish", LIMIT, async || {
         let copied = replica.number(&["DBSIZE"]).await?;
         ensure!(copied == keys, "the replica has {copied} of {keys} keys");
         Ok(began.elapsed())

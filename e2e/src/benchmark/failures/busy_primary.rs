@@ -41,11 +41,11 @@ async fn run(context: &TestContext, table: &Table) -> Result<()> {
     let variants = [Some(SHORT_TIMEOUT_MS), None, Some(LONG_TIMEOUT_MS)]
         .map(|node_timeout_ms| ClusterVariant { node_timeout_ms, is_paused: false });
     let clusters = try_join_all(variants.map(|variant| variant.create(context))).await?;
-    for (shard, work, what) in [(0, Work::Script, "runs a script"), (1, Work::Stopped, "stands still")] {
+    for (shard, work, what) in [(0, Work::Script, "runs a script"), (1, Work::Stopped, "is suspended")] {
         let kept =
             try_join_all(clusters.iter().map(|cluster| time_as_primary(context, cluster, shard, work)))
                 .await?;
-        let [baseline, default, long] = kept[..] else { anyhow::bail!("three clusters give three times") };
+        let [baseline, default, long] = kept[..] else { anyhow::bail!("expected one result per cluster") };
         for (timeout, figure) in [("default node timeout", default), ("node timeout 15 s", long)] {
             let work = format!("a primary that {what} for {} s keeps its role, {timeout}", BUSY.as_secs());
             let row = Row::new(work, figure).against("node timeout 2 s", baseline);
@@ -78,7 +78,7 @@ async fn keep_busy(context: &TestContext, cluster: &Cluster, pod: &str, work: Wo
     match work {
         Work::Stopped => {
             let server = running_server(context, cluster, pod).await?;
-            let stopped = suspend_server(context.sandbox("stops a process")?, server)?;
+            let stopped = suspend_server(context.sandbox("suspends a process")?, server)?;
             tokio::time::sleep(BUSY).await;
             stopped.repair()
         }
@@ -88,7 +88,7 @@ async fn keep_busy(context: &TestContext, cluster: &Cluster, pod: &str, work: Wo
             let script = script_client.attempt(&["EVAL", "while true do end", "0"]);
             // A demoted primary may close its client connections, or be deleted.
             if let Ok(Ok(reply)) = tokio::time::timeout(BUSY, script).await {
-                anyhow::bail!("{pod} ends the script with {reply:?}");
+                anyhow::bail!("the script on {pod} ended early with {reply:?}");
             }
             if let Ok(reply) = kill_client.attempt(&["SCRIPT", "KILL"]).await {
                 ensure!(reply.error().is_none(), "{pod} answers SCRIPT KILL with {reply:?}");

@@ -64,12 +64,12 @@ pub(super) async fn start_writes(cluster: &Cluster, copies: u16) -> Result<Write
     Ok(checker)
 }
 
-/// Stops a write checker once all its lanes have resumed writing. Fails if any lane lost more than
+/// Stops a write checker once all its lanes (write loops) have resumed. Fails if any lane lost more than
 /// `max_lost` writes.
 pub(super) async fn finish_writes(checker: WriteCheckerHandle, max_lost: u64) -> Result<WriteReport> {
     checker.wait_flowing().await.context("after the fault")?;
     let report = checker.stop().await?;
     let is_kept = report.judged.unread == 0 && report.lanes.iter().all(|lane| lane.lost <= max_lost);
-    ensure!(is_kept, "acknowledged writes are lost or cannot be read: {}", report.summary());
+    ensure!(is_kept, "acknowledged writes were lost or cannot be read: {}", report.summary());
     Ok(report)
 }

@@ -66,7 +66,7 @@ async fn measure_round(context: &TestContext, table: &Table, round: Round, shape
 
 fn add_rows(table: &Table, round: Round, outcome: &Outcome) -> Result<()> {
     let Outcome { shape, gap, findings, .. } = outcome;
-    ensure!(findings.lost_although_confirmed == 0, "{shape}: writes are lost that all replicas had");
+    ensure!(findings.lost_although_confirmed == 0, "{shape}: fully replicated writes were lost");
     let at_most = |time: Duration| Goal::AtMost(time.as_secs_f64());
     let row = Row::new(format!("{shape}, {round}: longest gap"), *gap);
     table.add(match (round.with_leader, shape.is_safe) {
@@ -78,7 +78,7 @@ fn add_rows(table: &Table, round: Round, outcome: &Outcome) -> Result<()> {
         let overlap = Row::new(format!("{shape}, {round}: two nodes accept writes"), findings.overlap);
         table.add(overlap.with_goal(at_most(if shape.is_safe { Duration::ZERO } else { OVERLAP })));
         let lost = Figure::new(f64::from(u32::try_from(findings.lost)?), "writes");
-        table.add(Row::new(format!("{shape}, {round}: lost on its side"), lost));
+        table.add(Row::new(format!("{shape}, {round}: lost on the partitioned side"), lost));
     }
     Ok(())
 }

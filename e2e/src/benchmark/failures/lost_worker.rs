@@ -61,11 +61,7 @@ async fn costs_of_node_timeout(context: &TestContext, table: &Table) -> Result<(
     let [ours, baseline] = median_outcomes(context, WorkerLoss::Network, alone).await?;
     for (work, figure, baseline) in [
         ("a worker is lost while no operator acts: longest gap", ours.gap, baseline.gap),
-        (
-            "a primary that is cut off with a client accepts writes",
-            ours.accepts_writes,
-            baseline.accepts_writes,
-        ),
+        ("a partitioned primary accepts local writes", ours.accepts_writes, baseline.accepts_writes),
     ] {
         table.add(
             Row::new(work, figure).against("node timeout 2 s", baseline).with_goal(Goal::RatioAtMost(3.0)),
@@ -112,14 +108,14 @@ async fn lose_worker(
     loss: WorkerLoss,
     ours: ClusterVariant,
 ) -> Result<(Outcome, Outcome)> {
-    let worker = workers_without_leader(context).await?.pop().context("there is one worker alone")?;
+    let worker = workers_without_leader(context).await?.pop().context("at least two workers are needed")?;
     let (first, second) = tokio::try_join!(
         Victim::prepare(context, ours, &worker),
         Victim::prepare(context, BASELINE, &worker)
     )?;
     let writes = tokio::try_join!(start_writes(&first.cluster, 0), start_writes(&second.cluster, 0))?;
     let lost_at = Instant::now();
-    let fault = loss.cause(context.sandbox("takes power and cables from workers")?, &worker)?;
+    let fault = loss.cause(context.sandbox("powers off and partitions workers")?, &worker)?;
     let outcomes =
         tokio::try_join!(first.observe(writes.0, loss, lost_at), second.observe(writes.1, loss, lost_at));
     fault.repair()?;
@@ -142,7 +138,7 @@ impl<'a> Victim<'a> {
     async fn prepare(context: &TestContext, variant: ClusterVariant, worker: &'a str) -> Result<Self> {
         let cluster = variant.create(context).await?;
         let (shard, primary, _) = primary_on(&cluster, |w| w == worker).await?;
-        let slot = Slots::share(shard, SHARDS).iter().next().context("a shard without slots")?;
+        let slot = Slots::share(shard, SHARDS).iter().next().context("the shard has no slots")?;
         let connector = worker_connector(context.sandbox("connects from a worker")?, parse_worker(worker)?);
         let address = cluster.address(&primary).await?;
         let local_client = Connection::open(&Access::through(connector), address, REPLY_TIMEOUT).await?;
@@ -196,10 +192,10 @@ async fn write_until_refused(node: &mut Connection, key: &str) -> Result<()> {
     loop {
         if let Some(error) = node.call(&["SET", key, "1"], REPLY_TIMEOUT).await?.error() {
             let has_stopped = error.starts_with("CLUSTERDOWN") || error.starts_with("NOREPLICAS");
-            ensure!(has_stopped, "the primary that is cut off replies {error}");
+            ensure!(has_stopped, "the partitioned primary replies {error}");
             return Ok(());
         }
-        ensure!(began.elapsed() < LIMIT, "the primary that is cut off accepts writes after {LIMIT:?}");
+        ensure!(began.elapsed() < LIMIT, "the partitioned primary accepts writes after {LIMIT:?}");
         tokio::time::sleep(TICK).await;
     }
 }

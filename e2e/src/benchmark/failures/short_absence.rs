@@ -41,7 +41,7 @@ async fn run(context: &TestContext, table: &Table) -> Result<()> {
     let [before] = full_syncs().await?;
     let checker = start_writes(&cluster, 1).await?;
 
-    let partition = partition_worker(context.sandbox("takes cables from workers")?, &worker)?;
+    let partition = partition_worker(context.sandbox("partitions workers")?, &worker)?;
     tokio::time::sleep(PARTITION_DURATION).await;
     partition.repair()?;
     wait_for_worker(context, &worker).await?;

@@ -41,8 +41,8 @@ where
     originals.retain(|object| object.namespace().as_deref() == Some(PROTOTYPE));
     let text = serde_json::to_string(&originals)?;
     for namespace in namespaces {
-        let copies: Vec<K> =
-            serde_json::from_str(&text.replace(PROTOTYPE, namespace)).context("a copy cannot be read")?;
+        let copies: Vec<K> = serde_json::from_str(&text.replace(PROTOTYPE, namespace))
+            .context("cannot parse a cloned object")?;
         for mut copy in copies {
             copy.meta_mut().uid.take_if(|uid| uid != namespace);
             adjust(&mut copy);

@@ -53,7 +53,7 @@ const LIMIT: Duration = Duration::from_mins(1);
 
 async fn run(program: &Path, table: &Table) -> Result<()> {
     let roots = block_in_place(|| valkey_roots(&Cache::open()?, &Progress::hidden()))?;
-    let valkey = roots.last().context("there is no version of Valkey")?;
+    let valkey = roots.last().context("no Valkey version is available")?;
     let api = ApiServer::default();
     api.use_real_timestamps();
     for number in 0..WORKERS {
@@ -156,10 +156,10 @@ async fn ready_pair(
     shard: usize,
     dead: Option<&str>,
 ) -> Result<(String, String)> {
-    eventually("a cluster that is Ready", LIMIT, async || {
+    eventually("the cluster to be Ready", LIMIT, async || {
         kubelet.sync().await?;
-        let ready = api.find(namespace, NAME).filter(is_ready).context("it is not Ready")?;
-        let topology = ready.status.context("it has no status")?.topology;
+        let ready = api.find(namespace, NAME).filter(is_ready).context("the cluster is not Ready")?;
+        let topology = ready.status.context("the cluster has no status")?.topology;
         let mut primaries = topology.iter().filter_map(|shard| shard.primary.as_ref());
         ensure!(primaries.all(|primary| Some(primary.pod.as_str()) != dead), "the status is outdated");
         let shard = topology.into_iter().nth(shard);
@@ -177,7 +177,7 @@ async fn start_with_more_clusters(program: &Path, api: &ApiServer, total: usize)
     let operator = OperatorProcess::start(program, api).await?;
     eventually("the operator to observe every cluster", LIMIT, async || {
         let idle = operator.idle_namespaces().len();
-        ensure!(idle == total, "it has nothing to do in {idle} of {total}");
+        ensure!(idle == total, "{idle} of {total} clusters are reconciled");
         Ok(())
     })
     .await?;
@@ -213,7 +213,7 @@ async fn median_failover(api: &ApiServer, kubelet: &mut Kubelet, relabelled: usi
 fn forced_failover_time(log: &str) -> Result<Timestamp> {
     let prefix =
         log.lines().rev().find_map(|line| line.split_once(" * Forced failover user request accepted"));
-    let (prefix, _) = prefix.context("the replica has not logged it")?;
+    let (prefix, _) = prefix.context("the replica has not logged a forced failover")?;
     let (_pid_and_role, time) = prefix.split_once(' ').context("the log line has no time")?;
     Ok(TimeZone::UTC.to_timestamp(DateTime::strptime("%d %b %Y %H:%M:%S%.f", time)?)?)
 }

@@ -84,7 +84,7 @@ impl OperatorProcess {
     }
 
     fn read_proc(&self, file: &str) -> Result<String> {
-        let id = self.child.id().context("the operator has ended")?;
+        let id = self.child.id().context("the operator has exited")?;
         Ok(fs::read_to_string(format!("/proc/{id}/{file}"))?)
     }
 }

@@ -13,7 +13,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "six hash tags take half of the CPU time; one round evens it out and raises the throughput",
+    about: "six hash tags use half of the CPU time; one rebalancing round spreads the load and raises throughput",
     run: |context| run(context).boxed_local(),
 };
 

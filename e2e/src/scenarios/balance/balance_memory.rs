@@ -16,7 +16,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "a few hash tags nearly fill a shard; one round evens the data out, also under the fastest writer",
+    about: "a few hash tags nearly fill a shard; one rebalancing round spreads the data, even under heavy writes",
     run: |context| run(context).boxed_local(),
 };
 

@@ -19,7 +19,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "a hot key is named and nothing moves; hot hash tags are proposed, moved once, and evened again",
+    about: "a hot key is only reported; hot hash tags are rebalanced once, and removing spec.balance reverts that",
     run: |context| run(context).boxed_local(),
 };
 
@@ -64,7 +64,7 @@ async fn check_hot_key_reported(balanced: &BalancedCluster<'_>, plugin: &Plugin)
     eventually("the hottest slot in the metrics", LIMIT, async || {
         let pages = pages_by_pod(balanced.context, "/metrics").await?;
         let showing = pages.values().filter(|page| page.lines().any(|line| line == series)).count();
-        ensure!(showing == 1, "{showing} Pods of the operator show {series}");
+        ensure!(showing == 1, "{showing} operator Pods export {series}");
         Ok(())
     })
     .await?;
@@ -90,7 +90,7 @@ async fn check_bursts_ignored(balanced: &BalancedCluster<'_>, client: &SkewedLoa
     let now = balanced.cluster.get().await?.status;
     ensure!(
         now == before && now.as_ref().is_some_and(|s| s.balance.is_none()),
-        "after bursts: {}",
+        "bursts changed the status: {}",
         json!(now)
     );
     Ok(())
@@ -100,10 +100,10 @@ async fn removal_undoes_everything(balanced: &BalancedCluster<'_>) -> Result<()>
     let cluster = &balanced.cluster;
     balanced.set(3, None).await?;
     check_even_slots(cluster, 3).await?;
-    eventually("the statistics to be off", LIMIT, async || {
+    eventually("slot statistics to be disabled", LIMIT, async || {
         for (pod, at) in cluster.addresses().await? {
             let value = Server::at(cluster, at).await?.setting("cluster-slot-stats-enabled").await?;
-            ensure!(value == "no", "{pod} shows {value}");
+            ensure!(value == "no", "the setting is {value} on {pod}");
         }
         Ok(())
     })

@@ -62,8 +62,8 @@ impl<'c> BalancedCluster<'c> {
         self.cluster.wait_for_status(reason, LIMIT, has_reason).await?;
         let cr = self.cluster.get().await?;
         let record = cr.status.as_ref().and_then(|status| status.balance.as_ref());
-        ensure!(record.is_none(), "slots have moved in spite of {reason}: {record:?}");
-        Ok(condition(&cr, "Unbalanced").context("the condition has gone again")?.message.clone())
+        ensure!(record.is_none(), "slots moved despite {reason}: {record:?}");
+        Ok(condition(&cr, "Unbalanced").context("the condition has disappeared")?.message.clone())
     }
 
     /// Like [`BalancedCluster::measure_round`], but also checks that the write gap stays below [`GAP`].
@@ -84,7 +84,7 @@ impl<'c> BalancedCluster<'c> {
             why = self.until_not_ready() => bail!("the cluster was not Ready during the round: {why}"),
         };
         self.context
-            .say(format_args!("before the round of {:.1} s: {before} % of the mean", took.as_secs_f64()));
+            .say(format_args!("before the {:.1} s round: {before} % of the mean", took.as_secs_f64()));
         self.check_balanced("after the round").await.map(|()| gap)
     }
 
@@ -132,9 +132,9 @@ impl<'c> BalancedCluster<'c> {
     /// Checks that the operator no longer sees an imbalance and stops updating the status. The full
     /// suite waits long enough for a second round to start.
     pub(super) async fn check_settled(&self) -> Result<()> {
-        // The fork guard stays active for a while after the last fork ends.
+        // The fork guard, which throttles writes during a fork, stays active for a while afterwards.
         self.cluster
-            .wait_for_status("writers to be free", LIMIT, |cr| condition(cr, "WritesSlowed").is_none())
+            .wait_for_status("write throttling to end", LIMIT, |cr| condition(cr, "WritesSlowed").is_none())
             .await?;
         let before = self.cluster.get().await?;
         ensure!(condition(&before, "Unbalanced").is_none(), "the cluster is still unbalanced");
@@ -190,10 +190,11 @@ impl<'c> BalancedCluster<'c> {
         let mut all = Vec::new();
         for primary in self.cluster.primaries().await? {
             let mut server = Server::of_pod(&self.cluster, &primary).await?;
-            let info = Info::parse(server.call(&["INFO"]).await?.text().context("INFO is no text")?)?;
+            let info =
+                Info::parse(server.call(&["INFO"]).await?.text().context("the INFO reply is not text")?)?;
             let number = |name| info.number::<u64>(name);
             all.push(match self.by {
-                Measure::Cpu => info.main_thread_us(false).context("INFO has no time of the main thread")?,
+                Measure::Cpu => info.main_thread_us(false).context("INFO has no main-thread CPU time")?,
                 Measure::Traffic => {
                     number("total_net_input_bytes")? + number("total_net_output_bytes")?
                         - number("total_net_repl_output_bytes")?

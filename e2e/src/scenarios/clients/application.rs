@@ -254,7 +254,8 @@ impl Pipes {
     }
 
     async fn wait_until(&self, limit: Duration, condition: impl Fn(&State) -> bool) -> bool {
-        let holds = async || condition(&lock(&self.state)).then_some(()).context("it does not");
+        let holds =
+            async || condition(&lock(&self.state)).then_some(()).context("the client has not recovered");
         eventually("a client to work", limit, holds).await.is_ok()
     }
 }

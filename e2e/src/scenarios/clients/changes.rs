@@ -101,9 +101,9 @@ pub(crate) async fn settled(cluster: &Cluster) -> Result<()> {
     let spec = cluster.get().await?.spec;
     let (shards, replicas) = (spec.shards.try_into()?, spec.replicas.try_into()?);
     cluster.ready(Instant::now(), LIMIT).await?;
-    eventually("former Pods to be gone", LIMIT, async || {
+    eventually("the old Pods to be gone", LIMIT, async || {
         let pods = cluster.pods().await?;
-        ensure!(pods.len() == shards * (replicas + 1), "there are {:?}", pods.keys());
+        ensure!(pods.len() == shards * (replicas + 1), "the current Pods are {:?}", pods.keys());
         Ok(())
     })
     .await?;
@@ -171,9 +171,9 @@ async fn lose_worker(context: &TestContext, cluster: &Cluster) -> Result<FaultGu
     let worker = worker_to_lose(context).await?;
     let primary_there = async || primary_on(cluster, |other| other == worker).await;
     let (shard, primary, _) = eventually("a primary on that worker", LIMIT, primary_there).await?;
-    let fault = power_off(context.sandbox("switches a worker off")?, &worker)?;
+    let fault = power_off(context.sandbox("powers off a worker")?, &worker)?;
     eventually("a replica to take over", LIMIT, async || {
-        ensure!(cluster.primary_of(shard).await? != primary, "{primary} is the primary");
+        ensure!(cluster.primary_of(shard).await? != primary, "{primary} is still the primary");
         Ok(())
     })
     .await?;

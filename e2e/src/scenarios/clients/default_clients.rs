@@ -81,7 +81,7 @@ impl Participant {
 }
 
 async fn run(context: &TestContext) -> Result<()> {
-    let sandbox = context.sandbox("runs applications in the network of a worker")?;
+    let sandbox = context.sandbox("runs applications in a worker's network")?;
     let changes: &[Change] = match context.suite {
         Suite::Ci => &[Change::Restart, Change::DeletedPrimary],
         Suite::Full => &Change::ALL,
@@ -130,7 +130,7 @@ async fn wait_for_even_spread(cluster: &Cluster) -> Result<()> {
     eventually("Pods to return to the drained worker", LIMIT, async || {
         let workers = cluster.workers().await?;
         let pods_on = |worker: &String| workers.values().filter(|other| *other == worker).count();
-        ensure!(workers.values().all(|worker| pods_on(worker) <= 2), "they are on {workers:?}");
+        ensure!(workers.values().all(|worker| pods_on(worker) <= 2), "the Pods are on {workers:?}");
         Ok(())
     })
     .await

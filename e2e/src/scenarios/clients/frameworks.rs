@@ -80,7 +80,7 @@ impl Jobs {
 impl Framework {
     /// Starts a program, and waits until it has run a job.
     pub(crate) async fn start(context: &TestContext, cluster: &Cluster, library: &Library) -> Result<Self> {
-        let sandbox = context.sandbox("runs applications in the network of a worker")?;
+        let sandbox = context.sandbox("runs applications in a worker's network")?;
         let program = tokio::task::block_in_place(|| library.program(&Cache::open()?, &context.progress))?;
         let mut shell = sandbox.command_in_worker(parse_worker(CLIENT_WORKER)?, "sh")?;
         shell.env("HOST", format!("valkey-{}-primary.{}.svc.cluster.local", cluster.name, cluster.namespace));
@@ -107,7 +107,7 @@ impl Framework {
             let (exit, jobs) = (self.process.try_wait()?, lock(&self.jobs));
             ensure!(
                 exit.is_some() || jobs.last_done > Some(began),
-                "its last error is {:?}",
+                "the last error was {:?}",
                 jobs.errors.last()
             );
             Ok(exit)
@@ -123,7 +123,7 @@ impl Framework {
         let sent = lock(&self.jobs).sent.clone();
         eventually(&format!("{} to run all its jobs", self.name), LIMIT, async || {
             let missing = &sent - &lock(&self.jobs).done;
-            ensure!(missing.is_empty(), "{missing:?} are missing");
+            ensure!(missing.is_empty(), "jobs {missing:?} have not run");
             Ok(())
         })
         .await

@@ -18,7 +18,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "a Service follows the primary of one shard, and a former primary closes its connections",
+    about: "a Service tracks a single shard's primary, and a demoted primary closes its connections",
     run: |context| run(context).boxed_local(),
 };
 
@@ -47,7 +47,7 @@ async fn run(context: &TestContext) -> Result<()> {
 /// Reconnects until the Service routes to the primary, then increments a counter and checks that it
 /// equals `expected`.
 async fn increment_counter(cluster: &Cluster, service: SocketAddr, expected: u64) -> Result<Server> {
-    let (server, value) = eventually("the Service to lead to the primary", LIMIT, async || {
+    let (server, value) = eventually("the Service to route to the primary", LIMIT, async || {
         let mut server = Server::at(cluster, service).await?;
         let value = server.number(&["INCR", "counter"]).await?;
         Ok((server, value))
@@ -60,7 +60,7 @@ async fn increment_counter(cluster: &Cluster, service: SocketAddr, expected: u64
 async fn ensure_closed(connection: &mut Server, client: &str) -> Result<()> {
     eventually(&format!("the connection of {client} to be closed"), LIMIT, async || {
         let reply = connection.attempt(&["PING"]).await;
-        ensure!(reply.is_err(), "it replies {reply:?}");
+        ensure!(reply.is_err(), "the connection is still open: {reply:?}");
         Ok(())
     })
     .await

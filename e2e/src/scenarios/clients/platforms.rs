@@ -69,7 +69,7 @@ async fn restart_and_crash(context: &TestContext, platform: &str) -> Result<()> 
         load.flowing().await?;
     }
     let (report, _) = load.end(context, platform).await?;
-    ensure!(report.lost() == 0, "confirmed writes are lost: {}", report.summary());
+    ensure!(report.lost() == 0, "confirmed writes were lost: {}", report.summary());
     Ok(())
 }
 
@@ -89,7 +89,7 @@ async fn fall_back_to_pod_hostnames(context: &TestContext, sandbox: &Sandbox) ->
             for host in announced_hosts(&cluster).await? {
                 let mut lookup = sandbox.command_in_worker(parse_worker(CLIENT_WORKER)?, "getent")?;
                 let resolves = lookup.args(["hosts", &host]).output()?.status.success();
-                ensure!(host.starts_with("pod-") && resolves, "they get {host}");
+                ensure!(host.starts_with("pod-") && resolves, "clients get {host}");
             }
             Ok(())
         })

@@ -19,7 +19,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "addresses outlive Pods, shards and their own Services, and drop a crashed Pod; a deleted Pod causes one hand-over",
+    about: "addresses survive deleted Pods, shards and Services, and stop routing to a crashed Pod",
     run: |context| run(context).boxed_local(),
 };
 
@@ -54,12 +54,12 @@ async fn delete_primary(context: &TestContext, cluster: &Cluster) -> Result<()> 
     let (pods, before) = (cluster.uids().await?, count_planned_failovers(context, cluster).await?);
     Change::DeletedPrimary.make(context, cluster).await?;
     let count = count_planned_failovers(context, cluster).await? - before;
-    ensure!(count == 1, "a deleted Pod has caused {count} hand-overs");
+    ensure!(count == 1, "deleting a Pod caused {count} planned failovers");
     let replaced = pods.difference(&cluster.uids().await?).count();
     ensure!(replaced == 1, "{replaced} Pods were replaced");
     let workers = cluster.workers().await?;
     let with_primary: BTreeSet<_> = cluster.primaries().await?.iter().map(|pod| workers.get(pod)).collect();
-    ensure!(with_primary.len() == 3, "the primaries are on {with_primary:?}, so another hand-over is due");
+    ensure!(with_primary.len() == 3, "the primaries are on {with_primary:?}, so another failover is due");
     Ok(())
 }
 
@@ -86,7 +86,7 @@ async fn delete_services(context: &TestContext, cluster: &Cluster, hosts: &BTree
         context.kubectl(&["delete", "services", "-n", &cluster.namespace, selector, "--wait=false"]).await?;
         // The operator creates Services in order, so once the second exists it has tried the first.
         let second = async || service_address(context, cluster, &name(1)).await;
-        eventually("the second Service to be back", LIMIT, second).await
+        eventually("the second Service to be recreated", LIMIT, second).await
     }
     .await;
     if held.is_ok() {
@@ -129,6 +129,6 @@ async fn lose_primary_without_operator(
     result?;
     settled(cluster).await?;
     let (report, _) = load.end(context, "without an operator").await?;
-    ensure!(report.lost() == 0, "confirmed writes are lost: {}", report.summary());
+    ensure!(report.lost() == 0, "confirmed writes were lost: {}", report.summary());
     ensure_announces(cluster, hosts, "after Valkey's own election").await
 }

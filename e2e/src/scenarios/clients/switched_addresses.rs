@@ -20,7 +20,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "a cluster switches to stable addresses and back without a replaced Pod; a quota is reported",
+    about: "a cluster switches to stable addresses and back without replacing Pods; an exhausted quota is reported",
     run: |context| run(context).boxed_local(),
 };
 
@@ -44,7 +44,7 @@ async fn with_addresses(context: &TestContext) -> Result<()> {
     let mentions_field = |cr: &ValkeyCluster| {
         cr.status.as_ref().is_some_and(|status| status.message.contains("spec.networking.addresses"))
     };
-    cluster.wait_for_status("the status to name the way out", LIMIT, mentions_field).await?;
+    cluster.wait_for_status("the status to suggest a fix", LIMIT, mentions_field).await?;
     ensure_announces(&cluster, &pods, "without Services").await?;
 
     quota::remove_limit(context, &cluster.namespace).await?;
@@ -54,7 +54,7 @@ async fn with_addresses(context: &TestContext) -> Result<()> {
     switch(&cluster, "Pod").await?;
     ensure_announces(&cluster, &pods, "after the switch back").await?;
     ensure!(cluster.uids().await? == uids, "Pods were replaced");
-    load.stop_and_check(context, "there and back", 2, GAP).await
+    load.stop_and_check(context, "switching addresses and back", 2, GAP).await
 }
 
 /// Switches with hostnames. The Pods start with their own hostnames and lose them in the restart after

@@ -24,7 +24,10 @@ pub(super) async fn announced_hosts(cluster: &Cluster) -> Result<BTreeSet<String
             let nodes = map.ranges().flat_map(|range| range.replicas.iter().chain([&range.primary]));
             lists.insert(nodes.map(|node| node.host.clone()).collect::<BTreeSet<String>>());
         }
-        ensure!(lists.len() == 1 && lists.iter().all(|list| list.len() == pods.len()), "they list {lists:?}");
+        ensure!(
+            lists.len() == 1 && lists.iter().all(|list| list.len() == pods.len()),
+            "the nodes list {lists:?}"
+        );
         lists.pop_first().context("there is no Pod")
     })
     .await
@@ -41,9 +44,12 @@ pub(super) async fn ensure_announces(cluster: &Cluster, hosts: &BTreeSet<String>
 pub(super) async fn ensure_all_serve(cluster: &Cluster, hosts: &BTreeSet<String>) -> Result<()> {
     for host in hosts {
         let address = SocketAddr::new(host.parse()?, CLIENT_PORT);
-        eventually(&format!("{address} to lead to a node"), LIMIT, async || {
+        eventually(&format!("{address} to route to a node"), LIMIT, async || {
             let info = Server::at(cluster, address).await?.call(&["CLUSTER", "INFO"]).await?;
-            ensure!(info.text().is_some_and(|text| text.contains("cluster_state:ok")), "it says {info:?}");
+            ensure!(
+                info.text().is_some_and(|text| text.contains("cluster_state:ok")),
+                "CLUSTER INFO returned {info:?}"
+            );
             Ok(())
         })
         .await?;

@@ -74,7 +74,7 @@ const EXPECTED: [(&str, &str); 6] = [
 ];
 
 async fn run(context: &TestContext) -> Result<()> {
-    let sandbox = context.sandbox("it runs Prometheus next to the control plane")?;
+    let sandbox = context.sandbox("runs Prometheus next to the control plane")?;
     let namespace = context.namespace().await?;
     let starved = context.apply(&namespace, STARVED, json!({ "shards": 3 })).await?;
     let full = context.apply(&namespace, FULL, spec_with_maxmemory("32mb")).await?;
@@ -101,7 +101,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let expected = EXPECTED.map(|(alert, cluster)| (alert.to_owned(), cluster.to_owned()));
     ensure!(fired == BTreeSet::from(expected), "these alerts have fired: {fired:?}");
     context.say(format_args!(
-        "{} alerts fired and ended in {:.0} s, and no others",
+        "{} alerts fired and resolved in {:.0} s, and no others",
         fired.len(),
         began.elapsed().as_secs_f64()
     ));
@@ -112,12 +112,12 @@ async fn run(context: &TestContext) -> Result<()> {
 /// Waits until clusters from earlier scenarios are gone, because their metrics still show faults.
 async fn wait_for_earlier_cleanup(context: &TestContext) -> Result<()> {
     let terminating = ListParams::default().fields("status.phase=Terminating");
-    eventually("the end of earlier clusters", LIMIT, async || {
+    eventually("earlier clusters to be deleted", LIMIT, async || {
         for namespace in Api::<Namespace>::all(context.client.clone()).list(&terminating).await? {
             let name = namespace.name_any();
             let clusters = Api::<ValkeyCluster>::namespaced(context.client.clone(), &name);
             let left = clusters.list_metadata(&ListParams::default()).await?.items.len();
-            ensure!(left == 0, "{left} are left in the namespace {name:?}");
+            ensure!(left == 0, "{left} clusters remain in namespace {name:?}");
         }
         Ok(())
     })
@@ -135,10 +135,10 @@ fn spec_with_maxmemory(memory: &str) -> Value {
 /// pending, but it must clear on a healthy cluster.
 async fn wait_until_quiet(prometheus: &Prometheus, time: Duration) -> Result<()> {
     let began = Instant::now();
-    eventually("a time without alerts", ALERT_TIMEOUT, async || {
-        ensure!(began.elapsed() >= time, "the time is not over");
+    eventually("a period without alerts", ALERT_TIMEOUT, async || {
+        ensure!(began.elapsed() >= time, "the quiet period has not elapsed");
         let alerts = prometheus.active_during(time).await?;
-        ensure!(alerts.is_empty(), "these alerts fire or are pending: {alerts:?}");
+        ensure!(alerts.is_empty(), "these alerts are firing or pending: {alerts:?}");
         Ok(())
     })
     .await
@@ -151,7 +151,7 @@ async fn wait_for_alerts(prometheus: &Prometheus, cluster: &str, alerts: &[&str]
     eventually(&format!("the alerts {wanted:?}"), ALERT_TIMEOUT, async || {
         let mut firing = prometheus.firing().await?;
         firing.retain(|(_, of)| of == cluster);
-        ensure!(firing == wanted, "these alerts fire: {firing:?}");
+        ensure!(firing == wanted, "these alerts are firing: {firing:?}");
         Ok(())
     })
     .await
@@ -184,7 +184,8 @@ async fn check_unschedulable_pod(
 
 /// Fills every shard's memory, then raises `maxmemory`.
 async fn check_full_memory(context: &TestContext, prometheus: &Prometheus, cluster: &Cluster) -> Result<()> {
-    let error = write_keys(context, cluster, 120_000, 1000).await.err().context("120 MB fit into 96 MB")?;
+    let error =
+        write_keys(context, cluster, 120_000, 1000).await.err().context("120 MB should not fit in 96 MB")?;
     ensure!(format!("{error:#}").contains("OOM"), "{error:#}");
     read(cluster).await?;
     wait_for_alerts(prometheus, FULL, &["ValkeyMemoryFull"]).await?;
@@ -226,7 +227,7 @@ async fn delete(context: &TestContext, prometheus: &Prometheus, cluster: &Cluste
     clusters.delete(&cluster.name, &DeleteParams::default()).await?;
     let labels = format!(r#"valkey_namespace="{}",valkey_cluster="{}""#, cluster.namespace, cluster.name);
     let mark = format!("max(valkey_operator_cluster_deleted{{{labels}}})");
-    eventually("the mark of the deleted cluster", ALERT_TIMEOUT, async || prometheus.value(&mark, 1).await)
+    eventually("the cluster's deletion metric", ALERT_TIMEOUT, async || prometheus.value(&mark, 1).await)
         .await?;
     Ok(())
 }
@@ -248,20 +249,19 @@ async fn check_scaling_queries(
     cluster: &Cluster,
 ) -> Result<()> {
     let queries = scaling_queries(&cluster.namespace, &cluster.name)?;
-    let figures =
-        eventually("the queries of the autoscalers to agree with INFO", ALERT_TIMEOUT, async || {
-            let reported = measure_primary_load(cluster).await?;
-            let mut figures = Vec::new();
-            for query in &queries {
-                let (wanted, tolerance) = reported.get(query.metric.as_str()).context("an unknown metric")?;
-                let found = prometheus.value(&query.expression, RATE_SPEEDUP).await?;
-                let figure =
-                    format!("{} of {} is {found:.3}, and {wanted:.3} by INFO", query.metric, query.sender);
-                ensure!(found > 0.0 && (found - wanted).abs() <= wanted * tolerance, "{figure}");
-                figures.push(figure);
-            }
-            Ok(figures)
-        });
+    let figures = eventually("the autoscaler queries to match INFO", ALERT_TIMEOUT, async || {
+        let reported = measure_primary_load(cluster).await?;
+        let mut figures = Vec::new();
+        for query in &queries {
+            let (wanted, tolerance) = reported.get(query.metric.as_str()).context("an unknown metric")?;
+            let found = prometheus.value(&query.expression, RATE_SPEEDUP).await?;
+            let figure =
+                format!("{} of {} is {found:.3}; INFO gives {wanted:.3}", query.metric, query.sender);
+            ensure!(found > 0.0 && (found - wanted).abs() <= wanted * tolerance, "{figure}");
+            figures.push(figure);
+        }
+        Ok(figures)
+    });
     for figure in figures.await? {
         context.say(format_args!("{figure}"));
     }

@@ -64,12 +64,12 @@ async fn under_default_deny(context: &TestContext, sandbox: &Sandbox) -> Result<
     cluster.ready(cluster.applied, LIMIT).await?;
     friend.address().await?;
     impostor.address().await?;
-    check_ports(&friend, &cluster, [true, true, false]).await.context("without a default of the platform")?;
+    check_ports(&friend, &cluster, [true, true, false]).await.context("without default allowedClients")?;
 
     context.forget_clusters();
     set_operator_variable(context, &format!("{DEFAULT_CLIENTS}=[]")).await?;
     for outsider in [&friend, &impostor] {
-        check_ports(outsider, &cluster, [false; 3]).await.context("with the default that admits nobody")?;
+        check_ports(outsider, &cluster, [false; 3]).await.context("with a deny-all default")?;
     }
     let shop = json!([{ "namespaceSelector": {}, "podSelector": { "matchLabels": { "team": "shop" } } }]);
     patch(&cluster, json!({ "spec": { "networking": { "allowedClients": shop } } })).await?;
@@ -112,10 +112,10 @@ async fn check_egress_blocked(
     listening: &Outsider<'_>,
 ) -> Result<()> {
     let at = listening.address().await?;
-    ensure!(listening.reaches(at, CLIENT_PORT).await?, "the Pod outside does not listen");
+    ensure!(listening.reaches(at, CLIENT_PORT).await?, "the non-member Pod is not listening");
     for name in cluster.addresses().await?.keys() {
         let member = Outsider::new(context, &cluster.namespace, name);
-        ensure!(!member.reaches(at, CLIENT_PORT).await?, "{name} connects to a Pod of another namespace");
+        ensure!(!member.reaches(at, CLIENT_PORT).await?, "{name} reached a Pod in another namespace");
     }
     Ok(())
 }

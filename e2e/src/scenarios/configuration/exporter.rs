@@ -130,14 +130,14 @@ async fn check_node_metrics(context: &TestContext, cluster: &Cluster, down: Opti
             .filter_map(|line| label(line, "shard"))
             .collect();
         primaries.sort();
-        ensure!(primaries == ["0", "1"], "{operator}: primaries of the shards {primaries:?}");
+        ensure!(primaries == ["0", "1"], "{operator}: the shards with a primary are {primaries:?}");
     }
     Ok(())
 }
 
 /// Briefly suspends a replica and checks that the metrics report it as down.
 async fn check_suspended_replica(context: &TestContext, cluster: &Cluster) -> Result<()> {
-    let sandbox = match context.sandbox("it suspends a server") {
+    let sandbox = match context.sandbox("suspends a server") {
         Ok(sandbox) => sandbox,
         Err(why) => {
             context.skip_part("metrics of a server that does not respond", &why);
@@ -194,7 +194,7 @@ async fn check_unpullable_image(context: &TestContext, cluster: &Cluster) -> Res
     let before = cluster.pods().await?;
     cluster.change(spec(&exporter("registry.invalid/no/exporter:1"))).await?;
     let reported_after = cluster
-        .wait_for_status("the status to name the exporter's image", LIMIT, |cr| {
+        .wait_for_status("the status to report the exporter's image", LIMIT, |cr| {
             let conditions = cr.status.clone().unwrap_or_default().conditions;
             conditions
                 .iter()
@@ -203,12 +203,16 @@ async fn check_unpullable_image(context: &TestContext, cluster: &Cluster) -> Res
         .await?;
     let corrected = Instant::now();
     let pods = cluster.pods().await?;
-    ensure!(before.keys().all(|name| pods.contains_key(name)), "servers were given up: {:?}", pods.keys());
+    ensure!(
+        before.keys().all(|name| pods.contains_key(name)),
+        "running servers were removed: {:?}",
+        pods.keys()
+    );
     cluster.change(spec(&json!({ "enabled": false }))).await?;
     cluster.ready(corrected, LIMIT * 2).await?;
     load.stop_and_check(context, "exporter corrected", 1, GAP).await?;
     context.say(format_args!(
-        "an image that does not exist is named after {:.1} s; corrected, all are replaced after {:.1} s",
+        "missing image reported after {:.1} s; all Pods replaced {:.1} s after the correction",
         reported_after.as_secs_f64(),
         corrected.elapsed().as_secs_f64()
     ));

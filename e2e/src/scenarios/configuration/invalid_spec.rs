@@ -37,15 +37,15 @@ async fn run(context: &TestContext) -> Result<()> {
         let applied = context.apply(&namespace, "bad", spec.clone()).await;
         let Err(error) = applied else { bail!("{what} was accepted") };
         let text = format!("{error:#}");
-        ensure!(text.contains(expected), "{what} is refused without {expected:?}: {text}");
+        ensure!(text.contains(expected), "{what} was rejected without mentioning {expected:?}: {text}");
     }
     check_schedules(context, &namespace).await?;
     for (what, spec, words) in accepted_specs() {
         check_correction_heals(context, spec, &words).await.with_context(|| what)?;
     }
-    check_unusual_input(context, &namespace).await.context("a spec that cannot be read")?;
+    check_unusual_input(context, &namespace).await.context("an unparsable spec")?;
     context.say(format_args!(
-        "{} specs refused, {} named in the status and healed",
+        "{} specs rejected, {} reported in the status and corrected",
         refused.len(),
         accepted_specs().len()
     ));
@@ -70,7 +70,7 @@ async fn check_schedules(context: &TestContext, namespace: &str) -> Result<()> {
         let next = next_scheduled(schedule, Moment(0));
         ensure!(
             admission.is_ok() == next.is_ok(),
-            "{schedule:?}: admission says {admission:?}, and the operator {next:?}"
+            "{schedule:?}: admission returned {admission:?}, but the operator computed {next:?}"
         );
     }
     Ok(())
@@ -109,9 +109,9 @@ fn refused_specs() -> Vec<(&'static str, Value, &'static str)> {
             json!({ "shards": 3, "image": "valkey 9" }),
             "image must be one image reference",
         ),
-        ("a setting of two lines", config("maxmemory", "100mb\nport 1"), "spec.config.maxmemory"),
+        ("a multi-line setting", config("maxmemory", "100mb\nport 1"), "spec.config.maxmemory"),
         (
-            "an amount that is none",
+            "an invalid quantity",
             json!({ "shards": 3, "resources": { "limits": { "memory": "plenty", "cpu": 2 } } }),
             "values must be quantities",
         ),
@@ -157,22 +157,22 @@ async fn check_correction_heals(context: &TestContext, spec: Value, words: &[&st
     };
     let (known, took) = tokio::try_join!(
         time_to_pod_outcome(&cluster),
-        cluster.wait_for_status("the status to name the reason", LIMIT, is_reported)
+        cluster.wait_for_status("the status to report the reason", LIMIT, is_reported)
     )?;
     let (status, after) =
         (cluster.get().await?.status.unwrap_or_default(), took.saturating_sub(known).as_secs_f64());
     context.say(format_args!(
-        "named after {:.1} s, {after:.2} s after Kubernetes knew: {}: {}",
+        "reported after {:.1} s, {after:.2} s after Kubernetes detected it: {}: {}",
         took.as_secs_f64(),
         status.reason,
         status.message
     ));
-    ensure!(took < known + REPORT_TIMEOUT, "named {after:.1} s after Kubernetes knew");
+    ensure!(took < known + REPORT_TIMEOUT, "reported {after:.1} s after Kubernetes detected it");
     let corrected = Instant::now();
     cluster.change(json!({ "shards": 1 })).await?;
     let healed = cluster.ready(corrected, LIMIT).await?;
     cluster.wait_healthy(1, 0, LIMIT).await?;
-    context.say(format_args!("healed {:.1} s after the correction", healed.as_secs_f64()));
+    context.say(format_args!("recovered {:.1} s after the correction", healed.as_secs_f64()));
     Ok(())
 }
 
@@ -213,7 +213,10 @@ async fn check_unusual_input(context: &TestContext, namespace: &str) -> Result<(
     apply(HANDWRITTEN_MANIFEST, &[]).await?;
     for _ in 0..2 {
         let output = apply(HANDWRITTEN_MANIFEST, &[]).await?;
-        ensure!(output.contains("valkeycluster.valkey.io/people unchanged"), "applied again: {output}");
+        ensure!(
+            output.contains("valkeycluster.valkey.io/people unchanged"),
+            "reapplying made changes: {output}"
+        );
     }
     let cluster = Cluster::existing(context.kubernetes(), &context.client, namespace, "people");
     cluster.ready(cluster.applied, LIMIT).await?;
@@ -222,7 +225,7 @@ async fn check_unusual_input(context: &TestContext, namespace: &str) -> Result<(
     let began = Instant::now();
     apply(&HANDWRITTEN_MANIFEST.replace("tier: 1", "tier: yes"), &[]).await?;
     // Read the status with kubectl, because the operator's types cannot parse this spec.
-    let status = eventually("the status to name the field", REPORT_TIMEOUT, async || {
+    let status = eventually("the status to report the field", REPORT_TIMEOUT, async || {
         let args =
             ["get", "vkc", "people", "-n", namespace, "-o", "jsonpath={.status.reason}: {.status.message}"];
         let status = context.kubectl(&args).await?;
@@ -230,20 +233,20 @@ async fn check_unusual_input(context: &TestContext, namespace: &str) -> Result<(
         Ok(status)
     })
     .await?;
-    context.say(format_args!("named after {:.1} s: {status}", began.elapsed().as_secs_f64()));
+    context.say(format_args!("reported after {:.1} s: {status}", began.elapsed().as_secs_f64()));
     ensure!(cluster.uids().await? == before, "Pods were replaced");
 
     let began = Instant::now();
     context
         .kubectl(&["delete", "vkc", "people", "-n", namespace, "--cascade=foreground", "--timeout=60s"])
         .await?;
-    eventually("its Pods to be gone", DELETION_TIMEOUT, async || {
+    eventually("the cluster's Pods to be gone", DELETION_TIMEOUT, async || {
         let left = cluster.uids().await?;
         ensure!(left.is_empty(), "{} Pods are left", left.len());
         Ok(())
     })
     .await?;
-    ensure!(began.elapsed() < DELETION_TIMEOUT, "gone after {:?}", began.elapsed());
+    ensure!(began.elapsed() < DELETION_TIMEOUT, "the deletion took {:?}", began.elapsed());
     context.say(format_args!("deleted within {:.1} s", began.elapsed().as_secs_f64()));
     Ok(std::fs::remove_file(file)?)
 }
@@ -252,9 +255,9 @@ async fn check_unusual_input(context: &TestContext, namespace: &str) -> Result<(
 /// case, the server itself reports the error.
 async fn time_to_pod_outcome(cluster: &Cluster) -> Result<Duration> {
     let began = Instant::now();
-    eventually("Kubernetes to know of the Pod's fate", LIMIT, async || {
+    eventually("a Pod to run or fail to start", LIMIT, async || {
         let pods = cluster.pods().await?;
-        ensure!(pods.values().any(has_outcome), "{} Pods, and nothing is known of them", pods.len());
+        ensure!(pods.values().any(has_outcome), "all {} Pods are still starting", pods.len());
         Ok(began.elapsed())
     })
     .await

@@ -49,7 +49,7 @@ async fn run(context: &TestContext) -> Result<()> {
     for (key, value) in desired {
         eventually(&format!("{key} {value} on every node"), context.bound(APPLY_TIMEOUT), async || {
             for (pod, shown) in setting_on_every_node(&cluster, key).await? {
-                ensure!(shown == value, "{pod} shows {shown:?}");
+                ensure!(shown == value, "the value on {pod} is {shown:?}");
             }
             Ok(())
         })
@@ -57,24 +57,28 @@ async fn run(context: &TestContext) -> Result<()> {
     }
     let took = began.elapsed();
     cluster.ready(began, LIMIT).await?;
-    context.say(format_args!("two settings on six nodes after {:.2} s", took.as_secs_f64()));
+    context.say(format_args!("two settings applied to six nodes after {:.2} s", took.as_secs_f64()));
     let began = Instant::now();
     cluster.change(json!({ "shards": 3, "replicas": 1, "config": {} })).await?;
     for (key, _) in desired {
         let first = before.get(key).cloned().unwrap_or_default();
-        eventually(&format!("{key} as it was on every node"), context.bound(APPLY_TIMEOUT), async || {
-            ensure!(
-                setting_on_every_node(&cluster, key).await? == first,
-                "still shown: {:?}",
-                setting_on_every_node(&cluster, key).await?
-            );
-            Ok(())
-        })
+        eventually(
+            &format!("{key} to be reverted on every node"),
+            context.bound(APPLY_TIMEOUT),
+            async || {
+                ensure!(
+                    setting_on_every_node(&cluster, key).await? == first,
+                    "the values are still {:?}",
+                    setting_on_every_node(&cluster, key).await?
+                );
+                Ok(())
+            },
+        )
         .await?;
     }
     let took = began.elapsed();
     cluster.ready(began, LIMIT).await?;
-    context.say(format_args!("both taken back after {:.2} s", took.as_secs_f64()));
+    context.say(format_args!("both settings reverted after {:.2} s", took.as_secs_f64()));
     check_refused_settings(context, &cluster).await.context("settings that servers refuse")?;
     let began = Instant::now();
     let config = json!({ "notify-keyspace-events": "xE", "io-threads": "2", "databases": "4" });
@@ -89,7 +93,7 @@ async fn run(context: &TestContext) -> Result<()> {
     }
     cluster.ready(began, LIMIT).await?;
     ensure!(cluster.uids().await? == uids, "Pods were replaced");
-    check_limit_range(context).await.context("a memory limit that only the Pods have")
+    check_limit_range(context).await.context("a memory limit from a LimitRange")
 }
 
 /// Checks that all rejected settings are reported within seconds, with the servers' error messages, and
@@ -132,7 +136,8 @@ async fn overfill(context: &TestContext, namespace: &str) -> Result<()> {
     let share = ((64_u64 << 20) * 65 / 100).to_string();
     let maxmemory = setting_on_every_node(&cluster, "maxmemory").await?;
     ensure!(maxmemory.values().all(|v| *v == share), "maxmemory is {maxmemory:?} and not {share}");
-    let error = write_keys(context, &cluster, 8_000, 10_000).await.err().context("80 MB fit into 64 MiB")?;
+    let error =
+        write_keys(context, &cluster, 8_000, 10_000).await.err().context("80 MB should not fit in 64 MiB")?;
     ensure!(format!("{error:#}").contains("OOM command not allowed"), "{error:#}");
     // A settled cluster is only observed every 30 s, so change the spec to trigger an observation now.
     cluster
@@ -143,7 +148,7 @@ async fn overfill(context: &TestContext, namespace: &str) -> Result<()> {
         cr.status.as_ref().is_some_and(named)
     };
     cluster.wait_for_status("the status to say that memory is full", LIMIT, full).await?;
-    context.say(format_args!("64 MiB of a LimitRange: maxmemory {share}, writes refused and reported"));
+    context.say(format_args!("64 MiB LimitRange: maxmemory {share}, writes refused and reported"));
     Ok(())
 }
 

@@ -42,7 +42,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let cluster = context.cluster(json!({ "shards": 1, "replicas": 1 })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     cluster.wait_healthy(1, 1, LIMIT).await?;
-    wait_for_policies(context, &cluster).await.context("everybody is a client")?;
+    wait_for_policies(context, &cluster).await.context("with all clients allowed")?;
     // Without enforcement every connection works, which shows that the checks can tell the two
     // cases apart.
     let open = !is_enforced(context, &friend, &stranger).await?;
@@ -53,15 +53,15 @@ async fn run(context: &TestContext) -> Result<()> {
     let networking = json!({ "allowedClients": allowed, "egress": { "enabled": true, "transfers": bucket } });
     let closed = json!({ "shards": 1, "replicas": 1, "networking": networking });
     cluster.change(closed).await?;
-    wait_for_policies(context, &cluster).await.context("some are clients")?;
+    wait_for_policies(context, &cluster).await.context("with allowedClients")?;
     wait_for_reachability(&stranger, &cluster, CLIENT_PORT, open).await?;
     wait_for_reachability(&friend, &cluster, CLIENT_PORT, true).await?;
     wait_for_reachability(&friend, &cluster, BUS_PORT, open).await?;
     cluster.wait_healthy(1, 1, LIMIT).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     cluster.change(json!({ "shards": 1, "replicas": 1 })).await?;
-    wait_for_policies(context, &cluster).await.context("without rules again")?;
-    let what = if open { "as it should be; this network enforces none" } else { "what the network does" };
+    wait_for_policies(context, &cluster).await.context("after removing allowedClients")?;
+    let what = if open { "correct, but this network does not enforce it" } else { "correct and enforced" };
     context.say(format_args!("the policy is {what}"));
     Ok(())
 }
@@ -69,7 +69,7 @@ async fn run(context: &TestContext) -> Result<()> {
 /// Waits until the member and transfer policies match the current spec.
 async fn wait_for_policies(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let policies: Api<NetworkPolicy> = Api::namespaced(context.client.clone(), &cluster.namespace);
-    eventually("the policies to be those of the spec", LIMIT, async || {
+    eventually("the policies to match the spec", LIMIT, async || {
         let desired = api::desired(&cluster.get().await?).map_err(anyhow::Error::msg)?;
         for (name, expected) in [
             (labels::common_name(&cluster.name), Some(resources::build_network_policy(&desired))),
@@ -99,15 +99,15 @@ async fn deny_ingress(context: &TestContext, namespace: &str, pod: &str) -> Resu
 async fn is_enforced(context: &TestContext, closed: &Outsider<'_>, from: &Outsider<'_>) -> Result<bool> {
     let at = closed.address().await?;
     from.address().await?;
-    eventually("the closed Pod to serve itself", LIMIT, async || {
-        ensure!(closed.reaches(at, CLIENT_PORT).await?, "it does not listen");
+    eventually("the isolated Pod to accept local connections", LIMIT, async || {
+        ensure!(closed.reaches(at, CLIENT_PORT).await?, "the Pod is not listening");
         Ok(())
     })
     .await?;
     if context.kubernetes().sandbox().is_some() {
         ensure!(
             from.reaches(at, CLIENT_PORT).await?,
-            "the sandbox enforces policies: let the scenario rest on it"
+            "the sandbox now enforces policies; update this scenario to rely on that"
         );
         return Ok(false);
     }

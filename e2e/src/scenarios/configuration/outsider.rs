@@ -27,10 +27,10 @@ pub(super) async fn wait_for_reachability(
     port: u16,
     expected: bool,
 ) -> Result<()> {
-    eventually("the network to do what the policy says", POLICY_TIMEOUT, async || {
+    eventually("the network policy to take effect", POLICY_TIMEOUT, async || {
         for (name, at) in cluster.addresses().await? {
             let reached = from.reaches(at.ip(), port).await?;
-            ensure!(reached == expected, "port {port} of {name}: reached by {}: {reached}", from.name);
+            ensure!(reached == expected, "{name}:{port} reachable from {}: {reached}", from.name);
         }
         Ok(())
     })
@@ -51,7 +51,10 @@ impl<'a> Outsider<'a> {
     }
 
     pub(super) async fn create(&self, mut labels: Value) -> Result<()> {
-        labels.as_object_mut().context("labels are an object")?.insert("name".to_owned(), json!(self.name));
+        labels
+            .as_object_mut()
+            .context("the labels should be an object")?
+            .insert("name".to_owned(), json!(self.name));
         let security = json!({ "allowPrivilegeEscalation": false, "capabilities": { "drop": ["ALL"] } });
         let container = json!({ "name": "server", "image": IMAGE, "securityContext": security,
             "command": ["valkey-server", "--protected-mode", "no", "--save", "", "--dir", "/tmp"] });
@@ -64,10 +67,10 @@ impl<'a> Outsider<'a> {
 
     /// Waits for the Pod to run, and returns its IP address.
     pub(super) async fn address(&self) -> Result<IpAddr> {
-        eventually("a Pod that is no member to run", LIMIT, async || {
+        eventually("the non-member Pod to run", LIMIT, async || {
             let status = self.pods.get(self.name).await?.status.unwrap_or_default();
             ensure!(status.phase.as_deref() == Some("Running"), "{} is {:?}", self.name, status.phase);
-            Ok(status.pod_ip.context("it has no address")?.parse()?)
+            Ok(status.pod_ip.context("the Pod has no IP")?.parse()?)
         })
         .await
     }

@@ -27,7 +27,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "new passwords of the system users under load: no broken link, no failed command, no replaced pod",
+    about: "rotating system passwords under load breaks no replication link, fails no command and replaces no Pod",
     run: |context| run(context).boxed_local(),
 };
 
@@ -46,20 +46,20 @@ async fn run(context: &TestContext) -> Result<()> {
     let rounds = context.times(2, 5);
     for round in 0..rounds {
         load.mark("rotation");
-        let before = seen.last().cloned().context("a password")?;
+        let before = seen.last().cloned().context("no password was recorded")?;
         let text = format!("round {round}");
         let after =
             check_rotation(context, &cluster, &before, request_rotation(context, &cluster, &text)).await?;
         check_old_passwords_refused(&cluster, &before).await?;
         seen.push(after);
     }
-    let before = seen.last().cloned().context("a password")?;
+    let before = seen.last().cloned().context("no password was recorded")?;
     let after =
         check_rotation(context, &cluster, &before, delete_key(context, &cluster, OPERATOR_USER)).await?;
     ensure!(after.replication == before.replication, "the deletion of one key changed another password");
     seen.push(after);
     failures.none_since(context, "new passwords", None).await?;
-    ensure!(self::sync_counts(&cluster).await? == links, "a link was opened again: {links:?}");
+    ensure!(self::sync_counts(&cluster).await? == links, "a replica reconnected: {links:?}");
     check_reconnection(&cluster).await?;
     ensure!(cluster.uids().await? == uids, "Pods were replaced");
     cluster.ready(cluster.applied, LIMIT).await?;
@@ -116,7 +116,7 @@ async fn wait_for_new_password(
     cluster: &Cluster,
     before: &Credentials,
 ) -> Result<Credentials> {
-    eventually("other passwords on every node", context.bound(ROTATION_TIMEOUT), async || {
+    eventually("the new passwords on every node", context.bound(ROTATION_TIMEOUT), async || {
         let now = credentials(cluster).await?;
         ensure!(
             now.missing.is_empty() && now.operator != before.operator,
@@ -126,7 +126,7 @@ async fn wait_for_new_password(
         for (pod, addr) in cluster.addresses().await? {
             let access = cluster.access_as(OPERATOR_USER, &now.operator);
             let opened = Connection::open(&access, addr, REPLY).await;
-            ensure!(opened.is_ok(), "{pod} does not take the new password: {:?}", opened.err());
+            ensure!(opened.is_ok(), "{pod} rejects the new password: {:?}", opened.err());
         }
         Ok(now)
     })
@@ -147,7 +147,7 @@ async fn check_old_passwords_refused(cluster: &Cluster, old: &Credentials) -> Re
             let fault = opened.err();
             ensure!(
                 matches!(fault, Some(Fault::Denied(_))),
-                "{pod} does not refuse an old password of {user}: {fault:?}"
+                "{pod} should reject {user}'s old password: {fault:?}"
             );
         }
     }
@@ -183,6 +183,6 @@ async fn check_reconnection(cluster: &Cluster) -> Result<()> {
         ensure!(matches!(killed, Reply::Integer(_)), "CLIENT KILL answers {killed:?}");
     }
     cluster.wait_healthy(3, 1, LIMIT).await?;
-    ensure!(full(&sync_counts(cluster).await?) == before, "a link came back by a full sync");
+    ensure!(full(&sync_counts(cluster).await?) == before, "a replica needed a full sync");
     Ok(())
 }

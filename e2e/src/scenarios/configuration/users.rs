@@ -24,7 +24,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "spec.users live on every node, passwords changed by two steps, mistakes keep the old users, no anonymous access",
+    about: "user and password changes reach every node, invalid users are reported, and anonymous access can be disabled",
     run: |context| run(context).boxed_local(),
 };
 
@@ -73,7 +73,7 @@ async fn under_load(context: &TestContext) -> Result<()> {
     times.push(("second password", wait_for_password(context, &cluster, TWO, true).await?));
     wait_for_password(context, &cluster, ONE, true).await?;
     cluster.change(spec(&app(&["@read"], &["second"]))).await?;
-    times.push(("first one gone", wait_for_password(context, &cluster, ONE, false).await?));
+    times.push(("first password removed", wait_for_password(context, &cluster, ONE, false).await?));
     write_passwords(context, &cluster, &[("second", THREE_WITH_NEWLINE)]).await?;
     times.push(("Secret changed", wait_for_password(context, &cluster, THREE, true).await?));
     wait_for_password(context, &cluster, THREE_WITH_NEWLINE, true).await?;
@@ -82,14 +82,14 @@ async fn under_load(context: &TestContext) -> Result<()> {
         let named = |text: &str| text.contains("key second of Secret logins ends with a newline");
         conditions.into_iter().any(|c| c.type_ == "UsersReady" && c.status == "True" && named(&c.message))
     };
-    cluster.wait_for_status("the status to name the newline", context.bound(APPLY_TIMEOUT), named).await?;
+    cluster.wait_for_status("the status to report the newline", context.bound(APPLY_TIMEOUT), named).await?;
 
     failures.none_since(context, "users and their passwords", None).await?;
     check_databases(&cluster, spec(&app(&["@read"], &["second"]))).await?;
     check_invalid_users(context, &cluster).await?;
     let corrected = Instant::now();
     cluster.change(spec(&json!([]))).await?;
-    times.push(("user gone", wait_for_password(context, &cluster, THREE, false).await?));
+    times.push(("user removed", wait_for_password(context, &cluster, THREE, false).await?));
     cluster.ready(corrected, LIMIT).await?;
     load.stop_and_check(context, "users under load", 1, GAP).await?;
     let texts: Vec<String> =
@@ -130,7 +130,7 @@ async fn check_databases(cluster: &Cluster, before: Value) -> Result<()> {
 async fn check_invalid_users(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let wait_for_error = async |word: &str| {
         cluster
-            .wait_for_status("the status to name the user", context.bound(APPLY_TIMEOUT), |cr| {
+            .wait_for_status("the status to report the user", context.bound(APPLY_TIMEOUT), |cr| {
                 let status = cr.status.clone().unwrap_or_default();
                 let condition = status.conditions.iter().find(|c| c.type_ == "UsersReady");
                 condition.is_some_and(|c| c.reason == "UsersACLError" && c.message.contains(word))
@@ -142,7 +142,7 @@ async fn check_invalid_users(context: &TestContext, cluster: &Cluster) -> Result
     cluster
         .ready(Instant::now(), context.bound(APPLY_TIMEOUT))
         .await
-        .context("a wrong user is no matter of the others")?;
+        .context("an invalid user should not affect readiness")?;
     wait_for_password(context, cluster, THREE, true).await?;
     check_key_access(cluster, THREE, "app:x", true).await?;
     cluster.change(spec(&app(&["@read"], &["second", "third"]))).await?;
@@ -170,7 +170,7 @@ async fn no_anonymous_access(context: &TestContext) -> Result<()> {
     let cluster = context.cluster(with(1)).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     for (pod, refused) in call_every_node(&cluster, &cluster.open_access(), &["PING"]).await? {
-        ensure!(refused.contains("NOAUTH"), "{pod} answers without a name: {refused}");
+        ensure!(refused.contains("NOAUTH"), "{pod} should require a login: {refused}");
     }
     check_databases(&cluster, with(1)).await?;
     fill(&cluster).await?;
@@ -184,7 +184,7 @@ async fn no_anonymous_access(context: &TestContext) -> Result<()> {
     cluster.ready(began, LIMIT).await?;
     let keys: i64 = count(&cluster).await?;
     ensure!(keys == 2 * KEYS, "{keys} keys instead of {} are left", 2 * KEYS);
-    context.say(format_args!("without default: scaled key by key, a primary deleted, {KEYS} keys kept"));
+    context.say(format_args!("default user disabled: {KEYS} keys survived scaling and a deleted primary"));
     Ok(())
 }
 
@@ -217,7 +217,7 @@ async fn wait_for_password(
 ) -> Result<Duration> {
     let began = Instant::now();
     let access = cluster.access_as("app", password);
-    eventually("every node to know the user", context.bound(APPLY_TIMEOUT), async || {
+    eventually("every node to apply the password change", context.bound(APPLY_TIMEOUT), async || {
         for (pod, addr) in cluster.addresses().await? {
             let opened = Connection::open(&access, addr, REPLY).await;
             let is_accepted = match opened {

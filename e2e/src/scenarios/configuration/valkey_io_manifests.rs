@@ -80,7 +80,7 @@ async fn run(context: &TestContext) -> Result<()> {
     };
     cluster.wait_for_status("all nodes to have the users", LIMIT, has_users).await?;
     let accounts = cluster.pods().await?.into_values().map(|pod| pod.spec?.service_account_name);
-    ensure!(accounts.flatten().all(|name| name == "valkey-sa"), "a Pod has another ServiceAccount");
+    ensure!(accounts.flatten().all(|name| name == "valkey-sa"), "a Pod has the wrong ServiceAccount");
     context.say(format_args!("Ready after {:.1} s; {samples} samples applied twice", ready.as_secs_f64()));
     Ok(std::fs::remove_file(&manifests.file)?)
 }
@@ -109,7 +109,7 @@ impl Manifests<'_> {
         for validation in ["strict", "warn", "ignore"] {
             let output = self.apply(manifest, validation).await?;
             let changed = output.lines().find(|line| !line.ends_with(" unchanged"));
-            ensure!(changed.is_none(), "applied again with --validate={validation}: {output}");
+            ensure!(changed.is_none(), "reapplying with --validate={validation} made changes: {output}");
         }
         self.kubectl("diff", manifest, &[]).await.context("kubectl diff")?;
         Ok(())
@@ -121,9 +121,14 @@ impl Manifests<'_> {
             "apiVersion: valkey.io/v1alpha1\nkind: ValkeyCluster\nmetadata: {{name: refused}}\nspec:\n  shards: 1\n  {field}\n"
         );
         for validation in ["strict", "ignore"] {
-            let Err(error) = self.apply(&manifest, validation).await else { bail!("accepted: {field}") };
+            let Err(error) = self.apply(&manifest, validation).await else {
+                bail!("{field} should be rejected")
+            };
             let error = format!("{error:#}");
-            ensure!(error.contains(expected), "{field} is refused without {expected:?}: {error}");
+            ensure!(
+                error.contains(expected),
+                "{field} was rejected without mentioning {expected:?}: {error}"
+            );
         }
         Ok(())
     }

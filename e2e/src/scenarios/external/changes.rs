@@ -30,7 +30,7 @@ impl Change {
 
     pub(super) fn name(self) -> &'static str {
         match self {
-            Self::HandOver => "hand-over",
+            Self::HandOver => "planned failover",
             Self::Drain => "drain",
             Self::Upgrade => "upgrade",
             Self::ScaleOut => "scale-out",
@@ -58,13 +58,13 @@ async fn drain(exposed: &ExposedCluster<'_>) -> Result<()> {
     let (workers, primaries) = (cluster.workers().await?, cluster.primaries().await?);
     let with_primary = primaries.iter().filter_map(|pod| workers.get(pod));
     let worker =
-        with_primary.max_by_key(|worker| with_gateway.contains(*worker)).context("no primary runs")?;
+        with_primary.max_by_key(|worker| with_gateway.contains(*worker)).context("no primary is running")?;
     let cordon = cordon_worker(context, worker).await?;
     context.kubectl(&["drain", worker, "--ignore-daemonsets", "--timeout=230s"]).await?;
     exposed.settled().await?;
     ensure!(cluster.workers().await?.values().all(|other| other != worker), "members are left on {worker}");
     if with_gateway.contains(worker) {
-        context.say(format_args!("{worker} had a primary and a Pod of the gateway"));
+        context.say(format_args!("{worker} hosted a primary and a gateway Pod"));
     }
     cordon.repair()
 }

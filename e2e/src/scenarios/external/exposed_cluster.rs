@@ -48,7 +48,7 @@ impl<'a> ExposedCluster<'a> {
     pub(super) async fn prepare(context: &'a TestContext) -> Result<Self> {
         let sandbox = context.sandbox("runs a client in a network without a route to Pods")?;
         if sandbox.shape().ip_family == IpFamily::Ipv6 {
-            bail!(Skipped("needs IPv4, which is all that the network outside has".to_owned()));
+            bail!(Skipped("needs IPv4, because the external network has no IPv6".to_owned()));
         }
         let (network, zone) = (sandbox.outside()?, Zone::default());
         let namespace = context.namespace().await?;
@@ -133,11 +133,15 @@ impl<'a> ExposedCluster<'a> {
     pub(super) async fn ensure_reachable(&self) -> Result<()> {
         let (pods, first) = (self.cluster.addresses().await?, self.seed_endpoint().await?);
         // `CLUSTER SLOTS` omits a replica until gossip reports a nonzero replication offset for it.
-        let listed = eventually("the first contact to list every member", REPLY_TIMEOUT, async || {
+        let listed = eventually("the seed endpoint to list every member", REPLY_TIMEOUT, async || {
             let mut node = self.client.open(&first, self.cluster.login.clone(), ATTEMPT_TIMEOUT).await?;
             let slots = node.call(&["CLUSTER", "SLOTS"], REPLY_TIMEOUT).await?;
             let listed = endpoints_in(&SlotMap::read(&slots, "").map_err(anyhow::Error::msg)?);
-            ensure!(listed.len() == pods.len(), "{first} lists {listed:?}, and there are {:?}", pods.keys());
+            ensure!(
+                listed.len() == pods.len(),
+                "{first} lists {listed:?}, but the Pods are {:?}",
+                pods.keys()
+            );
             Ok(listed)
         })
         .await?;
@@ -157,12 +161,12 @@ impl<'a> ExposedCluster<'a> {
         let expected = Server::at(&self.cluster, pod).await?.call(&["CLUSTER", "MYID"]).await?;
         let mut node = self.client.open(endpoint, self.cluster.login.clone(), REPLY_TIMEOUT).await?;
         let found = node.call(&["CLUSTER", "MYID"], REPLY_TIMEOUT).await?;
-        ensure!(found == expected, "{endpoint} leads to the node {found:?} instead of {expected:?}");
+        ensure!(found == expected, "{endpoint} routes to node {found:?} instead of {expected:?}");
         let mut anonymous = self.client.open(endpoint, Credentials::default(), REPLY_TIMEOUT).await?;
         let reply = anonymous.call(&["PING"], REPLY_TIMEOUT).await?;
         ensure!(
             reply.error().is_some_and(|e| e.starts_with("NOAUTH")),
-            "{endpoint} needs no login: {reply:?}"
+            "{endpoint} should require a login: {reply:?}"
         );
         Ok(())
     }
@@ -177,7 +181,7 @@ pub(super) async fn ensure_internal_only(cluster: &Cluster) -> Result<()> {
         let listed = endpoints_in(&SlotMap::read(&slots, "").map_err(anyhow::Error::msg)?);
         let is_inside =
             |endpoint: &Endpoint| !endpoint.host.ends_with(DOMAIN) && endpoint.port == address.port();
-        ensure!(!listed.is_empty() && listed.iter().all(is_inside), "{pod} refers clients to {listed:?}");
+        ensure!(!listed.is_empty() && listed.iter().all(is_inside), "{pod} redirects clients to {listed:?}");
     }
     Ok(())
 }

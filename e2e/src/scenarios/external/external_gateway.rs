@@ -45,15 +45,15 @@ async fn run(context: &TestContext) -> Result<()> {
     let load = ExternalLoad::start(&exposed).await?;
     ensure_gateway_rejects_unknown_hosts(&exposed).await?;
     load.run_changes(&Change::ALL, &mut exposed).await?;
-    load.during("another port", move_to_port_443(&mut exposed)).await?;
-    load.during("Services of Pods", add_per_node_services(&mut exposed)).await?;
+    load.during("port change", move_to_port_443(&mut exposed)).await?;
+    load.during("per-node Services", add_per_node_services(&mut exposed)).await?;
     load.verify(&exposed).await?;
 
     let load = InternalLoad::start(&exposed).await?;
     exposed.change(json!({ "networking": { "external": null, "perNodeServices": null } })).await?;
     ensure_internal_only(&exposed.cluster).await?;
     exposed.ensure_no_service_is_exposed().await?;
-    load.verify(&exposed, "switched off").await
+    load.verify(&exposed, "external access disabled").await
 }
 
 /// Checks that exposing a cluster without authentication is rejected: by the API server without TLS,
@@ -64,22 +64,22 @@ async fn ensure_authentication_required(context: &TestContext, namespace: &str) 
     networking.insert("discovery".to_owned(), json!({ "preferredEndpointType": "Hostname" }));
     networking.insert("external".to_owned(), json!({ "mode": "NodePort", "domain": DOMAIN }));
     let Err(refusal) = open.change(json!({ "shards": 1, "networking": networking })).await else {
-        bail!("an open cluster without TLS is accepted");
+        bail!("a cluster without authentication or TLS was accepted");
     };
     ensure!(
         format!("{refusal:#}").contains("exposed without authentication"),
-        "it is refused with {refusal:#}"
+        "unexpected rejection message: {refusal:#}"
     );
 
     open.enable_tls().await?;
-    let pki = open.pki.clone().context("it has no certificate")?;
+    let pki = open.pki.clone().context("the cluster has no certificate")?;
     pki.issue_also_for(&context.client, &format!("*.{DOMAIN}")).await?;
     networking.extend(pki.networking().as_object().cloned().unwrap_or_default());
     open.change(json!({ "shards": 1, "replicas": 0, "networking": networking })).await?;
     open.ready(open.applied, LIMIT).await?;
     ensure_refused(&open, "ExternalRefused", "exposed without authentication").await?;
     let types = context.kubectl(&["get", "services", "-n", namespace, "-ojsonpath={..spec.type}"]).await?;
-    ensure!(!types.contains("NodePort"), "the open cluster has a Service of the type NodePort");
+    ensure!(!types.contains("NodePort"), "the unauthenticated cluster has a NodePort Service");
     open.api().delete(&open.name, &DeleteParams::default()).await?;
     Ok(())
 }
@@ -108,7 +108,7 @@ async fn switch_on(exposed: &mut ExposedCluster<'_>) -> Result<()> {
     exposed.ensure_reachable().await?;
     exposed.settled().await?;
     exposed.ensure_no_service_is_exposed().await?;
-    load.verify(exposed, "switched on").await
+    load.verify(exposed, "external access enabled").await
 }
 
 /// Checks that unknown hostnames are rejected. The wildcard certificate covers them, so the rejection
@@ -117,7 +117,7 @@ async fn ensure_gateway_rejects_unknown_hosts(exposed: &ExposedCluster<'_>) -> R
     for label in ["other", "valkey-open-0-0", "valkey-edge-9-9"] {
         let endpoint = Endpoint { host: format!("{label}.{DOMAIN}"), port: CLIENT_PORT };
         let opened = exposed.client.open(&endpoint, exposed.cluster.login.clone(), TIMEOUT).await;
-        ensure!(opened.is_err(), "the gateway passes {endpoint} to a node");
+        ensure!(opened.is_err(), "the gateway should reject {endpoint}");
     }
     Ok(())
 }
@@ -148,12 +148,12 @@ async fn add_per_node_services(exposed: &mut ExposedCluster<'_>) -> Result<()> {
         let service =
             SocketAddr::new(ip.with_context(|| format!("{pod} has no Service"))?.parse()?, CLIENT_PORT);
         exposed.client.ensure_no_route(service).await?;
-        let opened = eventually("the Service of a Pod to answer", LIMIT, async || {
+        let opened = eventually("the per-node Service to respond", LIMIT, async || {
             Ok(Connection::open(&access, service, TIMEOUT).await?)
         });
         let found = opened.await?.call(&["CLUSTER", "MYID"], REPLY).await?;
         let expected = Server::at(cluster, address).await?.call(&["CLUSTER", "MYID"]).await?;
-        ensure!(found == expected, "the Service of {pod} leads to another Pod");
+        ensure!(found == expected, "{pod}'s Service routes to another Pod");
     }
     Ok(())
 }

@@ -18,7 +18,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "load balancers get their addresses late, and names and slots wait for them; a client outside loses nothing",
+    about: "hostnames and slot migration wait for slow load balancers; an external client loses no writes",
     run: |context| run(context).boxed_local(),
 };
 
@@ -52,7 +52,7 @@ async fn run(context: &TestContext) -> Result<()> {
     exposed.change(json!({ "networking": { "external": null } })).await?;
     ensure_internal_only(&exposed.cluster).await?;
     exposed.ensure_no_service_is_exposed().await?;
-    load.verify(&exposed, "switched off").await
+    load.verify(&exposed, "external access disabled").await
 }
 
 /// Enables external access with enough quota for only half of the Services, then raises the quota.
@@ -75,7 +75,7 @@ async fn switch_on(exposed: &mut ExposedCluster<'_>, balancers: &Balancers) -> R
             "{name}: {scheme:?}, {ranges:?}"
         );
     }
-    load.verify(exposed, "switched on").await
+    load.verify(exposed, "external access enabled").await
 }
 
 /// Adds a shard, which gets slots only when its Services have addresses.
@@ -84,7 +84,7 @@ async fn scale_out(exposed: &mut ExposedCluster<'_>, balancers: &Balancers) -> R
     wait_for_addresses(exposed, SERVICES, SERVICES + 3).await?;
     eventually("the new members to run", LIMIT, async || {
         let nodes = exposed.cluster.check().await?.answered().count();
-        ensure!(nodes == 8, "{nodes} nodes answer");
+        ensure!(nodes == 8, "{nodes} nodes responded");
         Ok(())
     })
     .await?;
@@ -112,7 +112,7 @@ async fn wait_for_addresses(exposed: &ExposedCluster<'_>, addresses: usize, serv
             service.spec.iter().any(|spec| spec.type_.as_deref() == Some("LoadBalancer"))
         });
         let served = all.values().filter_map(address_of).count();
-        ensure!((served, all.len()) == (addresses, services), "{served} of {:?} have one", all.keys());
+        ensure!((served, all.len()) == (addresses, services), "{served} of {:?} have an address", all.keys());
         Ok(())
     })
     .await

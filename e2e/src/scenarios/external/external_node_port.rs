@@ -67,10 +67,10 @@ async fn with_tls(context: &TestContext) -> Result<()> {
     let on = json!({ "discovery": { "preferredEndpointType": "Hostname" },
         "external": { "mode": "NodePort", "domain": DOMAIN } });
     exposed.change(json!({ "networking": on })).await?;
-    load.verify(&exposed, "switched on").await?;
+    load.verify(&exposed, "external access enabled").await?;
 
     let before = node_ports(&exposed).await?;
-    ensure!(before.len() == 10, "3 shards need 9 Services and one for the first contact: {before:?}");
+    ensure!(before.len() == 10, "expected 9 node Services and a seed Service: {before:?}");
     let load = ExternalLoad::start(&exposed).await?;
     load.run_changes(&Change::ALL, &mut exposed).await?;
     load.during("backup", back_up_to_volume(&mut exposed)).await?;
@@ -78,7 +78,7 @@ async fn with_tls(context: &TestContext) -> Result<()> {
     delete_service_of_primary(&exposed).await?;
     let after = node_ports(&exposed).await?;
     let are_kept = before.iter().all(|(name, port)| after.get(name) == Some(port));
-    ensure!(are_kept && after.len() == 13, "the node ports were {before:?}, and are {after:?}");
+    ensure!(are_kept && after.len() == 13, "the node ports went from {before:?} to {after:?}");
     let probed = plugin.run(&["probe", NAME, "--user", "app", "--for", "1s"])?;
     ensure!(probed.contains("  0 lost  "), "{probed}");
 
@@ -86,7 +86,7 @@ async fn with_tls(context: &TestContext) -> Result<()> {
     exposed.change(off).await?;
     ensure_internal_only(&exposed.cluster).await?;
     exposed.ensure_no_service_is_exposed().await?;
-    load.verify(&exposed, "switched off").await
+    load.verify(&exposed, "external access disabled").await
 }
 
 /// Returns the node port of each Service.
@@ -112,8 +112,8 @@ async fn delete_service_of_primary(exposed: &ExposedCluster<'_>) -> Result<()> {
     let primary = cluster.address(&cluster.primary_of(0).await?).await?;
     let service = cluster.routes().await?.service_of(primary.ip()).context("the primary has no Service")?;
     exposed.context.kubectl(&["delete", "service", "-n", &cluster.namespace, &service]).await?;
-    eventually("the Service to be back", LIMIT, async || {
-        exposed.services().await?.get(&service).context("it is missing")?;
+    eventually("the Service to be recreated", LIMIT, async || {
+        exposed.services().await?.get(&service).context("the Service is missing")?;
         exposed.ensure_reachable().await
     })
     .await

@@ -20,7 +20,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "an exposed cluster leaves a foreign Service alone, changes its mode, and stays closed until its Services are gone",
+    about: "an exposed cluster handles a Service name conflict and mode changes, and requires a login while exposed",
     run: |context| run(context).boxed_local(),
 };
 
@@ -44,7 +44,7 @@ async fn create_with_service_conflict(exposed: &mut ExposedCluster<'_>) -> Resul
     let networking = json!({ "allowedClients": null, "external": { "mode": "NodePort" } });
     exposed.apply(json!({ "shards": 1, "networking": networking })).await?;
     wait_for_reason(&exposed.cluster, "ForeignOperator", &taken).await?;
-    ensure!(exposed.status().await?.endpoints.is_empty(), "the status has an endpoint");
+    ensure!(exposed.status().await?.endpoints.is_empty(), "the status should have no endpoint");
     let port = kubectl(exposed, &["get", "service", &taken, "-ojsonpath={.spec.ports[*].port}"]).await?;
     ensure!(port.trim() == "80", "the foreign Service now has the ports {port}");
     kubectl(exposed, &["delete", "service", &taken]).await?;
@@ -69,7 +69,7 @@ async fn change_mode(exposed: &mut ExposedCluster<'_>) -> Result<()> {
     exposed.change(with("NodePort", Value::Null, Value::Null)).await?;
     ensure_services(exposed, "NodePort", 4).await?;
     let now = exposed.seed_endpoint().await?.port;
-    ensure!(now == node_port, "the first contact has moved from port {node_port} to {now}");
+    ensure!(now == node_port, "the seed endpoint has moved from port {node_port} to {now}");
     Ok(())
 }
 
@@ -96,7 +96,7 @@ async fn remove_access_and_password(exposed: &mut ExposedCluster<'_>) -> Result<
     ensure_open_nodes(&exposed.cluster, 0).await?;
 
     exposed.apply(json!({ "networking": { "external": null, "perNodeServices": {} } })).await?;
-    eventually("only the held Service to be left outside", LIMIT, async || {
+    eventually("only the Service with the finalizer to be exposed", LIMIT, async || {
         let types = service_types(exposed).await?;
         ensure!(types.iter().filter(|type_| *type_ == "ClusterIP").count() == 3, "the types are {types:?}");
         Ok(())
@@ -143,6 +143,6 @@ async fn ensure_open_nodes(cluster: &Cluster, count: usize) -> Result<()> {
         let reply = Connection::open(&access, address, TIMEOUT).await?.call(&["PING"], TIMEOUT).await?;
         open.extend(reply.error().is_none().then_some(pod));
     }
-    ensure!(open.len() == count, "{count} nodes should need no login, and these do not: {open:?}");
+    ensure!(open.len() == count, "expected {count} nodes to allow anonymous access, found {open:?}");
     Ok(())
 }

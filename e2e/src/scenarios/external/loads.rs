@@ -58,19 +58,24 @@ impl ExternalLoad {
         let ends = report.marks.iter().skip(1).map(|mark| mark.at_ms).chain([report.duration_ms]);
         for (mark, end) in report.marks.iter().zip(ends) {
             let (seconds, gap) = ((end - mark.at_ms) / 1000.0, report.window(mark.at_ms, end).longest_gap_ms);
-            context.say(format_args!("outside, {}: {seconds:.1} s, longest gap {gap:.0} ms", mark.name));
+            context
+                .say(format_args!("external client, {}: {seconds:.1} s, longest gap {gap:.0} ms", mark.name));
         }
         let kinds = [("the write checker", Some(&report.judged)), ("redis-rs", report.client.as_ref())];
         for (kind, totals) in kinds.into_iter().filter_map(|(kind, totals)| Some((kind, totals?))) {
             let (acked, lost, gap) = (totals.acked, totals.lost, totals.longest_gap_ms);
             context.say(format_args!(
-                "outside, {kind}: {acked} writes acknowledged, {lost} lost, longest gap {gap:.0} ms, errors: {}",
+                "external client, {kind}: {acked} writes acknowledged, {lost} lost, longest gap {gap:.0} ms, errors: {}",
                 totals.errors.summary()
             ));
-            ensure!(acked > 0 && totals.unread == 0, "{kind} has proven nothing: {}", report.summary());
+            ensure!(
+                acked > 0 && totals.unread == 0,
+                "{kind} has no writes or unverified writes: {}",
+                report.summary()
+            );
         }
-        ensure!(report.lost() == 0, "acknowledged writes are lost: {}", report.summary());
-        ensure!(report.longest_gap() < MAX_GAP, "a gap is too long: {}", report.summary());
+        ensure!(report.lost() == 0, "acknowledged writes were lost: {}", report.summary());
+        ensure!(report.longest_gap() < MAX_GAP, "a write gap is too long: {}", report.summary());
         exposed.ensure_reachable().await
     }
 }
@@ -105,11 +110,12 @@ impl InternalLoad {
     /// Stops the load, and checks that no write was lost, no Pod was replaced, and every announced
     /// endpoint was valid.
     pub(super) async fn verify(self, exposed: &ExposedCluster<'_>, what: &str) -> Result<()> {
-        let report = self.load.stop_and_check_data(exposed.context, &format!("inside, {what}"), 2).await?;
-        ensure!(report.longest_gap() < MAX_GAP, "{what}: a gap is too long: {}", report.summary());
+        let report =
+            self.load.stop_and_check_data(exposed.context, &format!("internal client, {what}"), 2).await?;
+        ensure!(report.longest_gap() < MAX_GAP, "{what}: a write gap is too long: {}", report.summary());
         ensure!(unmoved_pods(exposed).await?.is_subset(&self.pods), "{what}: Pods were replaced");
         let mixed = lock(&self.mixed);
-        ensure!(mixed.is_empty(), "{what}: nodes referred clients to {mixed:?}, where nothing listens");
+        ensure!(mixed.is_empty(), "{what}: nodes redirected clients to {mixed:?}, where nothing listens");
         Ok(())
     }
 }

@@ -16,7 +16,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "an API server that refuses most requests delays a cluster, and changes no leader",
+    about: "an API server that rejects most requests delays cluster creation but causes no leader change",
     run: |context| run(context).boxed_local(),
 };
 
@@ -32,7 +32,7 @@ const REJECTED: &str = "apiserver_flowcontrol_rejected_requests_total";
 const LIMIT: Duration = Duration::from_mins(2);
 
 async fn run(context: &TestContext) -> Result<()> {
-    context.sandbox("takes nearly all seats of the API server")?;
+    context.sandbox("throttles the API server")?;
     remove(&context.client).await?;
     let leader = operator_install::leader_pod(&context.client).await?;
     let result = async {
@@ -42,9 +42,9 @@ async fn run(context: &TestContext) -> Result<()> {
         cluster.wait_healthy(3, 1, LIMIT).await?;
         let refused = rejected_requests(context).await?;
         context.say(format_args!("Ready after {:.1} s, {refused} requests refused", took.as_secs_f64()));
-        ensure!(refused > 0, "the API server has refused nothing");
+        ensure!(refused > 0, "the API server should have rejected some requests");
         let now = operator_install::leader_pod(&context.client).await?;
-        ensure!(now == leader, "{now} leads instead of {leader}");
+        ensure!(now == leader, "the leader changed from {leader} to {now}");
         Ok(())
     };
     let result = result.await;
@@ -99,7 +99,7 @@ async fn rejected_requests(context: &TestContext) -> Result<u64> {
     let level = format!("priority_level=\"{ONE_SEAT}\"");
     let samples = page.lines().filter(|line| line.starts_with(REJECTED) && line.contains(&level));
     let values = samples.map(|line| {
-        let value = line.rsplit(' ').next().context("a sample without value")?;
+        let value = line.rsplit(' ').next().context("a metric sample has no value")?;
         Ok(value.parse::<f64>()?)
     });
     let values: Vec<f64> = values.collect::<Result<_>>()?;

@@ -35,7 +35,7 @@ async fn run(context: &TestContext) -> Result<()> {
     too_few_replicas(&cluster).await.context("min-replicas-to-write")?;
     loss(&cluster).await.context("SHUTDOWN")?;
     context.clean().await?;
-    missing_secret(context).await.context("the user default without its Secret")
+    missing_secret(context).await.context("the default user without its Secret")
 }
 
 /// Waits until the status has this reason, with these words in its message.
@@ -93,7 +93,7 @@ async fn slots(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let value =
         eventually("the slots to be served", DETECTION_TIMEOUT, async || first.call(&["GET", &kept]).await)
             .await?;
-    ensure!(value.text() == Some("kept"), "the key has become {value:?}");
+    ensure!(value.text() == Some("kept"), "the key's value changed to {value:?}");
     wait_for_warning(context, cluster, "SlotsRestored").await?;
     healthy(cluster).await?;
     second.call(&["CLUSTER", "RESET"]).await?;
@@ -111,12 +111,12 @@ async fn too_few_replicas(cluster: &Cluster) -> Result<()> {
 
 async fn loss(cluster: &Cluster) -> Result<()> {
     let reply = Server::primary(cluster, 1).await?.attempt(&["SHUTDOWN", "NOSAVE", "NOW"]).await;
-    ensure!(reply.is_err(), "the server replies {reply:?}");
+    ensure!(reply.is_err(), "the server should have exited, but replied {reply:?}");
     let records_loss = |cr: &valkey_cluster_operator::api::ValkeyCluster| {
         let healthy = cr.status.as_ref().filter(|status| status.reason == "ClusterHealthy");
         healthy.and_then(|status| status.last_loss.as_ref()).is_some_and(|loss| loss.slots == "8192-16383")
     };
-    cluster.wait_for_status("a healthy status with the loss", LIMIT, records_loss).await.map(drop)
+    cluster.wait_for_status("a healthy status that records the loss", LIMIT, records_loss).await.map(drop)
 }
 
 /// Replaces all members while the `default` user's password Secret is missing.
@@ -135,11 +135,11 @@ async fn missing_secret(context: &TestContext) -> Result<()> {
     let (before, began) = (cluster.uids().await?, Instant::now());
     context.kubectl(&["delete", "secret", "logins", "-n", &namespace]).await?;
     cluster.change(spec("second")).await?;
-    eventually("new members that admit the user", LIMIT, async || {
+    eventually("new members to accept the user", LIMIT, async || {
         ensure!(cluster.uids().await?.is_disjoint(&before), "an old Pod is left");
         Server::primary(&cluster, 0).await?.call(&["SET", "a", "b"]).await
     })
     .await?;
-    context.say(format_args!("replaced without the Secret in {:.1} s", began.elapsed().as_secs_f64()));
+    context.say(format_args!("Pods replaced without the Secret in {:.1} s", began.elapsed().as_secs_f64()));
     Ok(())
 }

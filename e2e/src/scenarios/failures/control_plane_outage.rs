@@ -23,7 +23,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "servers die while the API server hangs, etcd stutters, or no operator runs: failovers do not wait for the control plane",
+    about: "failovers proceed while the API server hangs, etcd is slow, or the operator is down",
     run: |context| run(context).boxed_local(),
 };
 
@@ -47,12 +47,12 @@ async fn run(context: &TestContext) -> Result<()> {
     let cluster = context.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     api_server_outage(context, sandbox, &cluster).await.context("the API server hangs")?;
-    kill_leader_and_primary(context, &cluster).await.context("the leading operator dies, too")?;
+    kill_leader_and_primary(context, &cluster).await.context("the operator leader dies, too")?;
     if context.suite == Suite::Ci {
         return Ok(());
     }
-    slow_etcd(context, sandbox, &cluster).await.context("etcd stutters")?;
-    no_operator(context, &cluster).await.context("no operator runs")
+    slow_etcd(context, sandbox, &cluster).await.context("etcd is slow")?;
+    no_operator(context, &cluster).await.context("the operator is down")
 }
 
 /// Kills two primaries, one after another, while the API server hangs and the lease has expired.
@@ -68,7 +68,7 @@ async fn api_server_outage(context: &TestContext, sandbox: &Sandbox, cluster: &C
         names.push(name);
     }
     let after =
-        outage_report::measure_fault(context, cluster, (3, 1), "API server away", async |load: &Load| {
+        outage_report::measure_fault(context, cluster, (3, 1), "API server outage", async |load: &Load| {
             let hung = suspend_component(sandbox, "kube-apiserver")?;
             tokio::time::sleep(LEASE_EXPIRY).await;
             for server in &servers {
@@ -87,7 +87,7 @@ async fn api_server_outage(context: &TestContext, sandbox: &Sandbox, cluster: &C
         })
         .await?;
     let gap = after.gap();
-    ensure!(gap <= context.bound(GAP), "a gap of {gap:?}");
+    ensure!(gap <= context.bound(GAP), "writes stalled for {gap:?}");
     Ok(())
 }
 
@@ -98,7 +98,7 @@ async fn wait_for_role_label(cluster: &Cluster, shard: u16, primary: &str) -> Re
         let role = pods.get(primary).and_then(|p| p.labels().get(labels::ROLE));
         ensure!(
             role.is_some_and(|r| r == labels::PRIMARY),
-            "{primary} leads shard {shard} and its label is {role:?}"
+            "{primary} is the primary of shard {shard}, but its role label is {role:?}"
         );
         Ok(())
     })
@@ -109,7 +109,7 @@ async fn wait_for_role_label(cluster: &Cluster, shard: u16, primary: &str) -> Re
 async fn slow_etcd(context: &TestContext, sandbox: &Sandbox, cluster: &Cluster) -> Result<()> {
     let primary = cluster.primary_of(0).await?;
     let replica = cluster.replica_of(1, &cluster.primary_of(1).await?).await?;
-    let after = outage_report::measure_fault(context, cluster, (3, 1), "etcd stutters", async |_| {
+    let after = outage_report::measure_fault(context, cluster, (3, 1), "etcd is slow", async |_| {
         for pulse in 0..PULSES {
             let hung = suspend_component(sandbox, "etcd")?;
             tokio::time::sleep(PULSE).await;
@@ -125,7 +125,7 @@ async fn slow_etcd(context: &TestContext, sandbox: &Sandbox, cluster: &Cluster) 
     })
     .await?;
     let gap = after.gap();
-    ensure!(gap <= context.bound(GAP), "a gap of {gap:?}");
+    ensure!(gap <= context.bound(GAP), "writes stalled for {gap:?}");
     Ok(())
 }
 
@@ -136,7 +136,7 @@ async fn kill_leader_and_primary(context: &TestContext, cluster: &Cluster) -> Re
     for round in 0..context.times(1, 5) {
         let shard = u16::try_from(round % 3)?;
         let name = cluster.primary_of(shard).await?;
-        let leader = eventually("a leading operator", LIMIT, async || {
+        let leader = eventually("an operator leader", LIMIT, async || {
             operator_install::leader_pod(&context.client).await
         })
         .await?;
@@ -144,7 +144,7 @@ async fn kill_leader_and_primary(context: &TestContext, cluster: &Cluster) -> Re
             context,
             cluster,
             (3, 1),
-            "the leading operator killed with a primary",
+            "the operator leader killed with a primary",
             async |_| {
                 kill_operator(context, &leader).await?;
                 kill_server(context, cluster, &name).await?;
@@ -157,7 +157,7 @@ async fn kill_leader_and_primary(context: &TestContext, cluster: &Cluster) -> Re
         operator_install::scale_operator(&context.client, 2).await?;
     }
     let gap = median(gaps);
-    ensure!(gap <= context.bound(STANDBY_GAP), "a gap of {gap:?}");
+    ensure!(gap <= context.bound(STANDBY_GAP), "writes stalled for {gap:?}");
     Ok(())
 }
 
@@ -177,6 +177,6 @@ async fn no_operator(context: &TestContext, cluster: &Cluster) -> Result<()> {
     // Restore two operators for the next scenario, whatever the result.
     operator_install::scale_operator(&context.client, 2).await?;
     let gap = result?.gap();
-    ensure!(gap <= context.bound(ELECTION_GAP), "a gap of {gap:?}");
+    ensure!(gap <= context.bound(ELECTION_GAP), "writes stalled for {gap:?}");
     Ok(())
 }

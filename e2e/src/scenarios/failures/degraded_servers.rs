@@ -59,53 +59,53 @@ async fn run(context: &TestContext) -> Result<()> {
     let locked = cluster.replica_of(2, &cluster.primary_of(2).await?).await?;
     let before = cluster.uids().await?;
     let load = Load::start(context, &cluster).await?;
-    load.mark("sick");
+    load.mark("degraded");
     let server = running_server(context, &cluster, &slow).await?;
     let script = begin_script(&cluster, &busy).await?;
     let mut helper = disable_operator(&cluster, &locked).await?;
     let words =
         [(&slow, "slow responses"), (&busy, "busy with a script"), (&locked, "failed to authenticate")];
-    let reported = cluster.wait_for_status("all three to be named", LIMIT, |cr| {
+    let reported = cluster.wait_for_status("all three servers to be reported", LIMIT, |cr| {
         words.iter().all(|(pod, what)| is_reported_degraded(cr, pod, what))
     });
     let took = tokio::select! {
-        result = suspend_repeatedly(sandbox, &server) => bail!("it does not limp any more: {result:?}"),
+        result = suspend_repeatedly(sandbox, &server) => bail!("suspending the server failed: {result:?}"),
         took = reported => took,
     };
     // Restore the servers, whatever the result.
-    load.mark("well");
+    load.mark("recovered");
     let recovered_at = Instant::now();
     let status = cluster.get().await?.status.unwrap_or_default();
     helper.call(&["ACL", "SETUSER", OPERATOR_USER, "on"], REPLY_TIMEOUT).await?;
     open(&cluster, &busy).await?.call(&["SCRIPT", "KILL"], REPLY_TIMEOUT).await?;
     drop(script);
     let took = took?;
-    cluster.wait_healthy(3, 1, LIMIT).await.context("they are well again")?;
+    cluster.wait_healthy(3, 1, LIMIT).await.context("after restoring the servers")?;
     cluster.ready(recovered_at, LIMIT).await?;
     context.say(format_args!(
-        "named after {:.1} s ({}: {}), Ready {:.1} s after they were well",
+        "reported after {:.1} s ({}: {}), Ready {:.1} s after the servers recovered",
         took.as_secs_f64(),
         status.reason,
         status.message,
         recovered_at.elapsed().as_secs_f64()
     ));
     if context.suite == Suite::Full {
-        without_bus(context, sandbox, &cluster).await.context("one does not hear the others")?;
+        without_bus(context, sandbox, &cluster).await.context("a replica without the cluster bus")?;
     }
     ensure!(cluster.uids().await? == before, "Pods were replaced: there were {before:?}");
-    ensure!(cluster.primary_of(SLOW_SHARD).await? == slow, "{slow} was slow, and leads no more");
+    ensure!(cluster.primary_of(SLOW_SHARD).await? == slow, "the slow primary {slow} was demoted");
     // Clear the operator's failed logins, which were intentional.
     denied_commands::clear_acl_logs(&cluster).await?;
-    let (report, _) = load.end(context, "sick servers").await?;
-    ensure!(report.lost() == 0, "acknowledged writes are lost: {}", report.summary());
+    let (report, _) = load.end(context, "degraded servers").await?;
+    ensure!(report.lost() == 0, "acknowledged writes were lost: {}", report.summary());
     let gap = gap_outside(&report, &Slots::share(SLOW_SHARD, 3));
     context.say(format_args!("longest gap of the other shards: {} ms", gap.as_millis()));
     ensure!(
         gap < context.bound(GAP),
-        "no write for {gap:?} to a shard whose primary is well: {}",
+        "a shard with a healthy primary had a write gap of {gap:?}: {}",
         report.summary()
     );
-    check_loading_replicas(context, &cluster).await.context("new replicas load their data for long")
+    check_loading_replicas(context, &cluster).await.context("slowly loading replicas")
 }
 
 /// Tests new replicas that reply `LOADING`. They are reported in the status and left alone, and nothing
@@ -119,37 +119,33 @@ async fn check_loading_replicas(context: &TestContext, cluster: &Cluster) -> Res
     cluster.change(json!({ "shards": 3, "replicas": 2, "config": slowly })).await?;
     let began = Instant::now();
     let new = |cr: &ValkeyCluster| is_reported_degraded(cr, "-2", "loading data");
-    let took = cluster.wait_for_status("the status to name those that load", LIMIT, new).await?;
-    cluster.wait_healthy(3, 2, LIMIT).await.context("they have loaded")?;
+    let took = cluster.wait_for_status("the status to report the loading replicas", LIMIT, new).await?;
+    cluster.wait_healthy(3, 2, LIMIT).await.context("after the replicas finished loading")?;
     cluster.ready(began, LIMIT).await?;
     context.say(format_args!(
-        "new replicas that answer LOADING were named after {:.1} s, Ready after {:.1} s",
+        "loading replicas reported after {:.1} s, Ready after {:.1} s",
         took.as_secs_f64(),
         began.elapsed().as_secs_f64()
     ));
     let after = cluster.uids().await?;
     ensure!(before.iter().all(|uid| after.contains(uid)), "Pods were replaced: {before:?}, now {after:?}");
-    ensure!(
-        after.len() == before.len() + 3,
-        "more than the new replicas were made: {before:?}, now {after:?}"
-    );
-    load.stop_and_check(context, "replicas that load", 2, GAP).await
+    ensure!(after.len() == before.len() + 3, "expected exactly three new Pods: {before:?}, now {after:?}");
+    load.stop_and_check(context, "loading replicas", 2, GAP).await
 }
 
 /// Tests a replica that has lost the cluster bus. It rejects client commands but keeps replicating.
 async fn without_bus(context: &TestContext, sandbox: &Sandbox, cluster: &Cluster) -> Result<()> {
     let pod = cluster.replica_of(SLOW_SHARD, &cluster.primary_of(SLOW_SHARD).await?).await?;
-    let worker = cluster.workers().await?.remove(&pod).with_context(|| format!("{pod} is on no worker"))?;
+    let worker = cluster.workers().await?.remove(&pod).with_context(|| format!("{pod} is not scheduled"))?;
     let filtered = block_port(sandbox, &worker, cluster.address(&pod).await?.ip(), BUS_PORT)?;
     let reported = |cr: &ValkeyCluster| is_reported_degraded(cr, &pod, "CLUSTERDOWN");
-    let took =
-        cluster.wait_for_status("the status to say that it turns clients away", LIMIT, reported).await?;
+    let took = cluster.wait_for_status("the status to report CLUSTERDOWN", LIMIT, reported).await?;
     let recovered_at = Instant::now();
     filtered.repair()?;
     cluster.wait_healthy(3, 1, LIMIT).await?;
     cluster.ready(recovered_at, LIMIT).await?;
     context.say(format_args!(
-        "{pod} was named after {:.1} s without the bus, Ready {:.1} s after it was back",
+        "{pod} reported after {:.1} s without the cluster bus, Ready {:.1} s after the repair",
         took.as_secs_f64(),
         recovered_at.elapsed().as_secs_f64()
     ));

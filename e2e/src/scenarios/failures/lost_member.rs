@@ -17,7 +17,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "a lost replica or primary is replaced and the cluster is whole again",
+    about: "a lost replica or primary is replaced and the cluster fully recovers",
     run: |context| run(context).boxed_local(),
 };
 
@@ -43,7 +43,7 @@ async fn run(context: &TestContext) -> Result<()> {
     for loss in [Loss::ReplicaDeleted, Loss::PrimaryDeleted, Loss::ReplicaKilled, Loss::PrimaryKilled] {
         if let (Loss::ReplicaKilled | Loss::PrimaryKilled, Err(why)) = (loss, context.sandbox(SANDBOX_REASON))
         {
-            context.skip_part(&format!("heal {loss:?}"), &why);
+            context.skip_part(&format!("recovery from {loss:?}"), &why);
             continue;
         }
         // Continue after a failure: all failures are reported at the end.
@@ -63,7 +63,7 @@ async fn lose(context: &TestContext, cluster: &Cluster, loss: Loss) -> Result<()
         Loss::ReplicaDeleted | Loss::ReplicaKilled => cluster.replica_of(1, &primary).await?,
     };
     let pods = cluster.pods().await?;
-    let uid = pods.get(&name).and_then(ResourceExt::uid).context("the Pod has gone by itself")?;
+    let uid = pods.get(&name).and_then(ResourceExt::uid).context("the Pod disappeared before the fault")?;
     let after = outage_report::measure_fault(context, cluster, (3, 1), &format!("{loss:?}"), async |_| {
         match loss {
             Loss::ReplicaDeleted | Loss::PrimaryDeleted => cluster.delete_pod(&name).await?,
@@ -79,7 +79,7 @@ async fn lose(context: &TestContext, cluster: &Cluster, loss: Loss) -> Result<()
     .await?;
     context.say(after.history.summary());
     let late = after.ready.saturating_sub(after.whole);
-    ensure!(late < context.bound(MAX_READY_DELAY), "Ready {late:?} after the cluster was whole");
+    ensure!(late < context.bound(MAX_READY_DELAY), "Ready came {late:?} after the cluster recovered");
     match loss {
         // Writes that a killed primary had not replicated are lost; their number is reported above.
         Loss::PrimaryKilled => Ok(()),

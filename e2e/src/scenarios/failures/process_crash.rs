@@ -68,8 +68,8 @@ async fn check_every_failure(context: &TestContext, replicas: usize) -> Result<(
         repeat_failure(context, &cluster, death).await?;
     }
     check_confirmed_writes(context, &cluster, Death::Killed).await?;
-    let gap = fail_primary(context, &cluster, 0, Death::DiskFull).await.context("no room for nodes.conf")?;
-    ensure!(gap <= context.bound(GAP), "no room for nodes.conf: a gap of {gap:?}");
+    let gap = fail_primary(context, &cluster, 0, Death::DiskFull).await.context("full disk")?;
+    ensure!(gap <= context.bound(GAP), "full disk: writes stalled for {gap:?}");
     kill_shard(context, &cluster).await.context("a whole shard")?;
     kill_all_primaries(context, &cluster).await.context("all primaries")?;
     kill_all_pods(context, &cluster).await.context("all Pods")?;
@@ -122,7 +122,7 @@ async fn repeat_failure(context: &TestContext, cluster: &TestCluster, death: Dea
     let median = median(gaps);
     let replica_count = cluster.replicas;
     context.say(format_args!("{death:?}, 3x{replica_count}: median of the longest gaps {median:?}"));
-    ensure!(median <= context.bound(GAP), "{death:?}, 3x{replica_count}: a gap of {median:?}");
+    ensure!(median <= context.bound(GAP), "{death:?}, 3x{replica_count}: writes stalled for {median:?}");
     Ok(())
 }
 
@@ -203,12 +203,12 @@ async fn fill_disk(context: &TestContext, cluster: &Cluster, (shard, name): (u16
     let Ok(answer) = connection.call(&BUMP, REPLY_TIMEOUT).await else { return Ok(()) };
     ensure!(
         answer.text().is_some_and(|text| text.starts_with("STILL")),
-        "{name} has nowhere to write its list of nodes, and answers {answer:?}"
+        "{name} should exit when it cannot save nodes.conf, but replied {answer:?}"
     );
     // The server already has the highest epoch, so bump another node's epoch to make it save the file.
     let other = cluster.address(&cluster.primary_of((shard + 1) % 3).await?).await?;
     Connection::open(&cluster.open_access(), other, REPLY_TIMEOUT).await?.call(&BUMP, REPLY_TIMEOUT).await?;
-    eventually("the server without room to end", LIMIT, async || {
+    eventually("the server with the full disk to exit", LIMIT, async || {
         let answer = connection.call(&["PING"], REPLY_TIMEOUT).await;
         ensure!(answer.is_err(), "{name} answers {answer:?}");
         Ok(())
@@ -230,9 +230,12 @@ async fn out_of_memory(cluster: &Cluster, name: &str) -> Result<()> {
         }
         Ok::<(), std::io::Error>(())
     };
-    match tokio::time::timeout(LIMIT, send).await.context("the server neither takes the argument nor dies")? {
+    match tokio::time::timeout(LIMIT, send)
+        .await
+        .context("the server neither read the argument nor exited")?
+    {
         Ok(()) => {
-            bail!("{name} took an argument of {OVERSIZED_BYTES} bytes in a container that may have far less")
+            bail!("{name} accepted a {OVERSIZED_BYTES}-byte argument despite its memory limit")
         }
         // The connection drops when the server is killed.
         Err(_) => Ok(()),
@@ -249,8 +252,8 @@ async fn kill_shard(context: &TestContext, shape: &TestCluster) -> Result<()> {
     outage_report::measure_fault(context, cluster, shape.size(), "a whole shard", inject).await?;
     functions_and_databases::function_is_everywhere(cluster).await?;
     let args = ["get", "events", "-n", &cluster.namespace, "--field-selector=reason=ShardLost", "-o", "name"];
-    eventually("the event ShardLost", LIMIT, async || {
-        ensure!(!context.kubectl(&args).await?.trim().is_empty(), "there is none");
+    eventually("a ShardLost event", LIMIT, async || {
+        ensure!(!context.kubectl(&args).await?.trim().is_empty(), "no such event exists");
         Ok(())
     })
     .await
@@ -276,7 +279,7 @@ async fn kill_all_pods(context: &TestContext, shape: &TestCluster) -> Result<()>
     let began = Instant::now();
     kill_all(context, cluster, &names).await?;
     cluster.wait_healthy(3, shape.replicas, LIMIT).await?;
-    context.say(format_args!("all Pods: whole again after {:.1} s", began.elapsed().as_secs_f64()));
+    context.say(format_args!("all Pods: recovered after {:.1} s", began.elapsed().as_secs_f64()));
     cluster.ready(began, LIMIT).await.map(drop)
 }
 

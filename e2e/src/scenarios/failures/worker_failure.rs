@@ -56,17 +56,17 @@ const MAJORITY_OUTAGE: Duration = Duration::from_secs(20);
 const WATCH_DURATION: Duration = Duration::from_secs(10);
 
 async fn run(context: &TestContext) -> Result<()> {
-    let sandbox = context.sandbox("takes power and cables from workers")?;
+    let sandbox = context.sandbox("powers off and partitions workers")?;
     if let Some(times) = returns::requested_count()? {
         return returns::check_returns(context, sandbox, times).await;
     }
     let (gap, degraded) = lose_worker(context, sandbox, 1, (WorkerLoss::Power, true))
         .await
-        .context("with the leading operator")?;
-    ensure!(gap <= context.bound(GAP), "with the leading operator: a gap of {gap:?}");
+        .context("with the operator leader")?;
+    ensure!(gap <= context.bound(GAP), "with the operator leader: writes stalled for {gap:?}");
     ensure!(
         degraded <= context.bound(MAX_DEGRADED_TIME_AFTER_LEADER_LOSS),
-        "with the leading operator: a copy was missing for {degraded:?}"
+        "with the operator leader: a copy was missing for {degraded:?}"
     );
     if context.suite == Suite::Full {
         // Each failure takes most of a minute.
@@ -92,7 +92,7 @@ async fn check_loss(
     let what = format!("{loss:?}, 3x{replicas}");
     let (gap, degraded) =
         lose_worker(context, sandbox, replicas, (loss, false)).await.with_context(|| what.clone())?;
-    ensure!(gap <= context.bound(GAP), "{what}: a gap of {gap:?}");
+    ensure!(gap <= context.bound(GAP), "{what}: writes stalled for {gap:?}");
     ensure!(degraded <= context.bound(MAX_DEGRADED_TIME), "{what}: a copy was missing for {degraded:?}");
     Ok(())
 }
@@ -111,8 +111,8 @@ async fn lose_worker(
     let (shard, primary, worker) = primary_on(&cluster, |w| (w == leader) == with_leader).await?;
     fill_one_shard(&cluster, shard).await?;
     let what = format!(
-        "{loss:?} of {worker}, 3x{replicas}{}",
-        if with_leader { " with the leading operator" } else { "" }
+        "{loss:?} loss on {worker}, 3x{replicas}{}",
+        if with_leader { " with the operator leader" } else { "" }
     );
     // An operator only promotes a replica that it has seen in sync, and the standby observes less
     // often.
@@ -127,16 +127,12 @@ async fn lose_worker(
     .await?;
     after.nothing_lost_but_last_writes()?;
     let before = active_pods(&cluster).await?;
-    fault.context("it was never broken")?.repair()?;
+    fault.context("the fault was never injected")?.repair()?;
     wait_for_worker(context, &worker).await?;
     tokio::time::sleep(WATCH_DURATION).await;
-    cluster.wait_healthy(3, replicas, LIMIT).await.context("after its return")?;
+    cluster.wait_healthy(3, replicas, LIMIT).await.context("after the worker returned")?;
     let changed = unexplained_changes(&before, &active_pods(&cluster).await?);
-    ensure!(
-        changed.is_empty(),
-        "the return of {worker} changed which Pods there are: {}",
-        changed.join(", ")
-    );
+    ensure!(changed.is_empty(), "Pods changed after {worker} returned: {}", changed.join(", "));
     cluster.ready(Instant::now(), LIMIT).await?;
     context.clean().await?;
     Ok((after.gap(), after.below))
@@ -160,7 +156,7 @@ async fn cluster_with_late_election(context: &TestContext, replicas: usize) -> R
 /// replace the remaining primary, which kept acknowledging writes for one node timeout. Any writes lost
 /// this way are reported but do not fail the test.
 async fn partition_majority(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
-    let what = "the majority of the workers is away";
+    let what = "most workers are partitioned";
     let cluster = formed_cluster(context, 1).await?;
     let others = workers_without_leader(context).await?;
     let before = active_pods(&cluster).await?;
@@ -179,9 +175,9 @@ async fn partition_majority(context: &TestContext, sandbox: &Sandbox) -> Result<
 /// Briefly partitions one worker. Its members rejoin alongside their replacements without affecting
 /// clients.
 async fn partition_briefly(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
-    let what = "one worker blinks";
+    let what = "one worker is briefly partitioned";
     let cluster = formed_cluster(context, 1).await?;
-    let worker = workers_without_leader(context).await?.pop().context("there is one worker alone")?;
+    let worker = workers_without_leader(context).await?.pop().context("at least two workers are needed")?;
     let after = outage_report::measure_fault(context, &cluster, (3, 1), what, async |load| {
         let partition = partition_worker(sandbox, &worker)?;
         tokio::time::sleep(BRIEF_OUTAGE).await;
@@ -192,8 +188,11 @@ async fn partition_briefly(context: &TestContext, sandbox: &Sandbox) -> Result<(
     .await?;
     after.nothing_lost_but_last_writes()?;
     let gap = returns::gap_since_return(&after.report)?;
-    context.say(format_args!("{what}: longest gap {gap:?} after its return"));
-    ensure!(gap <= context.bound(write_load::GAP), "{what}: a gap of {gap:?} after its return");
+    context.say(format_args!("{what}: longest gap {gap:?} after the worker returned"));
+    ensure!(
+        gap <= context.bound(write_load::GAP),
+        "{what}: writes stalled for {gap:?} after the worker returned"
+    );
     context.clean().await
 }
 

@@ -31,7 +31,7 @@ pub(crate) async fn primary_on(
             return Ok((shard, primary.clone(), worker.clone()));
         }
     }
-    anyhow::bail!("no primary is on such a worker")
+    anyhow::bail!("no primary is on a matching worker")
 }
 
 /// Waits until a worker is Ready in Kubernetes.
@@ -49,11 +49,11 @@ pub(crate) async fn wait_for_worker(context: &TestContext, worker: &str) -> Resu
 
 /// Returns the worker that hosts the operator leader.
 pub(crate) async fn worker_of_leader(context: &TestContext) -> Result<String> {
-    eventually("a leading operator", LIMIT, async || {
+    eventually("an operator leader", LIMIT, async || {
         let leader = operator_install::leader_pod(&context.client).await?;
         let pods: Api<Pod> = Api::namespaced(context.client.clone(), operator_install::NAMESPACE);
         let pod = pods.get(&leader).await?;
-        pod.spec.and_then(|s| s.node_name).with_context(|| format!("{leader} is on no worker"))
+        pod.spec.and_then(|s| s.node_name).with_context(|| format!("{leader} is not scheduled"))
     })
     .await
 }

@@ -26,7 +26,7 @@ pub(super) async fn slow_replica(trial: &Trial<'_>) -> Result<()> {
     let name = cluster.primary_of(0).await?;
     let mut primary = Server::of_pod(&cluster, &name).await?;
     let replica = running_server(trial.context, &cluster, &cluster.replica_of(0, &name).await?).await?;
-    let stopped = suspend_server(trial.context.sandbox("it stops a process")?, replica)?;
+    let stopped = suspend_server(trial.context.sandbox("suspends a process")?, replica)?;
     flood(&mut primary, "SET").await?;
     stopped.repair()?;
     trial.ends_with_keys(&cluster, before + 1).await

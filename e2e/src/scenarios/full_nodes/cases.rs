@@ -80,7 +80,13 @@ pub(crate) async fn run_selected(context: &TestContext, all: &[impl Case]) -> Re
             failures.push(format!("\n  {}: {error:#}", case.name()));
         }
     }
-    ensure!(failures.is_empty(), "{} of {} cases:{}", failures.len(), selected.len(), failures.concat());
+    ensure!(
+        failures.is_empty(),
+        "{} of {} cases failed:{}",
+        failures.len(),
+        selected.len(),
+        failures.concat()
+    );
     Ok(())
 }
 
@@ -95,7 +101,7 @@ async fn run_and_report(context: &TestContext, case: &impl Case) -> Result<()> {
     let (name, began) = (case.name(), Instant::now());
     let trial = Trial::begin(context, case.limit()).await?;
     let mut result = run_watched(&trial, case).await;
-    trial.note(format_args!("{:.0} s in all", began.elapsed().as_secs_f64()));
+    trial.note(format_args!("{:.0} s in total", began.elapsed().as_secs_f64()));
     match &result {
         Ok(()) => context.say(format_args!("{name} ok: {}", trial.measurements())),
         Err(why) if why.is::<Skipped>() => {

@@ -25,7 +25,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "changes and faults on full nodes under overwrites: no kill for memory, nothing lost, equal copies",
+    about: "changes and faults on full, busy nodes cause no OOM kills, data loss or diverging copies",
     run: |context| run(context).boxed_local(),
 };
 
@@ -34,7 +34,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const WRITE_CHECKER_RATE: f64 = 50.0;
 
 async fn run(context: &TestContext) -> Result<()> {
-    context.sandbox("it writes gigabytes as fast as it can")?;
+    context.sandbox("writes gigabytes at full speed")?;
     run_selected(context, &[PAIRWISE.as_slice(), &[HUGE]].concat()).await
 }
 
@@ -63,7 +63,7 @@ impl Case for Row {
         }
         let (overwrites, began) = (Overwrites::start(&cluster, &data.bulk).await?, Instant::now());
         apply_change(trial, &cluster, self, &target).await?;
-        trial.note(format_args!("whole after {:.1} s", began.elapsed().as_secs_f64()));
+        trial.note(format_args!("recovered after {:.1} s", began.elapsed().as_secs_f64()));
         trial.note(format_args!("{} overwrites/s", overwrites.stop().await?));
         check_writes(trial, checker, self.change).await?;
         match (self.usage, self.change) {
@@ -161,7 +161,7 @@ async fn check_writes(trial: &Trial<'_>, checker: Box<dyn RunningChecker>, chang
     trial.note(format_args!("longest gap {} ms", report.longest_gap().as_millis()));
     if change.is_planned() {
         let is_complete = report.lost() == 0 && report.judged.unread == 0;
-        ensure!(is_complete, "acknowledged writes are lost or cannot be read: {}", report.summary());
+        ensure!(is_complete, "acknowledged writes were lost or cannot be read: {}", report.summary());
     }
     Ok(())
 }
@@ -203,7 +203,7 @@ async fn drain(trial: &Trial<'_>, worker: &str) -> Result<()> {
 
 /// Partitions a worker until every shard has two copies on the other workers.
 async fn partition_until_replaced(trial: &Trial<'_>, cluster: &Cluster, target: &Target) -> Result<()> {
-    let partition = partition_worker(trial.context.sandbox("it cuts a worker off")?, &target.worker)?;
+    let partition = partition_worker(trial.context.sandbox("partitions a worker")?, &target.worker)?;
     wait_for_new_primary(cluster, target.shard, &target.pod).await?;
     eventually("copies on the other workers", trial.limit, async || {
         let copies: Vec<usize> = cluster.check().await?.shards().iter().map(Shard::copies).collect();
@@ -212,5 +212,5 @@ async fn partition_until_replaced(trial: &Trial<'_>, cluster: &Cluster, target: 
     })
     .await?;
     partition.repair()?;
-    wait_for_worker(trial.context, &target.worker).await.context("after the cut")
+    wait_for_worker(trial.context, &target.worker).await.context("after the partition")
 }

@@ -24,9 +24,9 @@ pub(super) async fn save_by_hand(trial: &Trial<'_>) -> Result<()> {
     let mut server = Server::primary(&cluster, 0).await?;
     for command in ["SAVE", "BGSAVE", "BGREWRITEAOF"] {
         server.attempt(&[command]).await?;
-        eventually(&format!("{command} to end"), trial.limit, async || {
+        eventually(&format!("{command} to finish"), trial.limit, async || {
             let children = server.info(["rdb_bgsave_in_progress", "aof_rewrite_in_progress"]).await?;
-            ensure!(children == [0, 0], "a child process runs");
+            ensure!(children == [0, 0], "a child process is still running");
             Ok(())
         })
         .await?;
@@ -53,7 +53,7 @@ pub(super) async fn append_only_by_hand(trial: &Trial<'_>) -> Result<()> {
             let mut server = Server::at(&cluster, address).await?;
             for [name, _, off] in PERSISTENCE {
                 let value = server.setting(name).await?;
-                ensure!(value == off, "{pod} has {name} {value}");
+                ensure!(value == off, "{name} is still {value} on {pod}");
             }
         }
         Ok(())

@@ -68,12 +68,12 @@ pub(super) async fn failing_sync(trial: &Trial<'_>) -> Result<()> {
             primary.call(&["CLIENT", "KILL", "TYPE", "replica"]).await?;
         }
         let cr = cluster.get().await?;
-        ensure!(degraded_reason(&cr) == Some("SyncFails"), "its reason is {:?}", degraded_reason(&cr));
+        ensure!(degraded_reason(&cr) == Some("SyncFails"), "the reason is {:?}", degraded_reason(&cr));
         Ok(())
     })
     .await?;
     let [syncs] = primary.info(["total_forks"]).await?;
-    trial.note(format_args!("named after {syncs} forks"));
+    trial.note(format_args!("reported after {syncs} forks"));
     primary.call(&["CONFIG", "SET", "rdb-key-save-delay", "0"]).await?;
     // A running child process keeps the old delay, so restart the sync.
     primary.call(&["CLIENT", "KILL", "TYPE", "replica"]).await?;

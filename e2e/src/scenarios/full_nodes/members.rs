@@ -117,7 +117,7 @@ pub(super) async fn long_script(trial: &Trial<'_>) -> Result<()> {
 /// Partitions a worker for two minutes. When it returns, the servers of its deleted Pods must exit
 /// promptly.
 pub(super) async fn long_partition(trial: &Trial<'_>) -> Result<()> {
-    let (context, sandbox) = (trial.context, trial.context.sandbox("it cuts a worker off")?);
+    let (context, sandbox) = (trial.context, trial.context.sandbox("partitions a worker")?);
     let cluster = trial.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
     let leader = worker_of_leader(context).await?;
     let (shard, _, worker) = primary_on(&cluster, |worker| worker != leader).await?;
@@ -129,15 +129,15 @@ pub(super) async fn long_partition(trial: &Trial<'_>) -> Result<()> {
     tokio::time::sleep(LONG_PARTITION).await;
     partition.repair()?;
     let back = Instant::now();
-    let ended = eventually("the servers of deleted Pods to end", EXIT_TIMEOUT, async || {
+    let ended = eventually("the deleted Pods' servers to exit", EXIT_TIMEOUT, async || {
         // SIGCONT has no effect on a running process, and fails if the process has exited.
         let running = servers.iter().filter(|s| sandbox.signal_running(s, Signal::SIGCONT).is_ok()).count();
-        ensure!(running == 0, "{running} of {} still run", servers.len());
+        ensure!(running == 0, "{running} of {} servers are still running", servers.len());
         Ok(back.elapsed())
     })
     .await;
     // The next case needs the worker, whatever the result.
-    wait_for_worker(context, &worker).await.context("after the cut")?;
-    trial.note(format_args!("servers ended after {:.1} s", ended?.as_secs_f64()));
+    wait_for_worker(context, &worker).await.context("after the partition")?;
+    trial.note(format_args!("servers exited after {:.1} s", ended?.as_secs_f64()));
     trial.ends_with_keys(&cluster, before).await
 }

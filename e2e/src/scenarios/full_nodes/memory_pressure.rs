@@ -9,7 +9,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "forks, slow readers, files, evictions and scale-ins end no server and lose no key of a full node",
+    about: "full nodes survive forks, slow readers, file writes, evictions and scale-ins without losing keys",
     run: |context| run_selected(context, &ALL_CASES).boxed_local(),
 };
 

@@ -30,7 +30,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "a full cache gets more memory with the same Pods, no fork and all keys, or else by a rolling update",
+    about: "a full cache is resized in place without forking or losing keys, with a rolling update as the fallback",
     run: |context| run_selected(context, &ALL_CASES).boxed_local(),
 };
 
@@ -56,14 +56,14 @@ async fn as_planned(trial: &Trial<'_>) -> Result<()> {
     let can_resize =
         context.client.apiserver_version().await?.minor.trim_end_matches('+').parse::<u32>()? >= 33;
     let expected = if can_resize { (6, 0) } else { (0, 6) };
-    ensure!((plan.resized, plan.replaced) == expected && !plan.drops_keys, "plan says {plan:?}");
+    ensure!((plan.resized, plan.replaced) == expected && !plan.drops_keys, "unexpected plan: {plan:?}");
     grow(trial, &cluster, &data, plan.replaced, async || Ok(())).await
 }
 
 async fn operator_killed(trial: &Trial<'_>) -> Result<()> {
     with_killable_operator(
         trial.context,
-        "kills an operator that runs beside the cluster",
+        "kills an operator that runs outside Kubernetes",
         async |operator| {
             let (cluster, data) = full_cache(trial).await?;
             let kill = async || {
@@ -113,14 +113,14 @@ async fn grow(
     overwrites.stop().await?;
     let report = checker.stop().await?;
     trial.note(format_args!("longest gap {} ms", report.longest_gap().as_millis()));
-    ensure!(report.lost() == 0, "acknowledged writes are lost: {}", report.summary());
+    ensure!(report.lost() == 0, "acknowledged writes were lost: {}", report.summary());
 
     settled(cluster).await?;
     let gone: BTreeSet<String> = &pods - &cluster.uids().await?;
     ensure!(gone.len() == replaced, "{} Pods were replaced instead of {replaced}", gone.len());
     for pod in cluster.addresses().await?.into_keys() {
         let found = Server::of_pod(cluster, &pod).await?.info(["maxmemory", "evicted_keys"]).await?;
-        ensure!(found == [NEW_MAXMEMORY, 0], "{pod} has this maxmemory and evicted_keys: {found:?}");
+        ensure!(found == [NEW_MAXMEMORY, 0], "{pod} has unexpected maxmemory or evicted_keys: {found:?}");
     }
     let left = count_keys(cluster).await?;
     ensure!(left >= keys, "{left} of {keys} keys are left");
@@ -157,7 +157,12 @@ async fn reserve_memory(trial: &Trial<'_>, cluster: &Cluster, worker: &str) -> R
     cluster.pod_api().create(&PostParams::default(), &serde_json::from_value(pod)?).await?;
     eventually("the filler Pod to run", trial.limit, async || {
         let status = cluster.pod_api().get("filler").await?.status.unwrap_or_default();
-        ensure!(status.phase.as_deref() == Some("Running"), "it is {:?}: {:?}", status.phase, status.message);
+        ensure!(
+            status.phase.as_deref() == Some("Running"),
+            "the Pod is {:?}: {:?}",
+            status.phase,
+            status.message
+        );
         Ok(())
     })
     .await

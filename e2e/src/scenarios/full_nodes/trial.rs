@@ -55,7 +55,7 @@ impl<'a> Trial<'a> {
         let expected = Expected { shards: Some(shards), replicas: Some(replicas), node_timeout_ms: None };
         // Check the status first because it is cheap, although it can be stale after a fault.
         cluster.ready(Instant::now(), self.limit).await?;
-        eventually("the nodes to be one whole cluster", self.limit, async || {
+        eventually("the nodes to form a healthy cluster", self.limit, async || {
             let problems = cluster.check().await?.problems_against(&expected);
             ensure!(problems.is_empty(), "{}", problems.join("; "));
             Ok(())
@@ -72,7 +72,7 @@ impl<'a> Trial<'a> {
     /// Checks that the cluster fully recovers, with identical copies and exactly `expected` keys.
     pub(super) async fn ends_with_keys(&self, cluster: &Cluster, expected: i64) -> Result<()> {
         let found = self.settled_keys(cluster).await?;
-        ensure!(found == expected, "{found} of {expected} keys are there");
+        ensure!(found == expected, "expected {expected} keys, found {found}");
         Ok(())
     }
 
@@ -80,7 +80,7 @@ impl<'a> Trial<'a> {
     /// least half of `capacity`, which is given in keys.
     pub(super) async fn ends_as_cache(&self, cluster: &Cluster, capacity: i64) -> Result<()> {
         let found = self.settled_keys(cluster).await?;
-        ensure!(found >= capacity / 2, "the cache has {found} keys, and room for {capacity}");
+        ensure!(found >= capacity / 2, "the cache holds only {found} keys but can fit {capacity}");
         Ok(())
     }
 

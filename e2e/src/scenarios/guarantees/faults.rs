@@ -191,7 +191,8 @@ async fn running_journal(sandbox: &Sandbox, cluster: &Cluster) -> Result<Running
     let is_journal =
         |pod: &&Pod| pod.name_any().starts_with(&prefix) && pod.metadata.deletion_timestamp.is_none();
     let pod = pods.iter().find(is_journal).with_context(|| format!("{} has no journal Pod", cluster.name))?;
-    let container = pod.spec.as_ref().and_then(|spec| spec.containers.first()).context("an empty Pod")?;
+    let container =
+        pod.spec.as_ref().and_then(|spec| spec.containers.first()).context("the Pod has no container")?;
     sandbox
         .find(&Container { namespace: &cluster.namespace, pod: &pod.name_any(), name: &container.name })
         .await

@@ -44,7 +44,8 @@ async fn run(context: &TestContext) -> Result<()> {
 
     let began = Instant::now();
     let firewall = reject_valkey_ports(sandbox, worker)?;
-    let first_write = async || writers.history().first_write_on(&replica).context("it accepts no writes");
+    let first_write =
+        async || writers.history().first_write_on(&replica).context("the replica has accepted no writes");
     let taken_over =
         eventually("the replica to take over", context.bound(FAILOVER_TIMEOUT), first_write).await?;
     tokio::time::sleep(WATCH_DURATION).await;

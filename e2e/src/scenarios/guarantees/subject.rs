@@ -62,7 +62,7 @@ impl Subject {
             "backup": bucket.continuous_backup(&name) });
         let mut sets = Vec::new();
         for shard in 0..shards {
-            let slot = Slots::share(shard, shards).iter().next().context("a shard without slots")?;
+            let slot = Slots::share(shard, shards).iter().next().context("the shard has no slots")?;
             sets.push(ConfirmedSet { key: format!("{{{}}}writes", tag_for(slot)), values: BTreeSet::new() });
         }
         let cluster = context.apply(namespace, &name, spec).await?;

@@ -22,7 +22,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "Argo CD prunes nothing, labels of kustomize lock nothing out, and recommended resources apply",
+    about: "Argo CD prunes nothing, kustomize labels do not lock the operator out, and VPA recommendations apply",
     run: |context| run(context).boxed_local(),
 };
 
@@ -47,7 +47,7 @@ async fn nothing_is_pruned(context: &TestContext, cluster: &Cluster) -> Result<(
     let tracked = "app.kubernetes.io/instance,app.kubernetes.io/instance!=";
     let columns = "-ocustom-columns=KIND:.kind,NAME:.metadata.name,PARENT:.metadata.ownerReferences[0].name";
     let found = context.kubectl(&["get", kinds, "-n", &cluster.namespace, "-l", tracked, columns]).await?;
-    ensure!(found.contains("Service") && !found.contains("<none>"), "it would prune:\n{found}");
+    ensure!(found.contains("Service") && !found.contains("<none>"), "Argo CD would prune:\n{found}");
     Ok(())
 }
 
@@ -62,7 +62,10 @@ async fn relabelled_operator_is_admitted(context: &TestContext, cluster: &Cluste
     let peers = client_port.context("the policy admits all Pods")?.into_iter();
     let cross_namespace_peers = peers.filter(|peer| peer.namespace_selector.is_some());
     let mut selectors = cross_namespace_peers.filter_map(|peer| Selector::try_from(peer.pod_selector?).ok());
-    ensure!(selectors.any(|selector| selector.matches(&pod_labels)), "not admitted: {pod_labels:?}");
+    ensure!(
+        selectors.any(|selector| selector.matches(&pod_labels)),
+        "the policy blocks operator Pods labelled {pod_labels:?}"
+    );
     Ok(())
 }
 
@@ -92,9 +95,12 @@ async fn recommendation_applies(cluster: &Cluster) -> Result<()> {
     eventually("the measured Pods to have the recommendation", LIMIT, async || {
         let measured = cluster.pod_api().list(&ListParams::default().labels(&selector)).await?.items;
         let names: BTreeSet<String> = measured.iter().map(ResourceExt::name_any).collect();
-        ensure!(names == cluster.primaries().await?.into_iter().collect(), "it measures {names:?}");
+        ensure!(
+            names == cluster.primaries().await?.into_iter().collect(),
+            "the scale selector matches {names:?}"
+        );
         let cpu = json!(measured).pointer("/0/spec/containers/0/resources/requests/cpu").cloned();
-        ensure!(cpu == Some(json!("25m")), "they request {cpu:?}");
+        ensure!(cpu == Some(json!("25m")), "the Pods' CPU request is {cpu:?}");
         Ok(())
     })
     .await

@@ -65,8 +65,8 @@ impl Helm {
             tokio::task::block_in_place(|| run_for_output(&mut self.command(arguments), LIMIT, None))?;
         let message = String::from_utf8_lossy(&output.stderr);
         let command = format!("Helm {:?}: `helm {}`", self.version, arguments.join(" "));
-        ensure!(!output.status.success(), "{command} has succeeded");
-        ensure!(message.contains(expected), "{command} does not say {expected:?}: {message}");
+        ensure!(!output.status.success(), "{command} should have failed");
+        ensure!(message.contains(expected), "{command} should fail with {expected:?}: {message}");
         Ok(())
     }
 }

@@ -72,18 +72,18 @@ async fn check_lifecycle(context: &TestContext, here: &str, elsewhere: &str) -> 
     context.say(format_args!("Ready after {:.2} s", ready.as_secs_f64()));
     ensure!(
         ignored.get().await?.status.is_none_or(|s| s.observed_generation == Some(-1)),
-        "it has looked after a cluster in {elsewhere}"
+        "the operator reconciled a cluster in {elsewhere}"
     );
-    ensure!(ignored.pods().await?.is_empty(), "it has made Pods in {elsewhere}");
+    ensure!(ignored.pods().await?.is_empty(), "the operator created Pods in {elsewhere}");
     // Delete the ignored cluster, so that the cluster-wide operator does not reconcile it later.
     ignored.api().delete(&ignored.name, &DeleteParams::default()).await?;
     cluster.api().delete(&cluster.name, &DeleteParams::default()).await?;
     let secrets: Api<Secret> = Api::namespaced(context.client.clone(), here);
     let secret = labels::secret_name(&cluster.name);
-    eventually("the last Pod to be gone, and the passwords with it", LIMIT, async || {
+    eventually("the Pods and the password Secret to be deleted", LIMIT, async || {
         let left = cluster.pods().await?.len();
         let passwords = secrets.get_metadata_opt(&secret).await?.is_some();
-        ensure!(left == 0 && !passwords, "{left} Pods are left, and {secret}: {passwords}");
+        ensure!(left == 0 && !passwords, "{left} Pods remain; {secret} exists: {passwords}");
         Ok(())
     })
     .await
@@ -105,9 +105,9 @@ fn check_requests(context: &TestContext, seen: &AuditedRequests, here: &str) -> 
     let foreign: BTreeSet<_> = seen.namespaces.difference(&places).cloned().collect();
     ensure!(
         foreign.is_empty(),
-        "it was in namespaces that are not its own: {}",
+        "the operator accessed other namespaces: {}",
         permissions::join_permissions(&foreign)
     );
-    context.say(format_args!("{} requests, none refused, none elsewhere", seen.requests));
+    context.say(format_args!("{} requests, none denied, none in other namespaces", seen.requests));
     Ok(())
 }

@@ -22,7 +22,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "autoscalers, meshes, backups, OpenShift and Windows workers: a cluster gets along with all of them",
+    about: "a cluster is compatible with autoscalers, service meshes, Velero, OpenShift and Windows workers",
     run: |context| run(context).boxed_local(),
 };
 
@@ -35,7 +35,7 @@ const POLICY: &str = "scenario-neighbours";
 const WINDOWS: &str = "scenario-windows";
 
 async fn run(context: &TestContext) -> Result<()> {
-    context.sandbox("adds a worker, and drains one with whatever else runs there")?;
+    context.sandbox("adds a worker and drains another")?;
     let workers = context.workers().await?;
     let draining = workers.first().context("there is no worker")?;
     let namespace = context.namespace().await?;
@@ -45,7 +45,7 @@ async fn run(context: &TestContext) -> Result<()> {
         add_windows_worker(context).await?;
         let cluster = create_over_restored_service(context, &namespace).await?;
         for (name, pod) in cluster.pods().await? {
-            ensure!(!json!(pod.spec).to_string().contains(WINDOWS), "{name} prefers or has {WINDOWS}");
+            ensure!(!json!(pod.spec).to_string().contains(WINDOWS), "{name}'s spec mentions {WINDOWS}");
         }
         check_compatibility(&cluster).await.context("after the creation")?;
         remove_windows_worker(context).await?;
@@ -69,7 +69,7 @@ async fn add_windows_worker(context: &TestContext) -> Result<()> {
     nodes.create(&PostParams::default(), &serde_json::from_value(node)?).await?;
     eventually("the new worker to accept Pods", LIMIT, async || {
         let taints = nodes.get(WINDOWS).await?.spec.and_then(|spec| spec.taints).unwrap_or_default();
-        ensure!(taints.is_empty(), "it has {taints:?}");
+        ensure!(taints.is_empty(), "the worker still has the taints {taints:?}");
         Ok(())
     })
     .await
@@ -95,10 +95,13 @@ async fn create_over_restored_service(context: &TestContext, namespace: &str) ->
     cluster.wait_healthy(2, 1, LIMIT).await?;
     let uid = cluster.get().await?.uid();
     let adopted = services.get("valkey-demo").await?;
-    ensure!(adopted.owner_references().iter().any(|o| Some(&o.uid) == uid.as_ref()), "it has no owner");
+    ensure!(
+        adopted.owner_references().iter().any(|o| Some(&o.uid) == uid.as_ref()),
+        "the restored Service was not adopted"
+    );
     let selects = adopted.spec.and_then(|s| s.selector).unwrap_or_default();
-    ensure!(selects.get("valkey.io/cluster-uid") == uid.as_ref(), "it selects {selects:?}");
-    context.say(format_args!("Ready under OpenShift's rule for ids after {:.1} s", took.as_secs_f64()));
+    ensure!(selects.get("valkey.io/cluster-uid") == uid.as_ref(), "the Service's selector is {selects:?}");
+    context.say(format_args!("Ready under OpenShift's UID rules after {:.1} s", took.as_secs_f64()));
     Ok(cluster)
 }
 
@@ -139,7 +142,7 @@ fn ensure_evictable(pod: &Pod) -> Result<()> {
     let replicated = controller.is_some_and(|o| REPLICATED.contains(&o.kind.as_str()));
     ensure!(
         safe.is_some_and(|s| s == "true") || (safe.is_none() && replicated),
-        "the Cluster Autoscaler would keep its worker for ever"
+        "the Cluster Autoscaler could never remove the Pod's worker"
     );
     Ok(())
 }
@@ -152,7 +155,10 @@ fn ensure_not_pinned(pod: &Pod) -> Result<()> {
     let required = json!(nodes.and_then(|n| n.required_during_scheduling_ignored_during_execution));
     let selector = spec.node_selector.unwrap_or_default();
     let named = |text: &str| text.contains("kubernetes.io/hostname") || text.contains("metadata.name");
-    ensure!(!named(&required.to_string()) && !named(&json!(selector).to_string()), "it requires {required}");
+    ensure!(
+        !named(&required.to_string()) && !named(&json!(selector).to_string()),
+        "the Pod is pinned to a worker: {required}"
+    );
     Ok(())
 }
 
@@ -211,7 +217,7 @@ async fn ensure_default_uid_rejected(context: &TestContext, namespace: &str) -> 
     let pod = serde_json::from_value(json!({ "metadata": { "name": "other" }, "spec": spec }))?;
     let tried = PostParams { dry_run: true, ..PostParams::default() };
     match Api::<Pod>::namespaced(context.client.clone(), namespace).create(&tried, &pod).await {
-        Ok(_) => bail!("a Pod with other ids is admitted"),
+        Ok(_) => bail!("a Pod outside the UID range was admitted"),
         Err(kube::Error::Api(s)) if s.message.contains(POLICY) => Ok(()),
         Err(error) => Err(error.into()),
     }

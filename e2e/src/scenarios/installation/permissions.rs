@@ -22,7 +22,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "nothing was refused to the operator, and after all scenarios no permission of it is unused",
+    about: "no operator request was denied, and the scenarios together use every permission",
     run: |context| run(context).boxed_local(),
 };
 
@@ -33,7 +33,7 @@ pub(crate) const ACCOUNT: &str = "system:serviceaccount:valkey-operator-system:v
 const NEVER_AUDITED: [&str; 2] = ["update valkey.io/valkeyclusters/finalizers", "delete /configmaps"];
 /// Permissions that are needed only in rare cases, which no scenario causes reliably.
 const RARE: [(&str, &str); 1] =
-    [("list /events", "when a Pod has not started after 10 s and says nothing of the reason itself")];
+    [("list /events", "when a Pod has not started after 10 s and its status gives no reason")];
 const LIMIT: Duration = Duration::from_mins(2);
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -52,9 +52,9 @@ async fn run(context: &TestContext) -> Result<()> {
     cluster.change(spec("Disabled")).await?;
     let policies: Api<NetworkPolicy> = Api::namespaced(context.client.clone(), &cluster.namespace);
     let policy = labels::transfer_policy_name(&cluster.name);
-    eventually("the budget and the policy of transfers to be gone", LIMIT, async || {
-        ensure!(policies.get_metadata_opt(&policy).await?.is_none(), "{policy} is left");
-        ensure!(budgets.get_metadata_opt(&budget).await?.is_none(), "{budget} is left");
+    eventually("the disruption budget and the transfer policy to be deleted", LIMIT, async || {
+        ensure!(policies.get_metadata_opt(&policy).await?.is_none(), "{policy} still exists");
+        ensure!(budgets.get_metadata_opt(&budget).await?.is_none(), "{budget} still exists");
         Ok(())
     })
     .await?;
@@ -74,10 +74,14 @@ async fn run(context: &TestContext) -> Result<()> {
     seen.within(&granted)?;
     let unseen: BTreeSet<String> = NEVER_AUDITED.map(str::to_owned).into();
     let rare: BTreeSet<String> = RARE.map(|(permission, _)| permission.to_owned()).into();
-    ensure!(rare.is_subset(&granted), "permissions that are rare: {}", join_permissions(&rare));
+    ensure!(
+        rare.is_subset(&granted),
+        "these rare permissions should be granted: {}",
+        join_permissions(&rare)
+    );
     ensure!(
         unseen.is_subset(&granted) && unseen.is_disjoint(&seen.used),
-        "permissions that no request shows: {}",
+        "these permissions should be granted but absent from the audit log: {}",
         join_permissions(&unseen)
     );
     let excused = |permission: &String| unseen.contains(permission) || rare.contains(permission);
@@ -91,7 +95,7 @@ async fn run(context: &TestContext) -> Result<()> {
     if whole_suite.is_some() {
         ensure!(
             unused.is_empty(),
-            "no scenario needs these permissions, take them away: {}",
+            "no scenario needs these permissions, so remove them: {}",
             join_permissions(&unused)
         );
     } else if !unused.is_empty() {
@@ -142,11 +146,15 @@ impl AuditedRequests {
     /// # Errors
     /// If either check fails. The error lists the offending permissions.
     pub(crate) fn within(&self, granted: &BTreeSet<String>) -> Result<()> {
-        ensure!(self.refused.is_empty(), "the operator was refused: {}", join_permissions(&self.refused));
+        ensure!(
+            self.refused.is_empty(),
+            "operator requests were denied: {}",
+            join_permissions(&self.refused)
+        );
         let more: BTreeSet<_> = self.used.difference(granted).cloned().collect();
         ensure!(
             more.is_empty(),
-            "the operator has permissions from elsewhere, and uses them: {}",
+            "the operator used permissions that its roles do not grant: {}",
             join_permissions(&more)
         );
         Ok(())

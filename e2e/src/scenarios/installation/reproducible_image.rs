@@ -12,18 +12,18 @@ use sandbox::progress::Progress;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "the operator's image made twice has the same digest",
+    about: "building the operator image twice gives the same digest",
     run: |context| run(context).boxed_local(),
 };
 
 async fn run(context: &TestContext) -> Result<()> {
-    context.sandbox("is about the image that is made here")?;
+    context.sandbox("tests the locally built image")?;
     let (full, progress) = (context.suite == Suite::Full, context.progress.clone());
     let (first, second) = tokio::task::spawn_blocking(move || build_twice(full, &progress)).await??;
-    ensure!(first == second, "two images of the same sources: {first} and {second}");
+    ensure!(first == second, "the same sources gave different digests: {first} and {second}");
     context.say(format_args!(
         "{}: {first}",
-        if full { "two builds from nothing" } else { "one build, two images" }
+        if full { "two independent builds" } else { "one build, two images" }
     ));
     Ok(())
 }

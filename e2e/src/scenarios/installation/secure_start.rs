@@ -41,7 +41,10 @@ async fn run(context: &TestContext) -> Result<()> {
     let mut blocks = fenced_blocks(readme.split_once(SECTION).context("the README has no such section")?.1);
     let ((_, values), (_, commands)) =
         blocks.next().zip(blocks.next()).context("the section has no example")?;
-    ensure!(commands.replace("\\\n", "").lines().count() <= MAX_COMMANDS, "it takes too many commands");
+    ensure!(
+        commands.replace("\\\n", "").lines().count() <= MAX_COMMANDS,
+        "the example has too many commands"
+    );
     let file = empty_folder(sandbox, "secure-start")?.join("shop.yaml");
     fs::write(&file, with_local_names(values, &bucket)?.to_string())?;
     let setup = format!(
@@ -96,7 +99,7 @@ async fn check_application(context: &TestContext, plugin: &Plugin) -> Result<()>
     let wait_for_lines = async |count: usize| {
         eventually("the application to write", LIMIT, async || {
             let log = log()?;
-            ensure!(log.lines().count() >= count, "its log is {log:?}");
+            ensure!(log.lines().count() >= count, "the application's log is {log:?}");
             Ok(log)
         })
         .await

@@ -3,7 +3,7 @@
 //!
 //! * `schedule`: generates the faults (pure)
 //! * `survivable`: skips the faults that no copy would survive (pure)
-//! * `run_round`: injects the faults
+//! * `act`: injects the faults
 //! * this file: runs the rounds and checks the result
 //!
 //! The write checker counts a write as acknowledged only once a replica has it too (`WAIT 1`), and no
@@ -45,7 +45,7 @@ use sandbox::progress::Progress;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "minutes of random faults: the cluster becomes whole after each, and no write that two nodes had is lost",
+    about: "the cluster recovers from each round of random faults, and loses no replicated write",
     run: |context| run_with_context_seed(context).boxed_local(),
 };
 
@@ -170,8 +170,8 @@ async fn run_shapes(context: &TestContext, options: ChaosOptions) -> Result<()> 
 
 /// Runs rounds on one cluster until time is up.
 async fn run_rounds(context: &TestContext, namespace: &str, options: ChaosOptions) -> Result<()> {
-    let sandbox = context.sandbox("takes power and cables from workers")?;
-    context.say(format_args!("to tell it again: {options}"));
+    let sandbox = context.sandbox("powers off and partitions workers")?;
+    context.say(format_args!("to reproduce: {options}"));
     let cluster = context.apply(namespace, "demo", initial_spec(context, namespace, options).await?).await?;
     cluster.ready(cluster.applied, RECOVERY_TIMEOUT).await?;
     let overwrites = if options.is_full { Some(fill_and_overwrite(&cluster).await?) } else { None };
@@ -191,7 +191,7 @@ async fn run_rounds(context: &TestContext, namespace: &str, options: ChaosOption
         };
         let took = settled.await.with_context(|| format!("{options}: {round}"))?;
         context.say(format_args!(
-            "round {}: whole {:.1} s after it was mended",
+            "round {}: recovered {:.1} s after the faults were repaired",
             round.number,
             took.as_secs_f64()
         ));
@@ -319,6 +319,6 @@ fn ensure_no_lost_writes(context: &TestContext, report: &WriteReport) -> Result<
     }
     ensure!(report.judged.unread == 0, "{} writes could not be read back", report.judged.unread);
     let lost = report.lost();
-    ensure!(lost == 0, "{lost} acknowledged writes are lost, in {rounds:?}: {}", report.summary());
+    ensure!(lost == 0, "{lost} acknowledged writes were lost, in {rounds:?}: {}", report.summary());
     Ok(())
 }

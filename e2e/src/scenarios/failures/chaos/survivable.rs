@@ -13,7 +13,7 @@ use std::net::SocketAddr;
 
 use ledger::cluster_check::ClusterCheck;
 
-/// Whether every shard keeps a full copy of its data when the nodes in `forget_namespace` disappear. The nodes in
+/// Whether every shard keeps a full copy of its data when the nodes in `gone` disappear. The nodes in
 /// `doomed` are about to disappear anyway.
 pub(crate) fn keeps_a_copy_of_every_shard(
     check: &ClusterCheck,
@@ -102,8 +102,8 @@ mod tests {
     fn detects_partitioned_majority() {
         let three = cluster(3, &[]);
         assert!(partition_lacks_majority(&three, &addresses_of(&[])));
-        assert!(partition_lacks_majority(&three, &addresses_of(&[1, 12])), "one of three, and a replica");
-        assert!(!partition_lacks_majority(&three, &addresses_of(&[1, 2])), "two of three");
+        assert!(partition_lacks_majority(&three, &addresses_of(&[1, 12])), "one primary is a minority");
+        assert!(!partition_lacks_majority(&three, &addresses_of(&[1, 2])), "two primaries are a majority");
         assert!(partition_lacks_majority(&three, &addresses_of(&[11, 12, 13])), "replicas have no vote");
         let four = cluster(4, &[]);
         assert!(
@@ -116,8 +116,11 @@ mod tests {
     #[test]
     fn dead_primary_counts_but_cannot_vote() {
         let check = cluster(3, &[3]);
-        assert!(partition_lacks_majority(&check, &addresses_of(&[1, 3])), "one of three can vote there");
-        assert!(!partition_lacks_majority(&check, &addresses_of(&[1, 2])), "two of three can");
+        assert!(partition_lacks_majority(&check, &addresses_of(&[1, 3])), "a dead primary cannot vote");
+        assert!(
+            !partition_lacks_majority(&check, &addresses_of(&[1, 2])),
+            "two live primaries are a majority"
+        );
     }
 
     #[test]
@@ -126,19 +129,19 @@ mod tests {
         assert!(keeps_a_copy_of_every_shard(&check, &addresses_of(&[1, 12]), &addresses_of(&[])));
         assert!(
             !keeps_a_copy_of_every_shard(&check, &addresses_of(&[1, 11]), &addresses_of(&[])),
-            "both copies"
+            "losing both copies should be unsafe"
         );
         assert!(
             !keeps_a_copy_of_every_shard(&check, &addresses_of(&[1]), &addresses_of(&[11])),
-            "the other one is doomed"
+            "a copy that is about to disappear should not count"
         );
         assert!(
             keeps_a_copy_of_every_shard(&check, &addresses_of(&[2]), &addresses_of(&[11])),
-            "another shard's is"
+            "a loss in another shard should not matter"
         );
         assert!(
             !keeps_a_copy_of_every_shard(&ClusterCheck::default(), &addresses_of(&[]), &addresses_of(&[])),
-            "no node responds: nothing is known"
+            "a fault should be unsafe if no node responds"
         );
     }
 }

@@ -1,5 +1,7 @@
 //! Tests clusters that lose at least half of their primaries with a single worker. They recover without
 //! manual intervention, partitioned primaries stop accepting writes, and lost writes are reported.
+//!
+//! A fence is the split-brain protection that makes an isolated primary reject writes.
 
 pub(crate) mod round;
 
@@ -25,7 +27,7 @@ use round::{Outcome, Round, Shape, spec_on, wait_for_fences};
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "one shard, two shards and two workers survive a lost worker; fences stop the other side, and only that",
+    about: "small clusters on two workers survive losing one; fences block only the partitioned primaries",
     run: |context| run(context).boxed_local(),
 };
 
@@ -85,19 +87,19 @@ fn check_outcome(context: &TestContext, round: Round, outcome: &Outcome) -> Resu
         (false, true) => SAFE_GAP,
         (false, false) => GAP,
     };
-    ensure!(*gap <= context.bound(longest_gap), "a gap of {gap:?}");
+    ensure!(*gap <= context.bound(longest_gap), "writes stalled for {gap:?}");
     let longest_overlap = if shape.is_safe { Duration::ZERO } else { context.bound(OVERLAP) };
     ensure!(findings.overlap <= longest_overlap, "two nodes accepted writes for {:?}", findings.overlap);
-    ensure!(findings.lost_although_confirmed == 0, "writes are lost that all replicas had: {findings:?}");
+    ensure!(findings.lost_although_confirmed == 0, "fully replicated writes were lost: {findings:?}");
     if round.loss == WorkerLoss::Network && round.with_most_primaries {
-        ensure!(findings.fenced > 0, "no fence has refused a write");
+        ensure!(findings.fenced > 0, "a fence should have rejected a write");
     }
     // A primary that lost power never returns, so the operator cannot tell which writes it had.
     let should_report = round.loss == WorkerLoss::Network && findings.lost > 0;
     let is_reported = reported.as_ref().is_some_and(|loss| loss.reason == "WritesLost");
     ensure!(
         is_reported == should_report,
-        "{} writes are lost, and status.lastLoss is {reported:?}",
+        "{} writes were lost, and status.lastLoss is {reported:?}",
         findings.lost
     );
     Ok(())
@@ -125,17 +127,17 @@ async fn check_unreplicated_shards(context: &TestContext) -> Result<()> {
     let (writes, pods) = (Box::pin(BothSides::start(context, &store)).await?, store.uids().await?);
 
     let (partition, partitioned_at) =
-        (partition_worker(context.sandbox("takes cables from workers")?, &lost)?, Instant::now());
+        (partition_worker(context.sandbox("partitions workers")?, &lost)?, Instant::now());
     let has_lost_shard = |cr: &ValkeyCluster| {
         let status = cr.status.as_ref().filter(|status| status.shards == 2);
         status.and_then(|status| status.last_loss.as_ref()).is_some_and(|loss| loss.reason == "ShardLost")
     };
-    let took = cache.wait_for_status("the cache to give its shard up", LIMIT, has_lost_shard).await?;
+    let took = cache.wait_for_status("the cache to abandon its shard", LIMIT, has_lost_shard).await?;
     context.say(format_args!("shard {given_up} of a cache serves again after {took:.1?}"));
     let is_in_time = took >= GIVE_UP_AFTER && took <= GIVE_UP_AFTER + context.bound(JOIN_TIMEOUT);
-    ensure!(is_in_time, "the shard was given up after {took:?}");
+    ensure!(is_in_time, "the shard was abandoned after {took:?}");
     store
-        .wait_for_status("the store to wait", LIMIT, |cr| {
+        .wait_for_status("the data store to wait for its shard", LIMIT, |cr| {
             cr.status.as_ref().is_some_and(|s| s.message.contains("may still be running"))
         })
         .await?;
@@ -154,9 +156,9 @@ async fn check_unreplicated_shards(context: &TestContext) -> Result<()> {
     let findings = writes.finish(&store).await?;
     ensure!(
         findings.lost == 0 && store.uids().await? == pods,
-        "the store has not come back whole: {findings:?}"
+        "the data store did not recover intact: {findings:?}"
     );
-    ensure!(survivor.setting("cluster-node-timeout").await? == "6000", "the node timeout stays suspended");
+    ensure!(survivor.setting("cluster-node-timeout").await? == "6000", "the node timeout was not restored");
     wait_for_worker(context, &lost).await?;
     context.clean().await
 }
@@ -189,7 +191,7 @@ async fn frozen_operator_and_dead_replica(context: &TestContext) -> Result<()> {
 
 async fn wait_for_needed_replicas(cluster: &Cluster, expected: &str) -> Result<()> {
     let mut primary = Server::primary(cluster, 0).await?;
-    eventually("the fence to close or open", LIMIT, async || {
+    eventually("the fence to trip or reset", LIMIT, async || {
         let needed = primary.setting("min-replicas-to-write").await?;
         ensure!(needed == expected, "the primary needs {needed} replicas");
         Ok(())

@@ -105,8 +105,8 @@ pub(super) async fn wait_for_fences(cluster: &Cluster) -> Result<()> {
         let mut server = Server::of_pod(cluster, &pod).await?;
         let mut renewals = async || server.command_calls("client|kill").await;
         let before = renewals().await?;
-        eventually("renewals of the fence", LIMIT, async || {
-            ensure!(renewals().await? >= before + 3, "{pod} has too few");
+        eventually("the fence to be renewed", LIMIT, async || {
+            ensure!(renewals().await? >= before + 3, "{pod} has seen too few renewals");
             Ok(())
         })
         .await
@@ -118,9 +118,9 @@ impl Round {
     /// Creates the clusters, takes the worker down until they all accept writes again, then restores
     /// the worker and deletes the clusters.
     pub(crate) async fn run(self, context: &TestContext, shapes: &[Shape]) -> Result<Vec<Outcome>> {
-        let sandbox = context.sandbox("takes power and cables from workers")?;
+        let sandbox = context.sandbox("powers off and partitions workers")?;
         let mut others = workers_without_leader(context).await?;
-        let kept = others.pop().context("there is one worker alone")?;
+        let kept = others.pop().context("at least two workers are needed")?;
         let lost = if self.with_leader { Some(worker_of_leader(context).await?) } else { others.pop() };
         let lost = lost.context("there are only two workers")?;
         let mut clusters = Vec::new();
@@ -209,7 +209,7 @@ async fn move_most_primaries(context: &TestContext, cluster: &Cluster, shape: Sh
         context.kubectl(&["annotate", "-n", &cluster.namespace, "vkc", &cluster.name, &request]).await?;
     }
     eventually("the primaries to move", LIMIT, async || {
-        ensure!(has_most().await?, "{to} has fewer than half of them");
+        ensure!(has_most().await?, "{to} hosts fewer than half of the primaries");
         Ok(())
     })
     .await?;

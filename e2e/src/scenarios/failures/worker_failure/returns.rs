@@ -34,7 +34,7 @@ pub(crate) const RETURN_MARK: &str = "back";
 /// Returns the count from [`RETURNS`], if that variable is set.
 pub(crate) fn requested_count() -> Result<Option<usize>> {
     let Ok(text) = std::env::var(RETURNS) else { return Ok(None) };
-    text.parse().map(Some).with_context(|| format!("{RETURNS}={text} is no number"))
+    text.parse().map(Some).with_context(|| format!("{RETURNS}={text} is not a number"))
 }
 
 /// Returns the longest write gap since the worker returned.
@@ -58,10 +58,10 @@ pub(crate) async fn check_returns(context: &TestContext, sandbox: &Sandbox, time
     let (longest, count) = (gaps.iter().max().copied().unwrap_or_default(), gaps.len());
     let above = gaps.iter().filter(|gap| **gap > GAP).count();
     context.say(format_args!(
-        "{count} returns: longest gaps {:?} in the median, {longest:?} at most, {above} above {GAP:?}",
+        "longest gaps in {count} worker returns: median {:?}, maximum {longest:?}, {above} above {GAP:?}",
         median(gaps)
     ));
-    ensure!(longest <= context.bound(GAP), "a gap of {longest:?} after the return of a worker");
+    ensure!(longest <= context.bound(GAP), "writes stalled for {longest:?} after a worker returned");
     context.clean().await
 }
 
@@ -71,7 +71,7 @@ async fn measure_return(
     sandbox: &Sandbox,
     clusters: &[Cluster],
 ) -> Result<Vec<Duration>> {
-    let worker = workers_without_leader(context).await?.pop().context("there is one worker alone")?;
+    let worker = workers_without_leader(context).await?.pop().context("at least two workers are needed")?;
     let mut checkers: Vec<Box<dyn RunningChecker>> = Vec::new();
     for cluster in clusters {
         primary_on(cluster, |w| w == worker).await?;
@@ -92,7 +92,7 @@ async fn measure_return(
     let leads = join_all(clusters.iter().map(|cluster| primary_on(cluster, |w| w == worker))).await;
     let leads = leads.iter().filter(|found| found.is_ok()).count();
     context.say(format_args!(
-        "{worker} is back and leads shards of {leads} of {} clusters again: gaps {gaps:?}",
+        "{worker} is back and hosts primaries for {leads} of {} clusters again: gaps {gaps:?}",
         clusters.len()
     ));
     Ok(gaps)

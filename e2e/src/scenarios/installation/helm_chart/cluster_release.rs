@@ -70,7 +70,10 @@ pub(super) fn check_presets(helm: &Helm, sandbox: &Sandbox, namespace: &str) -> 
     for (values, is_kept) in [(store, true), (&unprotected, false)] {
         helm.run(&upgrade(values))?;
         helm.run(&["uninstall", "shop", "--namespace", namespace])?;
-        ensure!(sandbox.kubectl(["get", OBJECT, "-n", namespace]).is_ok() == is_kept, "with {values}");
+        ensure!(
+            sandbox.kubectl(["get", OBJECT, "-n", namespace]).is_ok() == is_kept,
+            "the uninstall wrongly kept or deleted the cluster with {values}"
+        );
     }
     Ok(())
 }

@@ -48,7 +48,7 @@ fn write_schemas(openapi: &str, folder: &Path) -> Result<()> {
         openapi.get_mut("definitions").and_then(Value::as_object_mut).context("no definitions")?;
     let all = folder.join("definitions.json");
     for (name, schema) in &mut *definitions {
-        make_strict(schema.as_object_mut().context("a schema is an object")?);
+        make_strict(schema.as_object_mut().context("the schema should be an object")?);
         let field = |key| schema.pointer(&format!("/x-kubernetes-group-version-kind/0/{key}"))?.as_str();
         if let Some((kind, version)) = field("kind").zip(field("version")) {
             let reference = json!({ "$ref": format!("file://{}#/definitions/{name}", all.display()) });

@@ -33,7 +33,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "Helm 3 and 4 take over, upgrade, roll back and uninstall the operator: the same Pods, no gap",
+    about: "Helm 3 and 4 adopt, upgrade, roll back and uninstall the operator without disrupting a cluster",
     run: |context| run(context).boxed_local(),
 };
 
@@ -46,7 +46,7 @@ const LIMIT: Duration = Duration::from_mins(2);
 const GIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 async fn run(context: &TestContext) -> Result<()> {
-    let sandbox = context.sandbox("replaces the operator by one that Helm installs")?;
+    let sandbox = context.sandbox("reinstalls the operator with Helm")?;
     let new = |version| Helm::new(version, sandbox.kubeconfig(), &context.progress);
     let versions: &[HelmVersion] = match context.suite {
         Suite::Ci => &[HelmVersion::V4],
@@ -206,7 +206,7 @@ async fn uninstall(context: &TestContext, helm: &Helm) -> Result<()> {
     operator_install::scale_operator(&context.client, 0).await?;
     helm.run(&["uninstall", RELEASE, "--namespace", NAMESPACE, "--wait"])?;
     let deployments: Api<Deployment> = Api::namespaced(context.client.clone(), NAMESPACE);
-    ensure!(deployments.get_metadata_opt(DEPLOYMENT).await?.is_none(), "the Deployment is left");
+    ensure!(deployments.get_metadata_opt(DEPLOYMENT).await?.is_none(), "the Deployment still exists");
     let crds: Api<CustomResourceDefinition> = Api::all(context.client.clone());
     let crd = crds.get_metadata(ValkeyCluster::crd_name()).await.context("the CRD is gone")?;
     ensure!(crd.metadata.deletion_timestamp.is_none(), "the CRD is being deleted");

@@ -27,7 +27,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "with sharedCluster.enabled, no field of the spec gives its author a further permission",
+    about: "with sharedCluster.enabled, no spec field lets a user gain extra permissions",
     run: |context| run(context).boxed_local(),
 };
 
@@ -82,7 +82,7 @@ async fn check_policy(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
     check_preexisting_cluster(&author).await?;
 
     install(PERMITTED)?;
-    eventually("the new lists to apply", LIMIT, async || {
+    eventually("the new allowlists to apply", LIMIT, async || {
         author.try_to_create(&account).await?.map_err(anyhow::Error::msg)
     })
     .await?;
@@ -125,14 +125,15 @@ async fn check_preexisting_cluster(author: &Author) -> Result<()> {
             .patch("earlier", &PatchParams::default().dry_run(), &Patch::Merge(json!({ "spec": spec })))
             .await
     };
-    change(json!({ "shards": 2 })).await.context("a change of another field")?;
+    change(json!({ "shards": 2 })).await.context("changing an unrelated field")?;
     for spec in [
         json!({ "backup": { "serviceAccountName": "billing" } }),
         json!({ "serviceAccountName": "payments" }),
         json!({ "containers": [{ "name": "server", "envFrom": [{ "secretRef": { "name": "registry" } }] }] }),
         json!({ "podMetadata": { "labels": { "app": "payments" } } }),
     ] {
-        let refusal = change(spec.clone()).await.err().with_context(|| format!("{spec} is admitted"))?;
+        let refusal =
+            change(spec.clone()).await.err().with_context(|| format!("{spec} should have been rejected"))?;
         ensure!(refusal.to_string().contains(POLICY), "{refusal}");
     }
     Ok(())
@@ -224,8 +225,15 @@ impl Author {
 
     /// Checks that the policy rejects `spec` with a message that contains `words`.
     async fn is_refused(&self, spec: &Value, words: &str) -> Result<()> {
-        let why = self.try_to_create(spec).await?.err().with_context(|| format!("{spec} is admitted"))?;
-        ensure!(why.contains(POLICY) && why.contains(words), "{spec} is refused without {words:?}: {why}");
+        let why = self
+            .try_to_create(spec)
+            .await?
+            .err()
+            .with_context(|| format!("{spec} should have been rejected"))?;
+        ensure!(
+            why.contains(POLICY) && why.contains(words),
+            "{spec} was rejected without mentioning {words:?}: {why}"
+        );
         Ok(())
     }
 }

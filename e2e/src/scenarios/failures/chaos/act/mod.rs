@@ -98,10 +98,10 @@ impl<'a> FaultInjector<'a> {
             self.sleep_and_repair(*after, &mut state).await?;
             match self.inject(*fault, &mut state).await {
                 Ok(None) => {}
-                Ok(Some(why)) => self.context.say(format_args!("left out: {fault}: {why}")),
+                Ok(Some(why)) => self.context.say(format_args!("skipped: {fault}: {why}")),
                 // The member disappeared between the lookup and the fault.
                 Err(why) if fault.targets_pod() => {
-                    self.context.say(format_args!("left out: {fault}: {why:#}"));
+                    self.context.say(format_args!("skipped: {fault}: {why:#}"));
                 }
                 Err(why) => return Err(why.context(fault.to_string())),
             }
@@ -150,7 +150,7 @@ impl<'a> FaultInjector<'a> {
                         fault_guard::running_server(self.context, self.cluster, &name).await?,
                     )?
                 } else {
-                    let worker = pod.worker.as_deref().context("it is on no worker")?;
+                    let worker = pod.worker.as_deref().context("the Pod is not scheduled")?;
                     fault_guard::isolate_pod(self.sandbox, worker, pod.addr.ip())?
                 };
                 state.add_fault(time, Remedy::Machine(remedy));
@@ -173,7 +173,7 @@ impl<'a> FaultInjector<'a> {
                     return Ok(Some("a shard would lose its last copy".to_owned()));
                 }
                 if !power && !partition_lacks_majority(&check, &gone) {
-                    return Ok(Some("the majority of the slot owners would be behind it".to_owned()));
+                    return Ok(Some("a majority of the primaries would be partitioned".to_owned()));
                 }
                 let remedy = if power {
                     fault_guard::power_off(self.sandbox, &worker)?
@@ -219,7 +219,7 @@ impl<'a> FaultInjector<'a> {
         }
         let check = self.cluster.check().await?;
         if !keeps_a_copy_of_every_shard(&check, &BTreeSet::from([pod.addr]), &state.doomed) {
-            return Ok(Some("its shard would lose its last copy".to_owned()));
+            return Ok(Some("the shard would lose its last copy".to_owned()));
         }
         state.doomed.insert(pod.addr);
         if matches!(fault, Fault::ForceDelete(_)) {

@@ -43,7 +43,7 @@ impl FaultInjector<'_> {
             }
             Work::FreezeOperator(time) => {
                 let Ok(leader) = self.leading_operator().await else {
-                    return Ok(Some("no operator leads".to_owned()));
+                    return Ok(Some("there is no operator leader".to_owned()));
                 };
                 state.add_fault(time, Remedy::Machine(fault_guard::suspend_server(self.sandbox, leader)?));
             }
@@ -80,7 +80,7 @@ impl FaultInjector<'_> {
         let pod = labels::transfer_pod_name(&self.cluster.name, TransferKind::Backup);
         eventually("the backup to run", BACKUP_START_TIMEOUT, async || {
             let spec = self.cluster.pod_api().get(&pod).await?.spec.unwrap_or_default();
-            let name = &spec.containers.first().context("it has no container")?.name;
+            let name = &spec.containers.first().context("the Pod has no container")?.name;
             self.sandbox.find(&Container { namespace: &self.cluster.namespace, pod: &pod, name }).await
         })
         .await
