@@ -121,12 +121,6 @@ pub fn describe_restore(restore: &LastRestore, now: Timestamp) -> String {
     format!("{} ago: {}", format_age(restore.finished_at.0, now), parts.join("; "))
 }
 
-/// Returns the error message if backups are failing.
-pub fn backup_failure(status: &ValkeyClusterStatus) -> Option<&str> {
-    let ready = status.conditions.iter().find(|condition| condition.type_ == "BackupReady")?;
-    (ready.reason == StatusReason::BackupFailed.as_str()).then_some(ready.message.as_str())
-}
-
 /// Returns the `status` entries for the last restore and the last and next backups.
 pub(super) fn backup_entries(status: &ValkeyClusterStatus, now: Timestamp) -> Vec<Entry> {
     let mut all = Vec::new();
