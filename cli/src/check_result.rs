@@ -132,8 +132,8 @@ pub async fn try_write(
         }
         other => return (None, classify_write_reply(&other)),
     };
-    // Ignore pauses during a full sync: the fork guard's pause is also long, but it lets writes
-    // through.
+    // Ignore pauses during a full sync. The operator then uses a long pause to throttle writes, but
+    // still lets them through.
     let is_paused = |info: &Info| {
         let syncs = info.full_syncs();
         info.write_state().paused_ms > FOREIGN_PAUSE_MS && !syncs.is_forked && syncs.receivers.is_empty()

@@ -1,5 +1,5 @@
-//! The write checker's lifecycle: starting the lanes, waiting for progress, stopping, and reading the
-//! counters back.
+//! The write checker's lifecycle: starting the lanes (one writer per key), waiting for progress,
+//! stopping, and reading the counters back.
 
 use std::sync::Mutex;
 use std::time::Duration;

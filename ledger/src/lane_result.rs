@@ -333,7 +333,7 @@ mod tests {
         a.failed(ErrorKind::ClusterDown, "", None);
         a.acknowledged(1, 2, ms(108), ms(100));
         a.acknowledged(1, 3, ms(115), ms(1));
-        assert_eq!(a.gaps.len(), 1, "3 ms beyond the schedule is below the floor");
+        assert_eq!(a.gaps.len(), 1, "a 3 ms delay should be too short to count as a gap");
         let gap = &a.gaps[0];
         assert_eq!((gap.start, gap.length, gap.open), (ms(4), ms(100), false));
         assert_eq!(gap.errors.summary(), "CLUSTERDOWN 1, refused 1");

@@ -1,4 +1,5 @@
-//! Write checker options, with their defaults and validation.
+//! Write checker options, with their defaults and validation. A lane is a writer for one key; see
+//! [`LaneKind`] for the two kinds.
 
 use std::time::Duration;
 
@@ -81,6 +82,8 @@ impl Options {
         }
     }
 
+    /// Validates the options.
+    ///
     /// # Errors
     /// If an option is invalid. The error explains how to fix it.
     pub fn check(&self) -> Result<()> {

@@ -1,4 +1,5 @@
-//! Live progress counters, which lanes update and other tasks may read at any time.
+//! Live progress counters, which the lanes (one writer per key) update and other tasks may read at any
+//! time.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};

@@ -1,4 +1,5 @@
-//! The write checker's final report: per-lane results, totals, time windows and limit checks.
+//! The write checker's final report: per-lane results, totals, time windows and limit checks. A lane is
+//! a writer for one key; see [`LaneKind`] for the two kinds.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Formats a report as text: per-lane results, totals and the longest gaps.
+//! Formats a report as text: results for each lane (writer), totals and the longest write gaps.
 
 use std::fmt::Write as _;
 

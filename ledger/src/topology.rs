@@ -1,5 +1,5 @@
 //! Discovers the slot owners by polling reachable nodes with `CLUSTER SLOTS`, and publishes the result
-//! to the lanes.
+//! to the lanes (the writers).
 //!
 //! The result is only a hint for lanes that are stuck on an unreachable node, and redirects remain
 //! authoritative. Any single node's reply is therefore published immediately, since a stale hint only

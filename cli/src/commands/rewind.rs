@@ -1,4 +1,5 @@
-//! `rewind`: shows what a rewind would discard, asks for confirmation, and waits for it to complete.
+//! `rewind`: takes a running cluster back to an earlier time. Shows what would be discarded, asks for
+//! confirmation, and waits for completion.
 
 use std::io::IsTerminal as _;
 

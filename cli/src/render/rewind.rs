@@ -1,4 +1,4 @@
-//! The last rewind of a cluster.
+//! Renders a cluster's last rewind (an in-place point-in-time restore).
 
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;

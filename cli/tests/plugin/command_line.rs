@@ -22,7 +22,7 @@ fn parses_durations() {
 #[test]
 fn while_command_keeps_its_options() {
     let words = ["kubectl valkey", "probe", "demo", "--while", "kubectl", "drain", "w1", "--force"];
-    let Command::Probe(probe) = Arguments::parse_from(words).command else { panic!("another command") };
+    let Command::Probe(probe) = Arguments::parse_from(words).command else { panic!("expected probe") };
     assert_eq!(probe.command, ["kubectl", "drain", "w1", "--force"]);
 }
 

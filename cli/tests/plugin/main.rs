@@ -53,7 +53,7 @@ fn expect(name: &str, lines: &[String]) {
         fs::write(&path, &text).unwrap();
     }
     let kept = fs::read_to_string(&path).unwrap_or_default();
-    assert!(kept == text, "{name} differs; read it, then set UPDATE_EXPECTED=1\n{text}");
+    assert!(kept == text, "{name} differs from its golden file; accept with UPDATE_EXPECTED=1\n{text}");
 }
 
 /// Builds a cluster from a golden status, inferring the shard and replica counts from its topology.

@@ -103,6 +103,6 @@ fn shows_and_validates_external_access() {
     let exposed = cluster("valkey:9.1", closed());
     let lines = render_status(&exposed, None, &Style::plain(Timestamp::UNIX_EPOCH));
     assert!(lines.concat().contains("connect to valkey-demo.example.com:31000"), "{lines:?}");
-    assert!(connection_options(&exposed).is_empty(), "redirects are not followed");
+    assert!(connection_options(&exposed).is_empty(), "redirects should not be followed");
     assert_eq!(obstacles(exposed), "");
 }

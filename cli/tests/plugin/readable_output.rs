@@ -88,7 +88,7 @@ fn rewind_describes_discarded_writes() {
     let describe =
         |time| describe_discarded(&cluster, at(time).parse().unwrap(), at("10:00:00").parse().unwrap());
     assert!(describe("04:00:00.5").unwrap()[1].contains("includes the FLUSHALL"));
-    assert!(describe("02:00:00.9").is_ok(), "the status rounds the end of a window down");
+    assert!(describe("02:00:00.9").is_ok(), "the last partial second of a window should be accepted");
     for (time, why) in [("00:59:00", "outside"), ("02:30:00", "outside"), ("11:00:00", "in the future")] {
         assert!(describe(time).unwrap_err().contains(why), "{time}");
     }

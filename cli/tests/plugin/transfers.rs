@@ -202,11 +202,11 @@ fn plan_rejects_broken_backup_config() {
 
 #[test]
 fn backup_requires_storage_and_unpaused_cluster() {
-    let server = serve(demo(), |_| panic!("a change"));
+    let server = serve(demo(), |_| panic!("no patch expected"));
     expect(&server, "backup now demo", 1, "set spec.backup.storage");
     expect(&server, "backup list demo", 1, "set spec.backup.storage");
     let paused = merged(backed_up(), &json!({ "spec": { "paused": true } }));
-    expect(&serve(paused, |_| panic!("a change")), "backup now demo", 1, "resume demo -n shop");
+    expect(&serve(paused, |_| panic!("no patch expected")), "backup now demo", 1, "resume demo -n shop");
 }
 
 #[test]
@@ -246,8 +246,13 @@ fn cutover_prints_duration_and_requires_active_import() {
     expect(&server, "import cut demo", 0, "the cutover from old:6379 took ");
     expect(&server, "import cut demo", 1, "demo has no import to cut over: it is already open to clients");
     expect(&opening(Some("3 were evicted")), "import cut demo", 1, "keys may be missing: 3 were evicted");
-    expect(&serve(demo(), |_| panic!("a change")), "import cut demo", 1, "no spec.restore.server");
-    expect(&serve(importing(false), |_| panic!("a change")), "import cut demo", 1, "is already false");
+    expect(&serve(demo(), |_| panic!("no patch expected")), "import cut demo", 1, "no spec.restore.server");
+    expect(
+        &serve(importing(false), |_| panic!("no patch expected")),
+        "import cut demo",
+        1,
+        "is already false",
+    );
 }
 
 #[test]
@@ -280,7 +285,7 @@ fn blocked_cutover_is_cancelled_unless_forced() {
     );
     expect(&server, "import cut demo --force", 0, "compared with the source: 5 keys at the source");
     expect(&serve(importing(false), operator), "import cut demo --force", 0, "  LMOVE \"queue:default\"");
-    let silent = serve(with_unresponsive_source(), |_| panic!("a change"));
+    let silent = serve(with_unresponsive_source(), |_| panic!("no patch expected"));
     expect(
         &silent,
         "import cut demo",
@@ -289,9 +294,14 @@ fn blocked_cutover_is_cancelled_unless_forced() {
     );
     let early =
         merged(importing(true), &json!({ "status": { "restore": { "lagBytes": null, "import": null } } }));
-    expect(&serve(early, |_| panic!("a change")), "import cut demo", 1, "has not started copying");
+    expect(&serve(early, |_| panic!("no patch expected")), "import cut demo", 1, "has not started copying");
     let old = merged(importing(true), &json!({ "status": { "restore": { "import": null } } }));
-    expect(&serve(old, |_| panic!("a change")), "import cut demo", 1, "started by an earlier release");
+    expect(
+        &serve(old, |_| panic!("no patch expected")),
+        "import cut demo",
+        1,
+        "started by an earlier release",
+    );
 }
 
 #[test]

@@ -70,7 +70,7 @@ pub struct BackupSpec {
     pub resources: Option<ResourceRequirements>,
 }
 
-/// Which backups stay.
+/// Retention policy.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct KeepSpec {
@@ -106,22 +106,22 @@ fn default_last() -> i32 {
     7
 }
 
-/// What the shards of a backup have in common.
+/// Snapshot consistency across shards.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ConsistencySpec {
-    /// Each shard is of a moment of its own.
+    /// Shards are snapshotted independently.
     #[default]
     Shard,
-    /// All shards are of one moment.
+    /// All shards at the same instant.
     Cluster,
 }
 
 /// What happens to a shard that has lost all its copies.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ShardLossSpec {
-    /// It serves again without keys.
+    /// The shard restarts empty.
     StartEmpty,
-    /// It is loaded from the newest backup.
+    /// The shard loads the latest backup.
     Refill,
     /// The field is absent.
     #[default]

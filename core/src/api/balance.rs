@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::balance::{BalanceSettings, Measure};
 
-/// Balancing of the shards by their load.
+/// Load-based shard balancing.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct BalanceSpec {
@@ -39,29 +39,29 @@ fn default_window() -> i32 {
     300
 }
 
-/// What counts as the load of a shard.
+/// The metric for shard load.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MeasureSpec {
-    /// The time of the main thread.
+    /// Main-thread CPU time.
     #[serde(rename = "CPU")]
     Cpu,
-    /// The bytes from and to clients.
+    /// Client traffic in bytes.
     Traffic,
-    /// The size of the data.
+    /// Data size.
     Memory,
 }
 
-/// Whether the operator starts rounds.
+/// Whether the operator moves slots.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum BalanceMode {
-    /// It starts them.
+    /// Moves slots.
     #[default]
     Automatic,
-    /// It only shows them.
+    /// Only proposes moves.
     Report,
 }
 
-/// The wanted owners of the slots.
+/// Target slot layout.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 #[schemars(inline)]
@@ -81,12 +81,12 @@ pub struct BalanceStatus {
     pub reached_at: Option<Time>,
 }
 
-/// Why a layout was made.
+/// Why a layout was planned.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PlannedFor {
-    /// A round.
+    /// Uneven load.
     Load,
-    /// Another number of shards.
+    /// The shard count changed.
     Scaling,
 }
 

@@ -50,15 +50,15 @@ pub struct ExternalSpec {
     pub load_balancer_class: Option<String>,
 }
 
-/// The way of external clients to a node.
+/// How external traffic reaches a node.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExternalModeSpec {
-    /// Through one gateway, by the TLS server name.
+    /// One gateway that routes by TLS server name.
     #[serde(rename = "SNI")]
     Sni,
-    /// Through a port of the workers for each node.
+    /// One node port per Valkey node.
     NodePort,
-    /// Through a load balancer for each node.
+    /// One load balancer per Valkey node.
     LoadBalancer,
 }
 

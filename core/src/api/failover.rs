@@ -24,7 +24,7 @@ pub(super) const SAFE_FENCING: (&str, &str) = (
     "failoverPolicy.mode Safe depends on fencing; remove failoverPolicy.fencing, or use Fast",
 );
 
-/// What the loss of a worker may cost.
+/// Failover policy for a lost worker.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct FailoverSpec {
@@ -53,7 +53,7 @@ pub struct FailoverSpec {
 /// When a replica takes over from a primary that may still run.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum FailoverMode {
-    /// As soon as the worker of the primary is lost.
+    /// As soon as the primary's worker is lost.
     #[default]
     Fast,
     /// Only after the primary has stopped accepting writes.

@@ -9,7 +9,7 @@ use crate::model::modules::{Module, uses_coordinator};
 /// Maximum number of modules per cluster.
 const MAX_MODULES: u32 = 16;
 
-/// A module of Valkey.
+/// A Valkey module.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 pub struct ModuleSpec {
     /// Absolute path in the image, such as `/usr/lib/valkey/libjson.so`. Must be unique.

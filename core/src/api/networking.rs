@@ -38,7 +38,7 @@ pub struct NetworkingSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub addresses: Option<AddressesSpec>,
 
-    /// The kind of clients that planned failovers suit. The CRD takes its description from the enum.
+    /// How planned failovers move clients. The CRD takes its description from the enum.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_mode: Option<ClientModeSpec>,
     /// How long a Service change may take to reach every client. Planned failovers, slot migrations
@@ -99,9 +99,9 @@ pub(super) const MIN_REACHABLE_SECONDS_LIMIT: u16 = 120;
 /// status. Applied live.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AddressesSpec {
-    /// The addresses of Services, which outlive the Pods.
+    /// Service IPs, which outlive the Pods.
     Service,
-    /// The addresses of the Pods.
+    /// Pod IPs.
     Pod,
 }
 
@@ -123,7 +123,7 @@ impl From<Addresses> for AddressesSpec {
     }
 }
 
-/// The connections that the Pods may open.
+/// Egress rules for the Pods.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct EgressSpec {
@@ -165,11 +165,11 @@ pub struct DiscoverySpec {
 /// What clients connect to.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum EndpointTypeSpec {
-    /// The address of the node.
+    /// The node's IP address.
     #[default]
     #[serde(rename = "IP")]
     Ip,
-    /// The host name of the node.
+    /// The node's hostname.
     Hostname,
 }
 
@@ -186,7 +186,7 @@ pub struct TlsSpec {
     #[schemars(default, schema_with = "super::valkey_io::client_auth_schema")]
     pub client_auth: ClientAuthSpec,
 
-    /// What client certificates are good for: the other fields of an object at `clientAuth`.
+    /// Client CAs and user mapping, from the object form of `clientAuth`.
     #[schemars(skip)]
     pub client_certificates: ClientCertificatesSpec,
 }

@@ -1,4 +1,5 @@
-//! `status.reported`: the subjects of the current warnings, so that no pass has to parse an earlier message.
+//! `status.reported`: records which shards, slots and faults the current warnings refer to, so that the
+//! operator can avoid repeating a warning without parsing its message.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

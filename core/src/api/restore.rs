@@ -147,7 +147,7 @@ pub struct ServerSpec {
     pub force_cut_over: bool,
 }
 
-/// TLS towards a server.
+/// TLS for the source.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct ServerTlsSpec {

@@ -1,4 +1,4 @@
-//! Types for `status.rewind`.
+//! Types for `status.rewind`. A rewind takes a running cluster back to an earlier point in time.
 
 use std::collections::BTreeMap;
 
@@ -27,11 +27,11 @@ pub struct RewindStatus {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub message: String,
 
-    /// Time that undoes the last rewind.
+    /// Rewind to this time to undo it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undo_to: Option<String>,
 
-    /// Time that a lost shard gets, until the rewound data is backed up.
+    /// Recovery target for lost shards until the next backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refill_to: Option<String>,
 

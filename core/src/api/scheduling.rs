@@ -12,7 +12,7 @@ use super::pod_template::parse_pod_fragment;
 use super::schema;
 use crate::model::{self, Scheduling, Zone};
 
-/// Scheduling constraints of the Pods, as in a Pod, and how the cluster is spread.
+/// Pod scheduling constraints and spread rules.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct SchedulingSpec {
@@ -111,7 +111,7 @@ pub struct SpreadSpec {
     pub pods: Option<SpreadRule>,
 }
 
-/// How strictly something is spread.
+/// A spread rule.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct SpreadRule {

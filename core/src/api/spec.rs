@@ -48,8 +48,7 @@ use super::{DEFAULT_GRACE_SECONDS, DEFAULT_IMAGE, schema, valkey_io};
 #[serde(rename_all = "camelCase", remote = "Self")]
 #[schemars(rename = "ValkeyClusterSpec")]
 pub struct ValkeyClusterSpec {
-    /// Why the spec of the object could not be read. If set, every other field has its default and
-    /// no meaning. Never part of the stored object.
+    /// Why the spec could not be parsed. If set, all other fields are placeholders. Never stored.
     #[serde(skip)]
     pub unreadable: Option<String>,
 

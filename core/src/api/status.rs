@@ -187,7 +187,7 @@ fn functions_schema(_: &mut SchemaGenerator) -> Schema {
     })
 }
 
-/// Step that is not done yet, and why. The texts stay the same while the facts do.
+/// A waiting or blocked step. Its text changes only when the cause does.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[serde(rename_all = "camelCase")]
 #[schemars(inline)]
@@ -226,7 +226,7 @@ pub struct DataLoss {
     pub backup: Option<String>,
 }
 
-/// Hand-over that a user requested.
+/// A requested planned failover.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 #[schemars(inline)]
@@ -269,9 +269,9 @@ pub struct GoneNode {
 pub enum GoneState {
     /// Confirmed dead: the operator treats the process as stopped.
     Believed,
-    /// Contradicted: a Pod of the node exists, or another node can still reach it.
+    /// The node's Pod exists, or another node can still reach it.
     Refused,
-    /// No node of the cluster lists this id. It was removed already, or it is mistyped.
+    /// No node lists this ID: it is already forgotten or misspelled.
     Unknown,
 }
 
@@ -295,11 +295,11 @@ pub enum State {
     Initializing,
     /// Changing to the desired state.
     Reconciling,
-    /// Serving, and as the spec requests.
+    /// Serving and matching the spec.
     Ready,
-    /// Serving in part, or with fewer copies than the spec requests.
+    /// Partly available, or missing copies.
     Degraded,
-    /// Cannot continue by itself.
+    /// Needs user action.
     Failed,
 }
 
@@ -348,7 +348,7 @@ pub struct Operation {
     pub bytes: Option<OperationBytes>,
 }
 
-/// Amount of data in the slots that move.
+/// Size of a slot migration.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 #[schemars(inline)]
@@ -415,11 +415,11 @@ pub enum OperationKind {
     RotatingCertificates,
     /// Switching the nodes from plain text to TLS, or back.
     SwitchingTls,
-    /// Referring clients to host names instead of addresses, or back.
+    /// Switching between announced hostnames and IP addresses.
     SwitchingEndpoints,
-    /// Loading a backup or the data of a server into closed shards.
+    /// Restoring a backup or importing data.
     Restoring,
-    /// Making a backup.
+    /// Taking a backup.
     BackingUp,
 }
 
@@ -451,7 +451,7 @@ pub struct ShardTopology {
     pub replicas: Vec<ReplicaRef>,
 }
 
-/// Pod of a primary, and its worker.
+/// A primary's Pod and worker.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 #[schemars(inline)]
@@ -464,7 +464,7 @@ pub struct MemberRef {
     pub worker: String,
 }
 
-/// Pod of a replica, its worker, and whether it could take over.
+/// A replica's Pod, worker and sync state.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 #[schemars(inline)]

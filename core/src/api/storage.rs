@@ -43,7 +43,7 @@ pub struct StorageSpec {
     pub proxy: Option<ProxySpec>,
 }
 
-/// A bucket of an S3-compatible storage.
+/// An S3-compatible bucket.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct S3Spec {
@@ -91,7 +91,7 @@ pub enum AddressingStyleSpec {
     VirtualHosted,
 }
 
-/// Encryption by the storage.
+/// Server-side encryption.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct ServerSideEncryptionSpec {
@@ -117,7 +117,7 @@ pub enum SseAlgorithmSpec {
     Aes256,
 }
 
-/// A bucket of Google Cloud Storage.
+/// A Google Cloud Storage bucket.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct GcsSpec {
@@ -146,7 +146,7 @@ pub struct GcsSpec {
     pub ca_secret_name: Option<String>,
 }
 
-/// A container of Azure Blob Storage.
+/// An Azure Blob Storage container.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct AzureSpec {
@@ -199,7 +199,7 @@ pub struct ClaimSpec {
     pub claim_name: String,
 }
 
-/// The key of encrypted backups.
+/// Backup encryption key.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct EncryptionSpec {

@@ -47,7 +47,7 @@ fn kstatus_waits_for_reconciliation() {
         assert_eq!(state(generation + 1, &status), "InProgress", "{name}: the spec has just changed");
         count += 1;
     }
-    assert!(count > 20, "{count} reports");
+    assert!(count > 20, "too few golden statuses: {count}");
 }
 
 #[test]

@@ -64,7 +64,7 @@ mod tests {
         assert_eq!((meshed.labels[ISTIO].as_str(), meshed.labels["team"].as_str()), ("true", "a"));
         assert_eq!(meshed.annotations["linkerd.io/inject"], "enabled");
         let by_annotation = of(&[], &[(ISTIO, "true")]);
-        assert!(!by_annotation.labels.contains_key(ISTIO), "the label would override it");
+        assert!(!by_annotation.labels.contains_key(ISTIO), "the label would override the annotation");
     }
 
     #[test]

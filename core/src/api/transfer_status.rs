@@ -1,4 +1,5 @@
-//! Status types for backups and restores.
+//! Status types for backups and restores. A lineage is a series of backups with no data loss between
+//! them, and a refill reloads a lost shard from a backup.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use schemars::JsonSchema;
@@ -131,7 +132,7 @@ pub struct HeldBackup {
 /// [`HeldBackup`] reason for a backup written by another cluster.
 pub const OTHER_CLUSTER: &str = "OtherCluster";
 
-/// Verification of a backup that has ended.
+/// A finished backup verification.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 #[schemars(inline)]
@@ -156,7 +157,7 @@ pub struct LastVerification {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 #[schemars(inline)]
 pub enum VerificationResult {
-    /// Every byte is as it was written.
+    /// All files are unchanged.
     Intact,
     /// A file is missing or was changed.
     Damaged,
@@ -205,7 +206,7 @@ pub struct RestoreStatus {
     pub last_run: Option<TransferRun>,
 }
 
-/// Slots that a closed shard is to have.
+/// A closed shard's target slots.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[schemars(inline)]
 pub struct ShardSlots {
@@ -222,11 +223,11 @@ pub struct ShardSlots {
 pub enum RestoreCause {
     /// The cluster is new, and has `spec.restore`.
     Create,
-    /// They have lost all copies.
+    /// The shards lost all copies.
     ShardLost,
 }
 
-/// The opening of closed shards.
+/// Result of a restore.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 #[schemars(inline)]

@@ -41,10 +41,10 @@ pub struct UserSpec {
     /// Whether any password is accepted.
     #[serde(default)]
     pub nopass: bool,
-    /// Whether no password is accepted.
+    /// Whether all passwords are rejected.
     #[serde(default)]
     pub resetpass: bool,
-    /// Further rules in the syntax of `ACL SETUSER`, applied after all others.
+    /// Additional `ACL SETUSER` rules, applied last.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub permissions: String,
     /// Commands that the user may run.
@@ -70,12 +70,12 @@ pub struct CommandsSpec {
     /// Allowed commands.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub allow: Vec<String>,
-    /// Commands that are removed from the allowed ones.
+    /// Commands to exclude from `allow`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub deny: Vec<String>,
 }
 
-/// Patterns of keys.
+/// Key patterns.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct KeysSpec {
@@ -90,7 +90,7 @@ pub struct KeysSpec {
     pub write_only: Vec<String>,
 }
 
-/// Patterns of channels.
+/// Channel patterns.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 pub struct ChannelsSpec {
     /// The patterns.
@@ -98,14 +98,14 @@ pub struct ChannelsSpec {
     pub patterns: Vec<String>,
 }
 
-/// Databases by their numbers. At most one of the fields is set.
+/// Database access. At most one field is set.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct DatabasesSpec {
     /// Only these databases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ids: Option<BTreeSet<u32>>,
-    /// All databases, as without any field.
+    /// All databases (the default).
     #[serde(default)]
     pub all_dbs: bool,
     /// No database.
@@ -119,7 +119,7 @@ pub struct PasswordSecretSpec {
     /// Name of the Secret; empty means `<cluster>-users`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub name: String,
-    /// Keys in the Secret; none means the name of the user.
+    /// Keys in the Secret; defaults to the username.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub keys: Vec<String>,
     /// Whether the operator creates the Secret with a random password.

@@ -23,7 +23,7 @@ use super::{annotations, schema};
 use crate::model::ClientAuth;
 use crate::model::certificates::{AuthoritySource, CertificateLogin, ClientCertificates};
 
-/// Users in the notation of the valkey-io operator.
+/// Users in the valkey-io operator's format.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 pub struct AclSpec {
     /// Same as `spec.users`, except that `state` (`Enabled` or `Disabled`) replaces `enabled`,

@@ -339,7 +339,11 @@ mod tests {
         assert_eq!(history.first_formed(), Some(Duration::from_millis(300)));
         assert_eq!(history.below(2), BTreeMap::from([("s1".to_owned(), Duration::from_secs(1))]));
         let stretch = Duration::from_millis(700);
-        assert_eq!(history.longest_below(2), BTreeMap::from([("s1".to_owned(), stretch)]), "not all at once");
+        assert_eq!(
+            history.longest_below(2),
+            BTreeMap::from([("s1".to_owned(), stretch)]),
+            "separate periods should not be added up"
+        );
         assert_eq!(history.uncovered(), Duration::from_millis(450));
         let seconds = history.by_second();
         assert_eq!((seconds.len(), seconds[0].copies["s1"], seconds[1].copies["s1"]), (2, 0, 2));

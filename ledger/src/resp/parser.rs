@@ -191,7 +191,7 @@ mod tests {
         let text = b"*2\r\n$5\r\nhello\r\n:12\r\n+next\r\n";
         let reply_end = text.len() - "+next\r\n".len();
         for cut in 0..reply_end {
-            assert_eq!(parse_reply(&text[..cut]).unwrap(), None, "cut at {cut}");
+            assert_eq!(parse_reply(&text[..cut]).unwrap(), None, "truncated at {cut}");
         }
         assert_eq!(parse_reply(text).unwrap().unwrap().1, reply_end);
     }

@@ -1,4 +1,4 @@
-//! The lane implementations and their command routing.
+//! The writers, called lanes, and their command routing.
 
 pub(crate) mod library_writer;
 pub(crate) mod plain_writer;

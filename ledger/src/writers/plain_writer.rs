@@ -1,5 +1,5 @@
-//! Plain lanes, which increment a counter at a fixed rate and retry each write until it is
-//! acknowledged.
+//! Plain lanes: writers that use no client library. Each increments a counter at a fixed rate and
+//! retries every write until it is acknowledged.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

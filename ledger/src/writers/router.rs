@@ -1,5 +1,6 @@
-//! Routes a plain lane's commands to its slot's owner. Each call makes a single attempt. A router keeps
-//! at most two connections: one to the owner, and one to the target of an ASK redirect.
+//! Routes one writer's commands to its slot's owner, using redirects and hints (slot maps polled in the
+//! background). Each call makes a single attempt. A router keeps at most two connections: one to the
+//! owner, and one to the target of an ASK redirect.
 
 use std::future::Future;
 use std::net::SocketAddr;

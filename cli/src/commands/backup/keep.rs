@@ -1,4 +1,7 @@
 //! `backup pin`, `unpin` and `release`: change the lists in `spec.backup.keep`.
+//!
+//! Pinned and held backups never expire. Users pin backups, whereas the operator holds the last backup
+//! before a data loss until a user releases it.
 
 use anyhow::Result;
 use kube::ResourceExt as _;
