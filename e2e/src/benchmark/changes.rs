@@ -71,10 +71,10 @@ impl Times {
 
 async fn run(context: &TestContext, table: &Table) -> Result<()> {
     let earlier = block_in_place(|| earlier_program(&CHANGES_BASELINE, None, &context.progress))?;
-    let own = block_in_place(|| build_operator(Profile::Dev, &context.progress))?;
+    let current = block_in_place(|| build_operator(Profile::Dev, &context.progress))?;
     switch_operator(context, &earlier).await?;
     let baseline = measure(context, &json!({})).await?;
-    switch_operator(context, &own).await?;
+    switch_operator(context, &current).await?;
     for addresses in ["Pod", "Service"] {
         let times = measure(context, &json!({ "addresses": addresses })).await?;
         let row = |change, what| Row::new(format!("{what}, {addresses} addresses"), times.median(change));

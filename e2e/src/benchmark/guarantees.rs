@@ -48,13 +48,13 @@ struct Medians {
 
 async fn run(context: &TestContext, table: &Table) -> Result<()> {
     let earlier = block_in_place(|| earlier_program(&GUARANTEES_BASELINE, None, &context.progress))?;
-    let own = block_in_place(|| build_operator(Profile::Dev, &context.progress))?;
-    let (earlier, own) = (measure_fast(context, &earlier).await?, measure_fast(context, &own).await?);
+    let current = block_in_place(|| build_operator(Profile::Dev, &context.progress))?;
+    let (earlier, current) = (measure_fast(context, &earlier).await?, measure_fast(context, &current).await?);
     let in_ms = |time: Duration| Figure::new(time.as_secs_f64() * 1000.0, "ms");
     for (work, time, baseline) in [
-        ("gap of a crash in a 1×1 with `Fast` and a journal", own.one_shard_gap, earlier.one_shard_gap),
-        ("the same in a 3×1", own.three_shard_gap, earlier.three_shard_gap),
-        ("`SET` and `WAITAOF` in a 1×1", own.confirmation, earlier.confirmation),
+        ("gap of a crash in a 1×1 with `Fast` and a journal", current.one_shard_gap, earlier.one_shard_gap),
+        ("the same in a 3×1", current.three_shard_gap, earlier.three_shard_gap),
+        ("`SET` and `WAITAOF` in a 1×1", current.confirmation, earlier.confirmation),
     ] {
         let name = format!("the operator of {:.7}", GUARANTEES_BASELINE.commit);
         table.add(

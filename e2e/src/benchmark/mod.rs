@@ -77,21 +77,22 @@ pub struct BenchmarkOptions {
 impl BenchmarkOptions {
     fn selected_measurements(&self) -> Result<Vec<&'static Measurement>> {
         let known: Vec<&str> = MEASUREMENTS.iter().map(|measurement| measurement.name).collect();
-        if let Some(wrong) = self.names.iter().find(|name| !known.contains(&name.as_str())) {
-            bail!("there is no measurement {wrong:?}; there are: {}", known.join(", "));
+        if let Some(unknown) = self.names.iter().find(|name| !known.contains(&name.as_str())) {
+            bail!("there is no measurement {unknown:?}; there are: {}", known.join(", "));
         }
-        let is_selected = |name| self.names.is_empty() || self.names.iter().any(|given| given == name);
+        let is_selected =
+            |name| self.names.is_empty() || self.names.iter().any(|requested| requested == name);
         Ok(MEASUREMENTS.iter().filter(|measurement| is_selected(measurement.name)).collect())
     }
 
     fn operator_program(&self, progress: &Progress) -> Result<PathBuf> {
-        let Some(given) = &self.operator else {
+        let Some(requested) = &self.operator else {
             let selected = self.selected_measurements()?;
-            let is_dev = self.dev || selected.iter().all(|one| matches!(one.run, Run::WithDevBuilds(_)));
+            let is_dev = self.dev || selected.iter().all(|entry| matches!(entry.run, Run::WithDevBuilds(_)));
             return images::build_operator(if is_dev { Profile::Dev } else { Profile::Release }, progress);
         };
-        ensure!(given.is_file(), "--operator {} is not an executable file", given.display());
-        Ok(std::path::absolute(given)?)
+        ensure!(requested.is_file(), "--operator {} is not an executable file", requested.display());
+        Ok(std::path::absolute(requested)?)
     }
 }
 

@@ -43,9 +43,9 @@ pub(super) const WHOLE: Measurement = Measurement {
 };
 
 /// Number of slots that move when scaling between three and four shards.
-const QUARTER: u16 = SLOTS / 4;
+const MIGRATED_SLOTS: u16 = SLOTS / 4;
 /// Number of slots that `valkey-cli` moves, which is enough to measure its rate.
-const RESHARDED: u16 = 384;
+const CLI_SLOT_COUNT: u16 = 384;
 /// Key count and value size in bytes for key-by-key migration.
 const SMALL_KEYS: (u32, u32) = (2_000_000, 100);
 /// Key count and value size in bytes for whole-slot migration.
@@ -63,7 +63,7 @@ async fn empty_slots(context: &TestContext, table: &Table) -> Result<()> {
         let (took, _) = scale(context, &cluster, 4).await?;
         context.clean().await.map(|()| took)
     };
-    let own = scale_out().await?;
+    let current = scale_out().await?;
     scale_operator(&context.client, 0).await?;
     let earlier = async {
         let _operator = OperatorProcess::start(sandbox, &program)?;
@@ -71,7 +71,8 @@ async fn empty_slots(context: &TestContext, table: &Table) -> Result<()> {
     };
     let earlier = earlier.await;
     scale_operator(&context.client, 2).await?;
-    let row = Row::new("4,096 nearly empty slots on 8.x", own).against("the operator of cc1a938", earlier?);
+    let row =
+        Row::new("4,096 nearly empty slots on 8.x", current).against("the operator of cc1a938", earlier?);
     table.add(row.with_goal(Goal::RatioAtMost(0.25)));
     Ok(())
 }
@@ -84,7 +85,7 @@ async fn slots_by_key(context: &TestContext, table: &Table) -> Result<()> {
     let rate =
         |slots, took| Figure::new(f64::from(SMALL_KEYS.0) * fraction_per_second(slots, took), "keys/s");
     let (work, cli) = ("slots with 2 million small keys on 8.x", "`valkey-cli --cluster reshard`");
-    let row = Row::new(work, rate(QUARTER, took)).against(cli, rate(RESHARDED, cli_took));
+    let row = Row::new(work, rate(MIGRATED_SLOTS, took)).against(cli, rate(CLI_SLOT_COUNT, cli_took));
     table.add(row.with_goal(Goal::RatioAtLeast(2.0)));
     table.add(Row::new("the same: longest gap", gap).against(cli, cli_gap).with_goal(Goal::RatioAtMost(1.0)));
     Ok(())
@@ -94,7 +95,7 @@ async fn whole_slots(context: &TestContext, table: &Table) -> Result<()> {
     let limited = json!({ "resources": { "limits": { "memory": "2Gi" } } });
     let cluster = three_shards(context, limited, LARGE_KEYS).await?;
     let megabytes = f64::from(LARGE_KEYS.0) * f64::from(LARGE_KEYS.1) / 1e6;
-    let rate = |took| Figure::new(megabytes * fraction_per_second(QUARTER, took), "MB/s");
+    let rate = |took| Figure::new(megabytes * fraction_per_second(MIGRATED_SLOTS, took), "MB/s");
     let mut memory = MemoryWatch::new(context, &cluster.namespace);
     let out_and_in =
         async { anyhow::Ok([scale(context, &cluster, 4).await?, scale(context, &cluster, 3).await?]) };
@@ -175,12 +176,12 @@ async fn reshard_with_cli(context: &TestContext, cluster: &Cluster) -> Result<(D
     let address = cluster.address(&pod).await?;
     let command = format!(
         "exec -n {} {pod} -c server -- valkey-cli --user {OPERATOR_USER} --pass {password} --no-auth-warning \
-         --cluster reshard {address} --cluster-from all --cluster-to {} --cluster-slots {RESHARDED} --cluster-yes",
+         --cluster reshard {address} --cluster-from all --cluster-to {} --cluster-slots {CLI_SLOT_COUNT} --cluster-yes",
         cluster.namespace, target.id
     );
     let words: Vec<&str> = command.split_whitespace().collect();
     // Allow for `valkey-cli` rounding each source's share.
-    let expected = target.slots.len() + RESHARDED - 2;
+    let expected = target.slots.len() + CLI_SLOT_COUNT - 2;
     let has_all = |nodes: &[NodeLine]| nodes.iter().any(|node| node.slots.len() >= expected);
     let load = Load::start(context, cluster).await?;
     let (took, _) = tokio::try_join!(watch.time_until(has_all), context.kubectl(&words))?;
@@ -193,18 +194,22 @@ async fn migrate_there_and_back(context: &TestContext, cluster: &Cluster) -> Res
     let mut watch = SlotWatch::open(cluster).await?;
     let check = cluster.check().await?;
     let mut owners = check.answered().filter(|(_, _, me)| me.primary && !me.slots.is_empty());
-    let ((here, _, source), (there, _, target)) =
+    let ((source_addr, _, source), (target_addr, _, target)) =
         owners.next().zip(owners.next()).context("fewer than two nodes own slots")?;
     let owned = source.slots.iter().flat_map(|(first, last)| *first..=*last);
-    let slots: Slots = owned.take(usize::from(QUARTER)).collect();
-    let ends = slots.ranges().iter().flat_map(|range| [range.first.to_string(), range.last.to_string()]);
-    let ends: Vec<String> = ends.collect();
+    let slots: Slots = owned.take(usize::from(MIGRATED_SLOTS)).collect();
+    let range_bounds =
+        slots.ranges().iter().flat_map(|range| [range.first.to_string(), range.last.to_string()]);
+    let range_bounds: Vec<String> = range_bounds.collect();
     let load = Load::start(context, cluster).await?;
     let mut took = Duration::ZERO;
-    for (from, to) in [(here, &target.id), (there, &source.id)] {
-        let ends = ends.iter().map(String::as_str);
-        let command: Vec<&str> =
-            ["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE"].into_iter().chain(ends).chain(["NODE", to]).collect();
+    for (from, to) in [(source_addr, &target.id), (target_addr, &source.id)] {
+        let range_bounds = range_bounds.iter().map(String::as_str);
+        let command: Vec<&str> = ["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE"]
+            .into_iter()
+            .chain(range_bounds)
+            .chain(["NODE", to])
+            .collect();
         let mut node = connect(cluster, from).await?;
         let began = Instant::now();
         query(&mut node, &command).await?;
@@ -244,9 +249,9 @@ impl SlotWatch {
 
     /// Returns the time from the first migration command until the node list satisfies the predicate.
     async fn time_until(&mut self, is_done: impl Fn(&[NodeLine]) -> bool) -> Result<Duration> {
-        let asked = Instant::now();
+        let wait_start = Instant::now();
         while self.migration_calls().await? == self.calls {
-            ensure!(asked.elapsed() < LIMIT, "no slot has moved within {LIMIT:?}");
+            ensure!(wait_start.elapsed() < LIMIT, "no slot has moved within {LIMIT:?}");
             tokio::time::sleep(POLL).await;
         }
         let began = Instant::now();
@@ -254,9 +259,9 @@ impl SlotWatch {
     }
 
     async fn wait_until(&mut self, is_done: impl Fn(&[NodeLine]) -> bool) -> Result<()> {
-        let asked = Instant::now();
+        let wait_start = Instant::now();
         while !is_done(&self.nodes().await?) {
-            ensure!(asked.elapsed() < LIMIT, "the slots have not moved within {LIMIT:?}");
+            ensure!(wait_start.elapsed() < LIMIT, "the slots have not moved within {LIMIT:?}");
             tokio::time::sleep(POLL).await;
         }
         Ok(())

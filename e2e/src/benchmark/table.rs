@@ -52,7 +52,7 @@ pub(crate) enum Goal {
 /// One line of the table.
 #[derive(Clone, Debug)]
 pub(crate) struct Row {
-    work: String,
+    description: String,
     figure: Figure,
     /// The baseline's description and value, measured in the same run and unit.
     baseline: Option<(String, Figure)>,
@@ -61,8 +61,8 @@ pub(crate) struct Row {
 
 impl Row {
     /// Creates a row with no baseline or goal.
-    pub(crate) fn new(work: impl Into<String>, figure: impl Into<Figure>) -> Self {
-        Self { work: work.into(), figure: figure.into(), baseline: None, goal: None }
+    pub(crate) fn new(description: impl Into<String>, figure: impl Into<Figure>) -> Self {
+        Self { description: description.into(), figure: figure.into(), baseline: None, goal: None }
     }
 
     /// Adds the baseline, which must use the same unit as the figure.
@@ -108,7 +108,7 @@ impl fmt::Display for Row {
             self.goal.map(|goal| if self.has_reached(goal) { "yes" } else { "no" }.to_owned()),
         ];
         let cells = optional.map(Option::unwrap_or_default).join(" | ");
-        write!(f, "| {} | {} | {cells} |", self.work, self.figure)
+        write!(f, "| {} | {} | {cells} |", self.description, self.figure)
     }
 }
 

@@ -29,8 +29,8 @@ pub(super) const WITH_DATA: Measurement = Measurement {
 };
 
 /// Two tags of the same image, so that switching replaces all Pods without changing the version.
-const FROM: &str = "docker.io/valkey/valkey:9.1.2";
-const TO: &str = "docker.io/valkey/valkey:9.1";
+const OLD_IMAGE: &str = "docker.io/valkey/valkey:9.1.2";
+const NEW_IMAGE: &str = "docker.io/valkey/valkey:9.1";
 /// Number of samples per median. Each creates and upgrades an empty cluster.
 const ROUNDS: usize = 3;
 /// Total size of all values, in bytes.
@@ -43,7 +43,7 @@ const BARE_SERVER: &str = "exec valkey-server --protected-mode no --save '' --rd
                            --repl-diskless-sync-delay 0 --repl-diskless-load swapdb";
 
 async fn upgrade_empty(context: &TestContext, table: &Table) -> Result<()> {
-    let spec = json!({ "shards": 3, "replicas": 1, "image": FROM });
+    let spec = json!({ "shards": 3, "replicas": 1, "image": OLD_IMAGE });
     let (mut creations, mut upgrades) = (Vec::new(), Vec::new());
     for _ in 0..ROUNDS {
         let cluster = context.cluster(spec.clone()).await?;
@@ -58,8 +58,7 @@ async fn upgrade_empty(context: &TestContext, table: &Table) -> Result<()> {
 }
 
 async fn upgrade_with_data(context: &TestContext, table: &Table) -> Result<()> {
-    let spec =
-        json!({ "shards": 1, "replicas": 1, "image": FROM, "resources": { "limits": { "memory": "2Gi" } } });
+    let spec = json!({ "shards": 1, "replicas": 1, "image": OLD_IMAGE, "resources": { "limits": { "memory": "2Gi" } } });
     let cluster = context.cluster(spec.clone()).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     let data = BulkData::of(Values::Strings(VALUE_BYTES)).fill(&cluster, Level::Bytes(DATA_BYTES)).await?;
@@ -82,7 +81,9 @@ async fn upgrade_with_data(context: &TestContext, table: &Table) -> Result<()> {
 
 /// Changes the image of this spec, and returns the time until the cluster is Ready with new Pods.
 async fn upgrade(cluster: &Cluster, mut spec: Value) -> Result<Duration> {
-    spec.as_object_mut().context("the spec should be an object")?.insert("image".to_owned(), TO.into());
+    spec.as_object_mut()
+        .context("the spec should be an object")?
+        .insert("image".to_owned(), NEW_IMAGE.into());
     let (before, began) = (cluster.addresses().await?, Instant::now());
     cluster.change(spec).await?;
     let time = cluster.ready(began, LIMIT).await?;
@@ -97,7 +98,7 @@ async fn start_bare_server(cluster: &Cluster, name: &str) -> Result<(SocketAddr,
     let pod = json!({ "metadata": { "name": name }, "spec": {
         "terminationGracePeriodSeconds": 1,
         "securityContext": { "runAsNonRoot": true, "runAsUser": 999, "seccompProfile": { "type": "RuntimeDefault" } },
-        "containers": [{ "name": "server", "image": TO, "command": ["sh", "-c", BARE_SERVER],
+        "containers": [{ "name": "server", "image": NEW_IMAGE, "command": ["sh", "-c", BARE_SERVER],
             "securityContext": { "allowPrivilegeEscalation": false, "capabilities": { "drop": ["ALL"] } } }] } });
     let (pods, began) = (cluster.pod_api(), Instant::now());
     pods.create(&PostParams::default(), &serde_json::from_value(pod)?).await?;

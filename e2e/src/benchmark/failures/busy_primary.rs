@@ -22,15 +22,15 @@ pub(in crate::benchmark) const MEASUREMENT: Measurement = Measurement {
 };
 
 /// How long the primary is busy.
-const BUSY: Duration = Duration::from_secs(10);
+const BUSY_DURATION: Duration = Duration::from_secs(10);
 /// Time allowed for completing an election that started while the primary was busy.
-const ELECTION: Duration = Duration::from_secs(2);
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(2);
 /// Valkey's default node timeout, in milliseconds.
 const LONG_TIMEOUT_MS: u32 = 15_000;
 
 /// The reason why the primary is unresponsive.
 #[derive(Clone, Copy, Debug)]
-enum Work {
+enum BusyCause {
     /// A script in a busy loop.
     Script,
     /// A suspended process, which simulates a fork or a slow command such as `KEYS`.
@@ -41,27 +41,30 @@ async fn run(context: &TestContext, table: &Table) -> Result<()> {
     let variants = [Some(SHORT_TIMEOUT_MS), None, Some(LONG_TIMEOUT_MS)]
         .map(|node_timeout_ms| ClusterVariant { node_timeout_ms, is_paused: false });
     let clusters = try_join_all(variants.map(|variant| variant.create(context))).await?;
-    for (shard, work, what) in [(0, Work::Script, "runs a script"), (1, Work::Stopped, "is suspended")] {
-        let kept =
+    for (shard, work, what) in
+        [(0, BusyCause::Script, "runs a script"), (1, BusyCause::Stopped, "is suspended")]
+    {
+        let times =
             try_join_all(clusters.iter().map(|cluster| time_as_primary(context, cluster, shard, work)))
                 .await?;
-        let [baseline, default, long] = kept[..] else { anyhow::bail!("expected one result per cluster") };
+        let [baseline, default, long] = times[..] else { anyhow::bail!("expected one result per cluster") };
         for (timeout, figure) in [("default node timeout", default), ("node timeout 15 s", long)] {
-            let work = format!("a primary that {what} for {} s keeps its role, {timeout}", BUSY.as_secs());
+            let work =
+                format!("a primary that {what} for {} s keeps its role, {timeout}", BUSY_DURATION.as_secs());
             let row = Row::new(work, figure).against("node timeout 2 s", baseline);
-            table.add(row.with_goal(Goal::AtLeast(BUSY.as_secs_f64())));
+            table.add(row.with_goal(Goal::AtLeast(BUSY_DURATION.as_secs_f64())));
         }
     }
     Ok(())
 }
 
-/// Keeps a shard's primary busy and returns how long it kept its role. Returns [`BUSY`] only if there
+/// Keeps a shard's primary busy and returns how long it kept its role. Returns [`BUSY_DURATION`] only if there
 /// was no failover.
 async fn time_as_primary(
     context: &TestContext,
     cluster: &Cluster,
     shard: u16,
-    work: Work,
+    work: BusyCause,
 ) -> Result<Duration> {
     let primary = cluster.primary_of(shard).await?;
     let mut replica = Server::of_pod(cluster, &cluster.replica_of(shard, &primary).await?).await?;
@@ -71,23 +74,23 @@ async fn time_as_primary(
     cluster.wait_healthy(SHARDS.into(), 1, LIMIT).await?;
     cluster.ready(Instant::now(), LIMIT).await?;
     finish_writes(checker, 0).await?;
-    Ok(promoted.map_or(BUSY, |after| after.min(BUSY.saturating_sub(TICK))))
+    Ok(promoted.map_or(BUSY_DURATION, |after| after.min(BUSY_DURATION.saturating_sub(TICK))))
 }
 
-async fn keep_busy(context: &TestContext, cluster: &Cluster, pod: &str, work: Work) -> Result<()> {
+async fn keep_busy(context: &TestContext, cluster: &Cluster, pod: &str, work: BusyCause) -> Result<()> {
     match work {
-        Work::Stopped => {
+        BusyCause::Stopped => {
             let server = running_server(context, cluster, pod).await?;
             let stopped = suspend_server(context.sandbox("suspends a process")?, server)?;
-            tokio::time::sleep(BUSY).await;
+            tokio::time::sleep(BUSY_DURATION).await;
             stopped.repair()
         }
-        Work::Script => {
+        BusyCause::Script => {
             let (mut script_client, mut kill_client) =
                 (Server::of_pod(cluster, pod).await?, Server::of_pod(cluster, pod).await?);
             let script = script_client.attempt(&["EVAL", "while true do end", "0"]);
             // A demoted primary may close its client connections, or be deleted.
-            if let Ok(Ok(reply)) = tokio::time::timeout(BUSY, script).await {
+            if let Ok(Ok(reply)) = tokio::time::timeout(BUSY_DURATION, script).await {
                 anyhow::bail!("the script on {pod} ended early with {reply:?}");
             }
             if let Ok(reply) = kill_client.attempt(&["SCRIPT", "KILL"]).await {
@@ -101,7 +104,7 @@ async fn keep_busy(context: &TestContext, cluster: &Cluster, pod: &str, work: Wo
 /// Returns the time until the replica was promoted, or `None` if the busy period caused no failover.
 async fn promoted_after(replica: &mut Server) -> Result<Option<Duration>> {
     let began = Instant::now();
-    while began.elapsed() < BUSY + ELECTION {
+    while began.elapsed() < BUSY_DURATION + ELECTION_TIMEOUT {
         let role = replica.call(&["ROLE"]).await?;
         if role.items().and_then(|items| items.first()?.text()) == Some("master") {
             return Ok(Some(began.elapsed()));

@@ -37,10 +37,10 @@ impl ClusterVariant {
         cluster.ready(Instant::now(), LIMIT).await?;
         if self.is_paused {
             cluster.change(self.spec(true)).await?;
-            let has_seen = |cr: &valkey_cluster_operator::api::ValkeyCluster| {
+            let is_observed = |cr: &valkey_cluster_operator::api::ValkeyCluster| {
                 cr.status.as_ref().is_some_and(|status| status.observed_generation == cr.metadata.generation)
             };
-            cluster.wait_for_status("the operator to notice the pause", LIMIT, has_seen).await?;
+            cluster.wait_for_status("the operator to notice the pause", LIMIT, is_observed).await?;
         }
         Ok(cluster)
     }
@@ -69,7 +69,7 @@ pub(super) async fn start_writes(cluster: &Cluster, copies: u16) -> Result<Write
 pub(super) async fn finish_writes(checker: WriteCheckerHandle, max_lost: u64) -> Result<WriteReport> {
     checker.wait_flowing().await.context("after the fault")?;
     let report = checker.stop().await?;
-    let is_kept = report.judged.unread == 0 && report.lanes.iter().all(|lane| lane.lost <= max_lost);
-    ensure!(is_kept, "acknowledged writes were lost or cannot be read: {}", report.summary());
+    let is_within_limit = report.judged.unread == 0 && report.lanes.iter().all(|lane| lane.lost <= max_lost);
+    ensure!(is_within_limit, "acknowledged writes were lost or cannot be read: {}", report.summary());
     Ok(report)
 }

@@ -31,7 +31,7 @@ pub(in crate::benchmark) const WITH_OPERATOR: Measurement = Measurement {
 
 pub(in crate::benchmark) const NODE_TIMEOUT: Measurement = Measurement {
     name: "node_timeout",
-    run: Run::OnSandbox(|context, table| costs_of_node_timeout(context, table).boxed_local()),
+    run: Run::OnSandbox(|context, table| node_timeout_cost(context, table).boxed_local()),
 };
 
 /// Number of samples per median. Each sample uses new clusters.
@@ -43,25 +43,29 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 async fn with_operator(context: &TestContext, table: &Table) -> Result<()> {
     for (loss, what) in [(WorkerLoss::Power, "power"), (WorkerLoss::Network, "network")] {
-        let [ours, baseline] = median_outcomes(context, loss, ClusterVariant::default()).await?;
+        let [candidate, baseline] = median_outcomes(context, loss, ClusterVariant::default()).await?;
         table.add(
-            Row::new(format!("a worker loses its {what}: longest gap"), ours.gap)
+            Row::new(format!("a worker loses its {what}: longest gap"), candidate.gap)
                 .against("Valkey's election, node timeout 2 s", baseline.gap)
                 .with_goal(Goal::RatioAtMost(0.5)),
         );
         let work = format!("a worker loses its {what}: all copies in sync again, small nodes");
-        table.add(Row::new(work, ours.recovery_time).with_goal(Goal::AtMost(8.0)));
+        table.add(Row::new(work, candidate.recovery_time).with_goal(Goal::AtMost(8.0)));
     }
     Ok(())
 }
 
 /// Measures the cost of the default node timeout when the operator cannot intervene.
-async fn costs_of_node_timeout(context: &TestContext, table: &Table) -> Result<()> {
-    let alone = ClusterVariant { is_paused: true, ..ClusterVariant::default() };
-    let [ours, baseline] = median_outcomes(context, WorkerLoss::Network, alone).await?;
+async fn node_timeout_cost(context: &TestContext, table: &Table) -> Result<()> {
+    let without_operator = ClusterVariant { is_paused: true, ..ClusterVariant::default() };
+    let [candidate, baseline] = median_outcomes(context, WorkerLoss::Network, without_operator).await?;
     for (work, figure, baseline) in [
-        ("a worker is lost while no operator acts: longest gap", ours.gap, baseline.gap),
-        ("a partitioned primary accepts local writes", ours.accepts_writes, baseline.accepts_writes),
+        ("a worker is lost while no operator acts: longest gap", candidate.gap, baseline.gap),
+        (
+            "a partitioned primary accepts local writes",
+            candidate.time_to_rejection,
+            baseline.time_to_rejection,
+        ),
     ] {
         table.add(
             Row::new(work, figure).against("node timeout 2 s", baseline).with_goal(Goal::RatioAtMost(3.0)),
@@ -79,26 +83,26 @@ struct Outcome {
     recovery_time: Duration,
     /// Time until the primary rejected writes from a client on its own worker. Zero after a power
     /// failure.
-    accepts_writes: Duration,
+    time_to_rejection: Duration,
 }
 
 /// Returns the median outcomes of the given variant and the baseline.
 async fn median_outcomes(
     context: &TestContext,
     loss: WorkerLoss,
-    ours: ClusterVariant,
+    candidate: ClusterVariant,
 ) -> Result<[Outcome; 2]> {
     let mut rounds = (Vec::new(), Vec::new());
     for _ in 0..ROUNDS {
-        let outcomes = lose_worker(context, loss, ours).await?;
+        let outcomes = lose_worker(context, loss, candidate).await?;
         context.say(format_args!("{loss:?}: {:.2?}, baseline {:.2?}", outcomes.0, outcomes.1));
         rounds.extend([outcomes]);
         context.clean().await?;
     }
     Ok([rounds.0, rounds.1].map(|all: Vec<Outcome>| Outcome {
-        gap: median(all.iter().map(|one| one.gap).collect()),
-        recovery_time: median(all.iter().map(|one| one.recovery_time).collect()),
-        accepts_writes: median(all.iter().map(|one| one.accepts_writes).collect()),
+        gap: median(all.iter().map(|outcome| outcome.gap).collect()),
+        recovery_time: median(all.iter().map(|outcome| outcome.recovery_time).collect()),
+        time_to_rejection: median(all.iter().map(|outcome| outcome.time_to_rejection).collect()),
     }))
 }
 
@@ -106,11 +110,11 @@ async fn median_outcomes(
 async fn lose_worker(
     context: &TestContext,
     loss: WorkerLoss,
-    ours: ClusterVariant,
+    candidate: ClusterVariant,
 ) -> Result<(Outcome, Outcome)> {
     let worker = workers_without_leader(context).await?.pop().context("at least two workers are needed")?;
     let (first, second) = tokio::try_join!(
-        Victim::prepare(context, ours, &worker),
+        Victim::prepare(context, candidate, &worker),
         Victim::prepare(context, BASELINE, &worker)
     )?;
     let writes = tokio::try_join!(start_writes(&first.cluster, 0), start_writes(&second.cluster, 0))?;
@@ -157,16 +161,16 @@ impl<'a> Victim<'a> {
             }
             wait_for_copies_elsewhere(&self.cluster, self.worker).await.map(|()| lost_at.elapsed())
         };
-        let accepts_writes = async {
+        let time_to_rejection = async {
             if loss == WorkerLoss::Power {
                 return Ok(Duration::ZERO);
             }
             write_until_refused(&mut self.local_client, &self.key).await.map(|()| lost_at.elapsed())
         };
-        let (recovery_time, accepts_writes) = tokio::try_join!(recovery_time, accepts_writes)?;
+        let (recovery_time, time_to_rejection) = tokio::try_join!(recovery_time, time_to_rejection)?;
         // Each lane may lose one write, which the primary acknowledged but could no longer replicate.
         let report = finish_writes(checker, 1).await?;
-        Ok(Outcome { gap: report.longest_gap(), recovery_time, accepts_writes })
+        Ok(Outcome { gap: report.longest_gap(), recovery_time, time_to_rejection })
     }
 }
 

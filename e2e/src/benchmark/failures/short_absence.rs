@@ -58,13 +58,13 @@ async fn run(context: &TestContext, table: &Table) -> Result<()> {
     finish_writes(checker, 0).await.map(drop)
 }
 
-/// Returns a shard whose replica is not on the worker `spared`, along with the replica's worker.
-async fn replica_not_on(cluster: &Cluster, spared: &str) -> Result<(u16, String)> {
+/// Returns a shard whose replica is not on the worker `excluded`, along with the replica's worker.
+async fn replica_not_on(cluster: &Cluster, excluded: &str) -> Result<(u16, String)> {
     let mut workers = cluster.workers().await?;
     let mut found = None;
     for shard in 0..SHARDS {
         let replica = cluster.replica_of(shard, &cluster.primary_of(shard).await?).await?;
-        found = found.or(workers.remove(&replica).filter(|on| on != spared).map(|on| (shard, on)));
+        found = found.or(workers.remove(&replica).filter(|on| on != excluded).map(|on| (shard, on)));
     }
-    found.with_context(|| format!("all replicas are on {spared}"))
+    found.with_context(|| format!("all replicas are on {excluded}"))
 }

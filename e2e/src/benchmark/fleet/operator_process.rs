@@ -20,7 +20,7 @@ const LOG_TAIL: usize = 30;
 pub(super) struct OperatorProcess {
     child: Child,
     dir: TempDir,
-    _served: JoinSet<()>,
+    _api_server: JoinSet<()>,
 }
 
 impl OperatorProcess {
@@ -43,7 +43,7 @@ impl OperatorProcess {
             .stderr(File::create(dir.path().join("log"))?)
             .kill_on_drop(true)
             .spawn()?;
-        Ok(Self { child, dir, _served: JoinSet::from_iter([api.clone().listen(listener)]) })
+        Ok(Self { child, dir, _api_server: JoinSet::from_iter([api.clone().listen(listener)]) })
     }
 
     /// Returns the peak resident memory in MiB, including the binary's mapped pages.

@@ -30,10 +30,10 @@ const PAUSE: Duration = Duration::from_millis(300);
 const LIMIT: Duration = Duration::from_mins(1);
 
 async fn run(program: &Path, table: &Table) -> Result<()> {
-    let without = milliseconds_to_next_step(program, Duration::ZERO).await?;
-    let with = milliseconds_to_next_step(program, EVENT_LATENCY).await?;
-    let row = Row::new("next step while events take 10 s to write", with);
-    table.add(row.against("events without delay", without).with_goal(Goal::RatioAtMost(1.5)));
+    let baseline = milliseconds_to_next_step(program, Duration::ZERO).await?;
+    let delayed = milliseconds_to_next_step(program, EVENT_LATENCY).await?;
+    let row = Row::new("next step while events take 10 s to write", delayed);
+    table.add(row.against("events without delay", baseline).with_goal(Goal::RatioAtMost(1.5)));
     Ok(())
 }
 

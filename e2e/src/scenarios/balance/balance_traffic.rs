@@ -57,19 +57,19 @@ async fn check_hot_key_reported(balanced: &BalancedCluster<'_>, plugin: &Plugin)
     let message = balanced.wait_for_unbalanced("HotSlot").await?;
     ensure!(message.contains(&format!("slot {HOT_SLOT} ")), "{message}");
     let namespace = &balanced.cluster.namespace;
-    let own = format!(r#"valkey_cluster="demo",valkey_namespace="{namespace}""#);
-    let labels = format!(r#"{{cluster="demo",namespace="{namespace}",{own}}}"#);
+    let cluster_labels = format!(r#"valkey_cluster="demo",valkey_namespace="{namespace}""#);
+    let labels = format!(r#"{{cluster="demo",namespace="{namespace}",{cluster_labels}}}"#);
     let series = format!("valkey_operator_hottest_slot{labels} {HOT_SLOT}");
     // Metrics are published before the status, but a later observation may have failed, so retry.
     eventually("the hottest slot in the metrics", LIMIT, async || {
         let pages = pages_by_pod(balanced.context, "/metrics").await?;
-        let showing = pages.values().filter(|page| page.lines().any(|line| line == series)).count();
-        ensure!(showing == 1, "{showing} operator Pods export {series}");
+        let exporting_pods = pages.values().filter(|page| page.lines().any(|line| line == series)).count();
+        ensure!(exporting_pods == 1, "{exporting_pods} operator Pods export {series}");
         Ok(())
     })
     .await?;
-    let shown = plugin.run(&["top", "demo", "--slots"])?;
-    ensure!(shown.contains(&HOT_SLOT.to_string()), "{shown}");
+    let output = plugin.run(&["top", "demo", "--slots"])?;
+    ensure!(output.contains(&HOT_SLOT.to_string()), "{output}");
     Ok(())
 }
 

@@ -37,21 +37,21 @@ const UNRESPONSIVE_REASONS: [&str; 2] = ["PrimaryBusy", "MissingReplicas"];
 pub(super) struct BalancedCluster<'c> {
     pub(super) context: &'c TestContext,
     pub(super) cluster: Cluster,
-    by: Measure,
+    measure: Measure,
     limits: Value,
 }
 
 impl<'c> BalancedCluster<'c> {
     /// Creates the cluster in `Report` mode with the given resource limits.
-    pub(super) async fn new(context: &'c TestContext, by: Measure, limits: Value) -> Result<Self> {
-        let cluster = context.cluster(spec(3, &limits, Some((by, "Report")))).await?;
+    pub(super) async fn new(context: &'c TestContext, measure: Measure, limits: Value) -> Result<Self> {
+        let cluster = context.cluster(spec(3, &limits, Some((measure, "Report")))).await?;
         cluster.ready(cluster.applied, LIMIT).await?;
-        Ok(Self { context, cluster, by, limits })
+        Ok(Self { context, cluster, measure, limits })
     }
 
     /// Sets the number of shards and the mode; `None` removes `spec.balance`.
     pub(super) async fn set(&self, shards: u16, mode: Option<&str>) -> Result<()> {
-        self.cluster.change(spec(shards, &self.limits, mode.map(|mode| (self.by, mode)))).await?;
+        self.cluster.change(spec(shards, &self.limits, mode.map(|mode| (self.measure, mode)))).await?;
         self.cluster.ready(Instant::now(), LIMIT).await.map(drop)
     }
 
@@ -124,7 +124,8 @@ impl<'c> BalancedCluster<'c> {
     /// Checks that no shard is far above the mean.
     pub(super) async fn check_balanced(&self, when: &str) -> Result<()> {
         let percent = self.busiest_percent().await?;
-        self.context.say(format_args!("{when}: the busiest shard has {percent} % of the mean {}", self.by));
+        self.context
+            .say(format_args!("{when}: the busiest shard has {percent} % of the mean {}", self.measure));
         ensure!(percent < MAX_LOAD_PERCENT, "{when} the busiest shard has {percent} % of the mean");
         Ok(())
     }
@@ -138,8 +139,8 @@ impl<'c> BalancedCluster<'c> {
             .await?;
         let before = self.cluster.get().await?;
         ensure!(condition(&before, "Unbalanced").is_none(), "the cluster is still unbalanced");
-        let watched = WINDOW * if self.context.suite == Suite::Full { 13 } else { 1 };
-        match timeout(watched, self.until_status_changes(&before)).await {
+        let watch_duration = WINDOW * if self.context.suite == Suite::Full { 13 } else { 1 };
+        match timeout(watch_duration, self.until_status_changes(&before)).await {
             Ok(now) => bail!("the status has changed from {} to {}", json!(before.status), json!(now.status)),
             Err(_elapsed) => Ok(()),
         }
@@ -178,7 +179,7 @@ impl<'c> BalancedCluster<'c> {
     /// Returns the busiest primary's load over half a window, as a percentage of the mean.
     async fn busiest_percent(&self) -> Result<u64> {
         let mut loads = self.counters().await?;
-        if self.by != Measure::Memory {
+        if self.measure != Measure::Memory {
             sleep(WINDOW / 2).await;
             loads = self.counters().await?.into_iter().zip(loads).map(|(now, before)| now - before).collect();
         }
@@ -193,7 +194,7 @@ impl<'c> BalancedCluster<'c> {
             let info =
                 Info::parse(server.call(&["INFO"]).await?.text().context("the INFO reply is not text")?)?;
             let number = |name| info.number::<u64>(name);
-            all.push(match self.by {
+            all.push(match self.measure {
                 Measure::Cpu => info.main_thread_us(false).context("INFO has no main-thread CPU time")?,
                 Measure::Traffic => {
                     number("total_net_input_bytes")? + number("total_net_output_bytes")?
@@ -208,11 +209,11 @@ impl<'c> BalancedCluster<'c> {
 
 fn spec(shards: u16, limits: &Value, balance: Option<(Measure, &str)>) -> Value {
     let mut spec = json!({ "shards": shards, "replicas": 1, "resources": { "limits": limits } });
-    if let (Some((by, mode)), Some(spec)) = (balance, spec.as_object_mut()) {
-        let by = if by == Measure::Cpu { json!("CPU") } else { json!(by) };
+    if let (Some((measure, mode)), Some(spec)) = (balance, spec.as_object_mut()) {
+        let measure = if measure == Measure::Cpu { json!("CPU") } else { json!(measure) };
         spec.insert(
             "balance".to_owned(),
-            json!({ "by": by, "mode": mode, "windowSeconds": WINDOW.as_secs() }),
+            json!({ "by": measure, "mode": mode, "windowSeconds": WINDOW.as_secs() }),
         );
     }
     spec

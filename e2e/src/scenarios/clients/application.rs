@@ -54,9 +54,9 @@ pub(super) struct Impact {
     /// How often the library returned each error.
     pub(super) errors: BTreeMap<String, u64>,
     /// Incorrect values returned for the read-only keys.
-    pub(super) wrong: BTreeSet<String>,
+    pub(super) wrong_values: BTreeSet<String>,
     /// The clients that have not recovered.
-    pub(super) stuck: Vec<&'static str>,
+    pub(super) stuck_clients: Vec<&'static str>,
 }
 
 impl Impact {
@@ -82,7 +82,7 @@ struct State {
     requests: u64,
     waiting: BTreeMap<u64, oneshot::Sender<Reply>>,
     /// When each lane of the busy client last wrote and read.
-    served: BTreeMap<u16, Instant>,
+    last_success: BTreeMap<u16, Instant>,
     last_message: Option<Instant>,
     impact: Impact,
 }
@@ -135,7 +135,12 @@ impl Application {
         }
         let application = Self { is_tuned, channel, pipes, _tasks: tasks, _process: child };
         let first = application.take_impact(START_TIMEOUT).await;
-        ensure!(first.stuck.is_empty(), "{} does not start: {first}; see {}", library.name, log.display());
+        ensure!(
+            first.stuck_clients.is_empty(),
+            "{} does not start: {first}; see {}",
+            library.name,
+            log.display()
+        );
         Ok(application)
     }
 
@@ -160,13 +165,15 @@ impl Application {
             (tokio::time::timeout(limit, writes).await.is_ok(), began.elapsed())
         };
         let since = |at: &Instant| *at > began;
-        let busy = pipes
-            .wait_until(limit, |s| s.served.values().filter(|at| since(at)).count() == usize::from(LANES));
+        let busy = pipes.wait_until(limit, |s| {
+            s.last_success.values().filter(|at| since(at)).count() == usize::from(LANES)
+        });
         let subscriber = pipes.wait_until(limit, |state| state.last_message.as_ref().is_some_and(since));
         let ((is_awake, idle), busy, subscriber) = tokio::join!(wake, busy, subscriber);
         let clients = [("busy", busy), ("idle", is_awake), ("subscriber", subscriber)];
-        let stuck = clients.into_iter().filter(|(_, works)| !works).map(|(client, _)| client).collect();
-        Impact { idle, stuck, ..std::mem::take(&mut lock(&pipes.state).impact) }
+        let stuck_clients =
+            clients.into_iter().filter(|(_, works)| !works).map(|(client, _)| client).collect();
+        Impact { idle, stuck_clients, ..std::mem::take(&mut lock(&pipes.state).impact) }
     }
 }
 
@@ -244,10 +251,13 @@ impl Pipes {
             self.write_until_acknowledged("busy", lane).await;
             if let Some(value) = self.call(format!("busy get {}", key(CONSTANT, lane))).await {
                 let mut state = lock(&self.state);
-                let gap =
-                    state.served.insert(lane, Instant::now()).map(|at| at.elapsed()).unwrap_or_default();
+                let gap = state
+                    .last_success
+                    .insert(lane, Instant::now())
+                    .map(|at| at.elapsed())
+                    .unwrap_or_default();
                 state.impact.busy = state.impact.busy.max(gap);
-                state.impact.wrong.extend((value != CONSTANT).then_some(value));
+                state.impact.wrong_values.extend((value != CONSTANT).then_some(value));
             }
             tokio::time::sleep(WRITE_INTERVAL).await;
         }

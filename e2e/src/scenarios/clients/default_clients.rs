@@ -48,7 +48,7 @@ const IDLE_CONNECTIONS: usize = 150;
 struct Participant {
     library: &'static Library,
     /// The changes for which it uses the settings that the manual recommends.
-    tuned_in: &'static [Change],
+    needs_tuning_for: &'static [Change],
     program: PathBuf,
     application: Option<Application>,
 }
@@ -56,7 +56,7 @@ struct Participant {
 impl Participant {
     /// Starts the program, unless it is already running with the right settings for `change`.
     async fn prepare(&mut self, sandbox: &Sandbox, cluster: &Cluster, change: Change) -> Result<()> {
-        let is_tuned = self.tuned_in.contains(&change);
+        let is_tuned = self.needs_tuning_for.contains(&change);
         self.application.take_if(|running| running.is_tuned != is_tuned);
         if self.application.is_none() {
             let started = Application::start(sandbox, (self.library, &self.program), is_tuned, cluster);
@@ -87,14 +87,14 @@ async fn run(context: &TestContext) -> Result<()> {
         Suite::Full => &Change::ALL,
     };
     let (cache, mut participants) = (Cache::open()?, Vec::new());
-    for (library, tuned_in) in LIBRARIES.into_iter().take(context.times(2, LIBRARIES.len())) {
+    for (library, needs_tuning_for) in LIBRARIES.into_iter().take(context.times(2, LIBRARIES.len())) {
         let program = tokio::task::block_in_place(|| library.program(&cache, &context.progress))?;
-        participants.push(Participant { library, tuned_in, program, application: None });
+        participants.push(Participant { library, needs_tuning_for, program, application: None });
     }
     let cluster = create_cluster(context).await?;
     write_constants(&cluster).await?;
 
-    let mut faults = Vec::new();
+    let mut violations = Vec::new();
     for &change in changes {
         try_join_all(participants.iter_mut().map(|p| p.prepare(sandbox, &cluster, change))).await?;
         if change == Change::LostWorker {
@@ -108,7 +108,7 @@ async fn run(context: &TestContext) -> Result<()> {
             .await;
         let hosts = announced_hosts(&cluster).await?;
         let fault = change.make(context, &cluster).await?;
-        faults.extend(find_violations(context, change, &mut participants).await);
+        violations.extend(find_violations(context, change, &mut participants).await);
         if let Some(fault) = fault {
             fault.repair()?;
             if change == Change::Drain {
@@ -120,7 +120,7 @@ async fn run(context: &TestContext) -> Result<()> {
             ensure_announces(&cluster, &hosts, &format!("after a {}", change.name())).await?;
         }
     }
-    ensure!(faults.is_empty(), "applications noticed faults:\n{}", faults.join("\n"));
+    ensure!(violations.is_empty(), "applications noticed faults:\n{}", violations.join("\n"));
     Ok(())
 }
 
@@ -180,12 +180,12 @@ async fn find_violations(
         let line = format!("{}, {}{settings}: {impact}", change.name(), participant.library.name);
         let exceeds = |limit| change.is_planned() && impact.longest_gap() > limit;
         context.say(format_args!("{line}{}", if exceeds(TARGET_GAP) { " (goal missed)" } else { "" }));
-        if !impact.stuck.is_empty() {
+        if !impact.stuck_clients.is_empty() {
             participant.application = None;
-            return Some(format!("{line}; not recovered: {}", impact.stuck.join(", ")));
+            return Some(format!("{line}; not recovered: {}", impact.stuck_clients.join(", ")));
         }
-        if !impact.wrong.is_empty() {
-            return Some(format!("{line}; wrong values: {:?}", impact.wrong));
+        if !impact.wrong_values.is_empty() {
+            return Some(format!("{line}; wrong values: {:?}", impact.wrong_values));
         }
         exceeds(MAX_GAP).then_some(line)
     };

@@ -75,10 +75,11 @@ async fn count_planned_failovers(context: &TestContext, cluster: &Cluster) -> Re
 /// Deletes the node Services while the API server is slow to release the first Service's cluster IP.
 async fn delete_services(context: &TestContext, cluster: &Cluster, hosts: &BTreeSet<String>) -> Result<()> {
     let name = |index| format!("valkey-{}-0-{index}", cluster.name);
-    let late = service_address(context, cluster, &name(0)).await?.ip().to_string();
+    let delayed_ip = service_address(context, cluster, &name(0)).await?.ip().to_string();
     // A cluster IP stays allocated for as long as its `IPAddress` object exists.
-    let held = context.set_finalizers(&["ipaddress", &late], json!(["valkey.io/e2e"])).await;
-    if let Err(why) = &held {
+    let finalizer_result =
+        context.set_finalizers(&["ipaddress", &delayed_ip], json!(["valkey.io/e2e"])).await;
+    if let Err(why) = &finalizer_result {
         context.skip_part("an address that is released late (needs Kubernetes 1.33)", why);
     }
     let deleted = async {
@@ -89,16 +90,16 @@ async fn delete_services(context: &TestContext, cluster: &Cluster, hosts: &BTree
         eventually("the second Service to be recreated", LIMIT, second).await
     }
     .await;
-    if held.is_ok() {
-        context.set_finalizers(&["ipaddress", &late], Value::Null).await?;
+    if finalizer_result.is_ok() {
+        context.set_finalizers(&["ipaddress", &delayed_ip], Value::Null).await?;
     }
     deleted?;
     ensure_all_serve(cluster, hosts).await?;
     // A node may have used the spare address meanwhile.
-    let is_back = async || ensure_announces(cluster, hosts, "after its Services were deleted").await;
-    eventually("the nodes to announce their addresses", LIMIT, is_back).await?;
+    let check_announced = async || ensure_announces(cluster, hosts, "after its Services were deleted").await;
+    eventually("the nodes to announce their addresses", LIMIT, check_announced).await?;
     settled(cluster).await?;
-    is_back().await
+    check_announced().await
 }
 
 /// Crashes a primary while the operator is down. Valkey elects a new primary, and Kubernetes stops

@@ -146,12 +146,12 @@ async fn wait_until_quiet(prometheus: &Prometheus, time: Duration) -> Result<()>
 
 /// Waits until exactly these alerts fire for a cluster.
 async fn wait_for_alerts(prometheus: &Prometheus, cluster: &str, alerts: &[&str]) -> Result<()> {
-    let wanted: BTreeSet<Firing> =
+    let expected_value: BTreeSet<Firing> =
         alerts.iter().map(|alert| ((*alert).to_owned(), cluster.to_owned())).collect();
-    eventually(&format!("the alerts {wanted:?}"), ALERT_TIMEOUT, async || {
+    eventually(&format!("the alerts {expected_value:?}"), ALERT_TIMEOUT, async || {
         let mut firing = prometheus.firing().await?;
-        firing.retain(|(_, of)| of == cluster);
-        ensure!(firing == wanted, "these alerts are firing: {firing:?}");
+        firing.retain(|(_, alert_cluster)| alert_cluster == cluster);
+        ensure!(firing == expected_value, "these alerts are firing: {firing:?}");
         Ok(())
     })
     .await
@@ -226,9 +226,11 @@ async fn delete(context: &TestContext, prometheus: &Prometheus, cluster: &Cluste
     let clusters = Api::<ValkeyCluster>::namespaced(context.client.clone(), &cluster.namespace);
     clusters.delete(&cluster.name, &DeleteParams::default()).await?;
     let labels = format!(r#"valkey_namespace="{}",valkey_cluster="{}""#, cluster.namespace, cluster.name);
-    let mark = format!("max(valkey_operator_cluster_deleted{{{labels}}})");
-    eventually("the cluster's deletion metric", ALERT_TIMEOUT, async || prometheus.value(&mark, 1).await)
-        .await?;
+    let deletion_query = format!("max(valkey_operator_cluster_deleted{{{labels}}})");
+    eventually("the cluster's deletion metric", ALERT_TIMEOUT, async || {
+        prometheus.value(&deletion_query, 1).await
+    })
+    .await?;
     Ok(())
 }
 
@@ -253,11 +255,12 @@ async fn check_scaling_queries(
         let reported = measure_primary_load(cluster).await?;
         let mut figures = Vec::new();
         for query in &queries {
-            let (wanted, tolerance) = reported.get(query.metric.as_str()).context("an unknown metric")?;
+            let (expected_value, tolerance) =
+                reported.get(query.metric.as_str()).context("an unknown metric")?;
             let found = prometheus.value(&query.expression, RATE_SPEEDUP).await?;
             let figure =
-                format!("{} of {} is {found:.3}; INFO gives {wanted:.3}", query.metric, query.sender);
-            ensure!(found > 0.0 && (found - wanted).abs() <= wanted * tolerance, "{figure}");
+                format!("{} of {} is {found:.3}; INFO gives {expected_value:.3}", query.metric, query.sender);
+            ensure!(found > 0.0 && (found - expected_value).abs() <= expected_value * tolerance, "{figure}");
             figures.push(figure);
         }
         Ok(figures)
@@ -300,11 +303,11 @@ async fn sum_of_counters(servers: &mut [Server]) -> Result<[f64; 3]> {
     let [mut memory, mut busy, mut traffic] = [0.0; 3];
     for server in servers {
         let info = Info::parse(server.call(&["INFO"]).await?.text().unwrap_or_default())?;
-        let of = |name| info.number::<f64>(name);
-        memory += of("used_memory")?;
-        busy += of("used_cpu_user_main_thread")? + of("used_cpu_sys_main_thread")?;
-        traffic +=
-            of("total_net_input_bytes")? + of("total_net_output_bytes")? - of("total_net_repl_output_bytes")?;
+        let get = |name| info.number::<f64>(name);
+        memory += get("used_memory")?;
+        busy += get("used_cpu_user_main_thread")? + get("used_cpu_sys_main_thread")?;
+        traffic += get("total_net_input_bytes")? + get("total_net_output_bytes")?
+            - get("total_net_repl_output_bytes")?;
     }
     Ok([memory, busy, traffic])
 }

@@ -49,12 +49,13 @@ async fn set_operator_variable(context: &TestContext, assignment: &str) -> Resul
 }
 
 async fn under_default_deny(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
-    let (namespace, elsewhere) = (context.namespace().await?, context.namespace().await?);
+    let (namespace, other_namespace) = (context.namespace().await?, context.namespace().await?);
     let deny = json!({ "metadata": { "name": "default-deny" }, "spec": { "podSelector": {}, "policyTypes": ["Ingress", "Egress"] } });
     let policies: Api<NetworkPolicy> = Api::namespaced(context.client.clone(), &namespace);
     policies.create(&PostParams::default(), &serde_json::from_value(deny)?).await?;
-    let [friend, impostor] = ["friend", "impostor"].map(|name| Outsider::new(context, &elsewhere, name));
-    friend.create(json!({ "team": "shop" })).await?;
+    let [allowed_pod, impostor] =
+        ["friend", "impostor"].map(|name| Outsider::new(context, &other_namespace, name));
+    allowed_pod.create(json!({ "team": "shop" })).await?;
     impostor.create(json!({ OPERATOR_LABEL.0: OPERATOR_LABEL.1 })).await?;
 
     let volume = BackupStorage::volume(context, &namespace, "backups", None).await?;
@@ -62,28 +63,30 @@ async fn under_default_deny(context: &TestContext, sandbox: &Sandbox) -> Result<
         "backup": { "storage": volume.spec }, "networking": { "egress": { "enabled": true } } });
     let cluster = context.apply(&namespace, "demo", spec).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
-    friend.address().await?;
+    allowed_pod.address().await?;
     impostor.address().await?;
-    check_ports(&friend, &cluster, [true, true, false]).await.context("without default allowedClients")?;
+    check_ports(&allowed_pod, &cluster, [true, true, false])
+        .await
+        .context("without default allowedClients")?;
 
     context.forget_clusters();
     set_operator_variable(context, &format!("{DEFAULT_CLIENTS}=[]")).await?;
-    for outsider in [&friend, &impostor] {
+    for outsider in [&allowed_pod, &impostor] {
         check_ports(outsider, &cluster, [false; 3]).await.context("with a deny-all default")?;
     }
     let shop = json!([{ "namespaceSelector": {}, "podSelector": { "matchLabels": { "team": "shop" } } }]);
     patch(&cluster, json!({ "spec": { "networking": { "allowedClients": shop } } })).await?;
-    check_ports(&friend, &cluster, [true, true, false]).await.context("with allowedClients")?;
+    check_ports(&allowed_pod, &cluster, [true, true, false]).await.context("with allowedClients")?;
     check_ports(&impostor, &cluster, [false; 3]).await.context("with allowedClients")?;
 
     check_cluster_works(context, sandbox, &cluster).await?;
-    check_egress_blocked(context, &cluster, &friend).await
+    check_egress_blocked(context, &cluster, &allowed_pod).await
 }
 
 /// Checks whether the client, metrics and cluster bus ports are reachable, in that order.
-async fn check_ports(from: &Outsider<'_>, cluster: &Cluster, wanted: [bool; 3]) -> Result<()> {
-    for (port, wanted) in [CLIENT_PORT, METRICS_PORT, BUS_PORT].into_iter().zip(wanted) {
-        wait_for_reachability(from, cluster, port, wanted).await?;
+async fn check_ports(from: &Outsider<'_>, cluster: &Cluster, expected: [bool; 3]) -> Result<()> {
+    for (port, expected) in [CLIENT_PORT, METRICS_PORT, BUS_PORT].into_iter().zip(expected) {
+        wait_for_reachability(from, cluster, port, expected).await?;
     }
     Ok(())
 }

@@ -165,8 +165,8 @@ async fn check_every_exporter(cluster: &Cluster) -> Result<Duration> {
             let answer = answer.split("\n# ").next().unwrap_or_default();
             // `INFO` section headers also start with `#`, so search the whole text.
             let found = if command == "INFO" { text.contains(expected) } else { answer.contains(expected) };
-            let refused = answer.contains("NOPERM") == (expected == REFUSED);
-            ensure!(found && refused, "{pod}: {command} answers {answer:?}");
+            let has_expected_access = answer.contains("NOPERM") == (expected == REFUSED);
+            ensure!(found && has_expected_access, "{pod}: {command} answers {answer:?}");
         }
     }
     Ok(began.elapsed())

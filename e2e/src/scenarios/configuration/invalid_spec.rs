@@ -40,8 +40,8 @@ async fn run(context: &TestContext) -> Result<()> {
         ensure!(text.contains(expected), "{what} was rejected without mentioning {expected:?}: {text}");
     }
     check_schedules(context, &namespace).await?;
-    for (what, spec, words) in accepted_specs() {
-        check_correction_heals(context, spec, &words).await.with_context(|| what)?;
+    for (what, spec, keywords) in accepted_specs() {
+        check_correction_heals(context, spec, &keywords).await.with_context(|| what)?;
     }
     check_unusual_input(context, &namespace).await.context("an unparsable spec")?;
     context.say(format_args!(
@@ -148,26 +148,26 @@ fn accepted_specs() -> Vec<(&'static str, Value, Vec<&'static str>)> {
 }
 
 /// Checks that the status reports the error, and that the cluster is Ready after a correction.
-async fn check_correction_heals(context: &TestContext, spec: Value, words: &[&str]) -> Result<()> {
+async fn check_correction_heals(context: &TestContext, spec: Value, keywords: &[&str]) -> Result<()> {
     let cluster = context.cluster(spec).await?;
-    let has_keyword = |text: &str| words.iter().any(|word| text.contains(word));
+    let has_keyword = |text: &str| keywords.iter().any(|word| text.contains(word));
     let is_reported = |cr: &ValkeyCluster| {
         let status = cr.status.clone().unwrap_or_default();
         has_keyword(&status.reason) || has_keyword(&status.message)
     };
-    let (known, took) = tokio::try_join!(
+    let (detected_after, took) = tokio::try_join!(
         time_to_pod_outcome(&cluster),
         cluster.wait_for_status("the status to report the reason", LIMIT, is_reported)
     )?;
     let (status, after) =
-        (cluster.get().await?.status.unwrap_or_default(), took.saturating_sub(known).as_secs_f64());
+        (cluster.get().await?.status.unwrap_or_default(), took.saturating_sub(detected_after).as_secs_f64());
     context.say(format_args!(
         "reported after {:.1} s, {after:.2} s after Kubernetes detected it: {}: {}",
         took.as_secs_f64(),
         status.reason,
         status.message
     ));
-    ensure!(took < known + REPORT_TIMEOUT, "reported {after:.1} s after Kubernetes detected it");
+    ensure!(took < detected_after + REPORT_TIMEOUT, "reported {after:.1} s after Kubernetes detected it");
     let corrected = Instant::now();
     cluster.change(json!({ "shards": 1 })).await?;
     let healed = cluster.ready(corrected, LIMIT).await?;
@@ -206,9 +206,9 @@ const DELETION_TIMEOUT: Duration = Duration::from_secs(20);
 async fn check_unusual_input(context: &TestContext, namespace: &str) -> Result<()> {
     let file = std::env::temp_dir().join(format!("{namespace}.yaml"));
     let path = file.to_string_lossy().into_owned();
-    let apply = async |text: &str, more: &[&str]| {
+    let apply = async |text: &str, extra_args: &[&str]| {
         std::fs::write(&file, text)?;
-        context.kubectl(&[&["apply", "-n", namespace, "-f", path.as_str()], more].concat()).await
+        context.kubectl(&[&["apply", "-n", namespace, "-f", path.as_str()], extra_args].concat()).await
     };
     apply(HANDWRITTEN_MANIFEST, &[]).await?;
     for _ in 0..2 {
@@ -269,9 +269,9 @@ fn has_outcome(pod: &Pod) -> bool {
     let mut containers = status.container_statuses.iter().flatten().filter_map(|c| c.state.as_ref());
     conditions.any(|c| c.type_ == "PodScheduled" && c.reason.as_deref() == Some("Unschedulable"))
         || containers.any(|state| {
-            let waits = state.waiting.as_ref().and_then(|waiting| waiting.reason.as_deref());
+            let waiting_reason = state.waiting.as_ref().and_then(|waiting| waiting.reason.as_deref());
             state.running.is_some()
                 || state.terminated.is_some()
-                || waits.is_some_and(|why| !STARTING_REASONS.contains(&why))
+                || waiting_reason.is_some_and(|why| !STARTING_REASONS.contains(&why))
         })
 }

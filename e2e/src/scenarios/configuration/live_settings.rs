@@ -48,8 +48,8 @@ async fn run(context: &TestContext) -> Result<()> {
     cluster.change(json!({ "shards": 3, "replicas": 1, "config": config })).await?;
     for (key, value) in desired {
         eventually(&format!("{key} {value} on every node"), context.bound(APPLY_TIMEOUT), async || {
-            for (pod, shown) in setting_on_every_node(&cluster, key).await? {
-                ensure!(shown == value, "the value on {pod} is {shown:?}");
+            for (pod, actual) in setting_on_every_node(&cluster, key).await? {
+                ensure!(actual == value, "the value on {pod} is {actual:?}");
             }
             Ok(())
         })
@@ -85,8 +85,8 @@ async fn run(context: &TestContext) -> Result<()> {
     cluster.change(json!({ "shards": 3, "replicas": 1, "config": config })).await?;
     for (key, value) in [("notify-keyspace-events", "xE"), ("io-threads", "2")] {
         eventually(&format!("{key} {value} on every node"), context.bound(APPLY_TIMEOUT), async || {
-            let shown = setting_on_every_node(&cluster, key).await?;
-            ensure!(shown.values().all(|v| v == value), "{shown:?}");
+            let actual = setting_on_every_node(&cluster, key).await?;
+            ensure!(actual.values().all(|v| v == value), "{actual:?}");
             Ok(())
         })
         .await?;
@@ -133,9 +133,9 @@ async fn check_limit_range(context: &TestContext) -> Result<()> {
 async fn overfill(context: &TestContext, namespace: &str) -> Result<()> {
     let cluster = context.apply(namespace, "demo", json!({ "shards": 1, "replicas": 1 })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
-    let share = ((64_u64 << 20) * 65 / 100).to_string();
+    let expected = ((64_u64 << 20) * 65 / 100).to_string();
     let maxmemory = setting_on_every_node(&cluster, "maxmemory").await?;
-    ensure!(maxmemory.values().all(|v| *v == share), "maxmemory is {maxmemory:?} and not {share}");
+    ensure!(maxmemory.values().all(|v| *v == expected), "maxmemory is {maxmemory:?} and not {expected}");
     let error =
         write_keys(context, &cluster, 8_000, 10_000).await.err().context("80 MB should not fit in 64 MiB")?;
     ensure!(format!("{error:#}").contains("OOM command not allowed"), "{error:#}");
@@ -144,11 +144,12 @@ async fn overfill(context: &TestContext, namespace: &str) -> Result<()> {
         .change(json!({ "shards": 1, "replicas": 1, "podMetadata": { "labels": { "scenario": "live" } } }))
         .await?;
     let full = |cr: &ValkeyCluster| {
-        let named = |s: &ValkeyClusterStatus| s.reason == "MemoryFull" && s.message.contains("(41.5 MiB)");
-        cr.status.as_ref().is_some_and(named)
+        let reports_full =
+            |s: &ValkeyClusterStatus| s.reason == "MemoryFull" && s.message.contains("(41.5 MiB)");
+        cr.status.as_ref().is_some_and(reports_full)
     };
     cluster.wait_for_status("the status to say that memory is full", LIMIT, full).await?;
-    context.say(format_args!("64 MiB LimitRange: maxmemory {share}, writes refused and reported"));
+    context.say(format_args!("64 MiB LimitRange: maxmemory {expected}, writes refused and reported"));
     Ok(())
 }
 

@@ -82,21 +82,21 @@ impl Reader<'_> {
     async fn follow_page(&self, page: &Path) -> Result<usize> {
         let text = fs::read_to_string(page)?;
         let scripts = scripts_with_output(&text);
-        for (script, shown) in &scripts {
-            self.run_script(script, shown).await.with_context(|| page.display().to_string())?;
+        for (script, documented) in &scripts {
+            self.run_script(script, documented).await.with_context(|| page.display().to_string())?;
         }
         Ok(scripts.len())
     }
 
-    /// Runs a block and checks that it reports the same failures as the documented output, `shown`.
-    async fn run_script(&self, script: &str, shown: &str) -> Result<()> {
+    /// Runs a block and checks that it reports the same failures as the documented output, `documented`.
+    async fn run_script(&self, script: &str, documented: &str) -> Result<()> {
         if script.contains("delete -f manifests/uninstall.yaml") {
             // Otherwise terminating Pods would send requests after losing their permissions, and the
             // `permissions` scenario would find the denials in the audit log.
             operator_install::scale_operator(&self.context.client, 0).await?;
         }
         let printed = self.plugin.shell(&self.fill_in_names(script).await?)?;
-        ensure!(failures_in(&printed) == failures_in(shown), "{script}\nprints:\n{printed}");
+        ensure!(failures_in(&printed) == failures_in(documented), "{script}\nprints:\n{printed}");
         if script.contains("-k manifests") {
             // These manifests have a default image that the sandbox does not have.
             operator_install::install_operator(self.sandbox, &self.context.client).await?;
@@ -118,7 +118,7 @@ impl Reader<'_> {
 fn pages_in_order() -> Result<Vec<PathBuf>> {
     let docs = crate::root().join("docs");
     let index = fs::read_to_string(docs.join("README.md"))?;
-    let mut pages = pages_below(&docs)?;
+    let mut pages = find_pages(&docs)?;
     pages.sort_by_key(|page| (position_in_index(&index, page).unwrap_or(usize::MAX), page.clone()));
     pages.insert(0, crate::root().join("README.md"));
     Ok(pages)
@@ -131,12 +131,12 @@ fn position_in_index(index: &str, page: &Path) -> Option<usize> {
     index.rfind(&format!("]({})", link.display()))
 }
 
-fn pages_below(folder: &Path) -> Result<Vec<PathBuf>> {
+fn find_pages(folder: &Path) -> Result<Vec<PathBuf>> {
     let mut pages = Vec::new();
     for entry in fs::read_dir(folder)? {
         let path = entry?.path();
         if path.is_dir() {
-            pages.extend(pages_below(&path)?);
+            pages.extend(find_pages(&path)?);
         } else if path.extension().is_some_and(|extension| extension == "md") {
             pages.push(path);
         }
@@ -213,7 +213,7 @@ mod tests {
         let docs = crate::root().join("docs");
         let index = fs::read_to_string(docs.join("README.md")).unwrap();
         for part in ["start", "build", "production", "operate", "repair", "reference", "contribute"] {
-            for page in pages_below(&docs.join(part)).unwrap() {
+            for page in find_pages(&docs.join(part)).unwrap() {
                 assert!(position_in_index(&index, &page).is_some(), "the index lacks {}", page.display());
             }
         }

@@ -32,36 +32,37 @@ const TEAM: (&str, &str) = ("team", "shop");
 
 async fn run(context: &TestContext) -> Result<()> {
     let outside = context.namespace().await?;
-    let (friend, stranger) =
+    let (allowed_pod, denied_pod) =
         (Outsider::new(context, &outside, "friend"), Outsider::new(context, &outside, "stranger"));
     // Create the policy before its Pod, so that a network that enforces it never admits a
     // connection.
     deny_ingress(context, &outside, "friend").await?;
-    friend.create(json!({ TEAM.0: TEAM.1 })).await?;
-    stranger.create(json!({})).await?;
+    allowed_pod.create(json!({ TEAM.0: TEAM.1 })).await?;
+    denied_pod.create(json!({})).await?;
     let cluster = context.cluster(json!({ "shards": 1, "replicas": 1 })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     cluster.wait_healthy(1, 1, LIMIT).await?;
     wait_for_policies(context, &cluster).await.context("with all clients allowed")?;
     // Without enforcement every connection works, which shows that the checks can tell the two
     // cases apart.
-    let open = !is_enforced(context, &friend, &stranger).await?;
-    wait_for_reachability(&stranger, &cluster, CLIENT_PORT, true).await?;
-    wait_for_reachability(&stranger, &cluster, BUS_PORT, open).await?;
+    let is_unenforced = !is_enforced(context, &allowed_pod, &denied_pod).await?;
+    wait_for_reachability(&denied_pod, &cluster, CLIENT_PORT, true).await?;
+    wait_for_reachability(&denied_pod, &cluster, BUS_PORT, is_unenforced).await?;
     let allowed = json!([{ "namespaceSelector": {}, "podSelector": { "matchLabels": { TEAM.0: TEAM.1 } } }]);
     let bucket = json!([{ "to": [{ "ipBlock": { "cidr": "192.0.2.0/24" } }], "ports": [{ "port": 443 }] }]);
     let networking = json!({ "allowedClients": allowed, "egress": { "enabled": true, "transfers": bucket } });
-    let closed = json!({ "shards": 1, "replicas": 1, "networking": networking });
-    cluster.change(closed).await?;
+    let restricted = json!({ "shards": 1, "replicas": 1, "networking": networking });
+    cluster.change(restricted).await?;
     wait_for_policies(context, &cluster).await.context("with allowedClients")?;
-    wait_for_reachability(&stranger, &cluster, CLIENT_PORT, open).await?;
-    wait_for_reachability(&friend, &cluster, CLIENT_PORT, true).await?;
-    wait_for_reachability(&friend, &cluster, BUS_PORT, open).await?;
+    wait_for_reachability(&denied_pod, &cluster, CLIENT_PORT, is_unenforced).await?;
+    wait_for_reachability(&allowed_pod, &cluster, CLIENT_PORT, true).await?;
+    wait_for_reachability(&allowed_pod, &cluster, BUS_PORT, is_unenforced).await?;
     cluster.wait_healthy(1, 1, LIMIT).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     cluster.change(json!({ "shards": 1, "replicas": 1 })).await?;
     wait_for_policies(context, &cluster).await.context("after removing allowedClients")?;
-    let what = if open { "correct, but this network does not enforce it" } else { "correct and enforced" };
+    let what =
+        if is_unenforced { "correct, but this network does not enforce it" } else { "correct and enforced" };
     context.say(format_args!("the policy is {what}"));
     Ok(())
 }
@@ -96,11 +97,11 @@ async fn deny_ingress(context: &TestContext, namespace: &str, pod: &str) -> Resu
 /// Whether the network blocks connections to a Pod with a deny-all policy. The sandbox enforces
 /// policies only in `default_deny`. On other networks without enforcement, the remaining checks count
 /// as skipped.
-async fn is_enforced(context: &TestContext, closed: &Outsider<'_>, from: &Outsider<'_>) -> Result<bool> {
-    let at = closed.address().await?;
+async fn is_enforced(context: &TestContext, restricted: &Outsider<'_>, from: &Outsider<'_>) -> Result<bool> {
+    let at = restricted.address().await?;
     from.address().await?;
     eventually("the isolated Pod to accept local connections", LIMIT, async || {
-        ensure!(closed.reaches(at, CLIENT_PORT).await?, "the Pod is not listening");
+        ensure!(restricted.reaches(at, CLIENT_PORT).await?, "the Pod is not listening");
         Ok(())
     })
     .await?;

@@ -79,8 +79,10 @@ impl<'a> Outsider<'a> {
     pub(super) async fn reaches(&self, ip: IpAddr, port: u16) -> Result<bool> {
         let (ip, port) = (ip.to_string(), port.to_string());
         let exec = ["exec", "-n", self.namespace, self.name, "-c", "server", "--"];
-        let ask = ["valkey-cli", "-t", CONNECT_TIMEOUT_SECS, "-h", &ip, "-p", &port, "PING"];
-        let Err(error) = self.context.kubectl(&[&exec[..], &ask[..]].concat()).await else { return Ok(true) };
+        let ping = ["valkey-cli", "-t", CONNECT_TIMEOUT_SECS, "-h", &ip, "-p", &port, "PING"];
+        let Err(error) = self.context.kubectl(&[&exec[..], &ping[..]].concat()).await else {
+            return Ok(true);
+        };
         let message = format!("{error:#}");
         if message.contains("Could not connect") {
             return Ok(false);

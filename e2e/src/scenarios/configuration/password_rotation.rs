@@ -41,30 +41,30 @@ async fn run(context: &TestContext) -> Result<()> {
     let uids = cluster.uids().await?;
     let load = Load::start_as(context, &cluster, cluster.open_access()).await?;
     let links = sync_counts(&cluster).await?;
-    let mut seen = vec![credentials(&cluster).await?];
+    let mut history = vec![credentials(&cluster).await?];
     let failures = Failures::snapshot(context).await?;
     let rounds = context.times(2, 5);
     for round in 0..rounds {
         load.mark("rotation");
-        let before = seen.last().cloned().context("no password was recorded")?;
+        let before = history.last().cloned().context("no password was recorded")?;
         let text = format!("round {round}");
         let after =
             check_rotation(context, &cluster, &before, request_rotation(context, &cluster, &text)).await?;
         check_old_passwords_refused(&cluster, &before).await?;
-        seen.push(after);
+        history.push(after);
     }
-    let before = seen.last().cloned().context("no password was recorded")?;
+    let before = history.last().cloned().context("no password was recorded")?;
     let after =
         check_rotation(context, &cluster, &before, delete_key(context, &cluster, OPERATOR_USER)).await?;
     ensure!(after.replication == before.replication, "the deletion of one key changed another password");
-    seen.push(after);
+    history.push(after);
     failures.none_since(context, "new passwords", None).await?;
     ensure!(self::sync_counts(&cluster).await? == links, "a replica reconnected: {links:?}");
     check_reconnection(&cluster).await?;
     ensure!(cluster.uids().await? == uids, "Pods were replaced");
     cluster.ready(cluster.applied, LIMIT).await?;
     load.stop_and_check(context, "rotation under load", 1, GAP).await?;
-    let all = seen
+    let all = history
         .into_iter()
         .flat_map(|credentials| [credentials.operator, credentials.replication, credentials.exporter]);
     secrets::check_no_secret_leaks(context, &cluster, &all.collect::<Vec<_>>()).await
@@ -135,12 +135,12 @@ async fn wait_for_new_password(
 
 /// Checks that the old passwords are rejected.
 async fn check_old_passwords_refused(cluster: &Cluster, old: &Credentials) -> Result<()> {
-    let each = [
+    let logins = [
         (OPERATOR_USER, &old.operator),
         (REPLICATION_USER, &old.replication),
         (EXPORTER_USER, &old.exporter),
     ];
-    for (user, password) in each {
+    for (user, password) in logins {
         let access = cluster.access_as(user, password);
         for (pod, addr) in cluster.addresses().await? {
             let opened = Connection::open(&access, addr, REPLY).await;
@@ -173,16 +173,16 @@ async fn sync_counts(cluster: &Cluster) -> Result<BTreeMap<String, Vec<String>>>
 /// full sync.
 async fn check_reconnection(cluster: &Cluster) -> Result<()> {
     let access = cluster.open_access();
-    let full = |all: &BTreeMap<String, Vec<String>>| -> Vec<String> {
+    let full_syncs = |all: &BTreeMap<String, Vec<String>>| -> Vec<String> {
         all.values().flatten().filter(|line| line.starts_with("sync_full")).cloned().collect()
     };
-    let before = full(&sync_counts(cluster).await?);
+    let before = full_syncs(&sync_counts(cluster).await?);
     for addr in cluster.addresses().await?.into_values() {
         let mut node = Connection::open(&access, addr, REPLY).await?;
         let killed = node.call(&["CLIENT", "KILL", "TYPE", "REPLICA"], REPLY).await?;
         ensure!(matches!(killed, Reply::Integer(_)), "CLIENT KILL answers {killed:?}");
     }
     cluster.wait_healthy(3, 1, LIMIT).await?;
-    ensure!(full(&sync_counts(cluster).await?) == before, "a replica needed a full sync");
+    ensure!(full_syncs(&sync_counts(cluster).await?) == before, "a replica needed a full sync");
     Ok(())
 }

@@ -32,12 +32,12 @@ const LIMIT: Duration = Duration::from_mins(2);
 /// Timeout for a spec or Secret change to reach every node.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The application's passwords, in the order they are used.
-const ONE: &str = "first-password-4rXq8Lw2";
-const TWO: &str = "second-password-7hTn3Vz9";
-const THREE: &str = "third-password-5kPd6Mc1";
+const FIRST_PASSWORD: &str = "first-password-4rXq8Lw2";
+const SECOND_PASSWORD: &str = "second-password-7hTn3Vz9";
+const THIRD_PASSWORD: &str = "third-password-5kPd6Mc1";
 /// The third password with the trailing newline that editors add and
 /// `kubectl create secret --from-file` keeps.
-const THREE_WITH_NEWLINE: &str = "third-password-5kPd6Mc1\n";
+const THIRD_WITH_NEWLINE: &str = "third-password-5kPd6Mc1\n";
 const OLD_IMAGE: &str = "docker.io/valkey/valkey:8.1.1";
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -59,43 +59,53 @@ async fn under_load(context: &TestContext) -> Result<()> {
     cluster.ready(cluster.applied, LIMIT).await?;
     let load = Load::start(context, &cluster).await?;
     let failures = Failures::snapshot(context).await?;
-    write_passwords(context, &cluster, &[("first", ONE)]).await?;
+    write_passwords(context, &cluster, &[("first", FIRST_PASSWORD)]).await?;
     let mut times = Vec::new();
 
     cluster.change(spec(&app(&["@read"], &["first"]))).await?;
-    times.push(("user", wait_for_password(context, &cluster, ONE, true).await?));
-    check_key_access(&cluster, ONE, "app:x", true).await?;
-    check_key_access(&cluster, ONE, "other:x", false).await?;
+    times.push(("user", wait_for_password(context, &cluster, FIRST_PASSWORD, true).await?));
+    check_key_access(&cluster, FIRST_PASSWORD, "app:x", true).await?;
+    check_key_access(&cluster, FIRST_PASSWORD, "other:x", false).await?;
 
     // Both passwords are valid while clients switch over.
-    write_passwords(context, &cluster, &[("first", ONE), ("second", TWO)]).await?;
+    write_passwords(context, &cluster, &[("first", FIRST_PASSWORD), ("second", SECOND_PASSWORD)]).await?;
     cluster.change(spec(&app(&["@read"], &["first", "second"]))).await?;
-    times.push(("second password", wait_for_password(context, &cluster, TWO, true).await?));
-    wait_for_password(context, &cluster, ONE, true).await?;
+    times.push(("second password", wait_for_password(context, &cluster, SECOND_PASSWORD, true).await?));
+    wait_for_password(context, &cluster, FIRST_PASSWORD, true).await?;
     cluster.change(spec(&app(&["@read"], &["second"]))).await?;
-    times.push(("first password removed", wait_for_password(context, &cluster, ONE, false).await?));
-    write_passwords(context, &cluster, &[("second", THREE_WITH_NEWLINE)]).await?;
-    times.push(("Secret changed", wait_for_password(context, &cluster, THREE, true).await?));
-    wait_for_password(context, &cluster, THREE_WITH_NEWLINE, true).await?;
-    let named = |cr: &ValkeyCluster| {
+    times
+        .push(("first password removed", wait_for_password(context, &cluster, FIRST_PASSWORD, false).await?));
+    write_passwords(context, &cluster, &[("second", THIRD_WITH_NEWLINE)]).await?;
+    times.push(("Secret changed", wait_for_password(context, &cluster, THIRD_PASSWORD, true).await?));
+    wait_for_password(context, &cluster, THIRD_WITH_NEWLINE, true).await?;
+    let mentions_newline = |cr: &ValkeyCluster| {
         let conditions = cr.status.iter().flat_map(|s| &s.conditions);
-        let named = |text: &str| text.contains("key second of Secret logins ends with a newline");
-        conditions.into_iter().any(|c| c.type_ == "UsersReady" && c.status == "True" && named(&c.message))
+        let mentions_newline = |text: &str| text.contains("key second of Secret logins ends with a newline");
+        conditions
+            .into_iter()
+            .any(|c| c.type_ == "UsersReady" && c.status == "True" && mentions_newline(&c.message))
     };
-    cluster.wait_for_status("the status to report the newline", context.bound(APPLY_TIMEOUT), named).await?;
+    cluster
+        .wait_for_status("the status to report the newline", context.bound(APPLY_TIMEOUT), mentions_newline)
+        .await?;
 
     failures.none_since(context, "users and their passwords", None).await?;
     check_databases(&cluster, spec(&app(&["@read"], &["second"]))).await?;
     check_invalid_users(context, &cluster).await?;
     let corrected = Instant::now();
     cluster.change(spec(&json!([]))).await?;
-    times.push(("user removed", wait_for_password(context, &cluster, THREE, false).await?));
+    times.push(("user removed", wait_for_password(context, &cluster, THIRD_PASSWORD, false).await?));
     cluster.ready(corrected, LIMIT).await?;
     load.stop_and_check(context, "users under load", 1, GAP).await?;
     let texts: Vec<String> =
         times.iter().map(|(what, took)| format!("{what} {:.2} s", took.as_secs_f64())).collect();
     context.say(format_args!("on six nodes: {}", texts.join(", ")));
-    secrets::check_no_secret_leaks(context, &cluster, &[ONE, TWO, THREE].map(str::to_owned)).await
+    secrets::check_no_secret_leaks(
+        context,
+        &cluster,
+        &[FIRST_PASSWORD, SECOND_PASSWORD, THIRD_PASSWORD].map(str::to_owned),
+    )
+    .await
 }
 
 /// Restricts a user to database 1, and then to database 0, the default for new connections. Valkey 9.1
@@ -143,17 +153,17 @@ async fn check_invalid_users(context: &TestContext, cluster: &Cluster) -> Result
         .ready(Instant::now(), context.bound(APPLY_TIMEOUT))
         .await
         .context("an invalid user should not affect readiness")?;
-    wait_for_password(context, cluster, THREE, true).await?;
-    check_key_access(cluster, THREE, "app:x", true).await?;
+    wait_for_password(context, cluster, THIRD_PASSWORD, true).await?;
+    check_key_access(cluster, THIRD_PASSWORD, "app:x", true).await?;
     cluster.change(spec(&app(&["@read"], &["second", "third"]))).await?;
     wait_for_error("key third").await?;
-    wait_for_password(context, cluster, THREE, true).await?;
+    wait_for_password(context, cluster, THIRD_PASSWORD, true).await?;
     // A new node has the user as well.
     let corrected = Instant::now();
     let primary = cluster.primary_of(0).await?;
     cluster.delete_pod(&cluster.replica_of(0, &primary).await?).await?;
     cluster.wait_healthy(3, 1, LIMIT).await?;
-    wait_for_password(context, cluster, THREE, true).await?;
+    wait_for_password(context, cluster, THIRD_PASSWORD, true).await?;
     cluster.change(spec(&app(&["@read"], &["second"]))).await?;
     cluster.ready(corrected, LIMIT).await?;
     Ok(())
@@ -162,20 +172,20 @@ async fn check_invalid_users(context: &TestContext, cluster: &Cluster) -> Result
 /// Tests Valkey 8.1 with the `default` user disabled. Pod replacement, planned failovers and key-by-key
 /// migration must still work.
 async fn no_anonymous_access(context: &TestContext) -> Result<()> {
-    let with = |shards: u16| {
+    let spec_with_shards = |shards: u16| {
         json!({ "shards": shards, "replicas": 1, "image": OLD_IMAGE, "users": [
             { "name": "default", "enabled": false },
             { "name": "app", "nopass": true, "permissions": "~* +@all" } ] })
     };
-    let cluster = context.cluster(with(1)).await?;
+    let cluster = context.cluster(spec_with_shards(1)).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     for (pod, refused) in call_every_node(&cluster, &cluster.open_access(), &["PING"]).await? {
         ensure!(refused.contains("NOAUTH"), "{pod} should require a login: {refused}");
     }
-    check_databases(&cluster, with(1)).await?;
+    check_databases(&cluster, spec_with_shards(1)).await?;
     fill(&cluster).await?;
     let began = Instant::now();
-    cluster.change(with(2)).await?;
+    cluster.change(spec_with_shards(2)).await?;
     cluster.wait_healthy(2, 1, LIMIT).await?;
     cluster.ready(began, LIMIT).await?;
     cluster.delete_pod(&cluster.primary_of(0).await?).await?;

@@ -93,10 +93,10 @@ struct Manifests<'a> {
 }
 
 impl Manifests<'_> {
-    async fn kubectl(&self, verb: &str, manifest: &str, more: &[&str]) -> Result<String> {
+    async fn kubectl(&self, verb: &str, manifest: &str, extra_args: &[&str]) -> Result<String> {
         std::fs::write(&self.file, manifest)?;
         let path = self.file.to_string_lossy();
-        self.context.kubectl(&[&[verb, "-n", self.namespace, "-f", &path], more].concat()).await
+        self.context.kubectl(&[&[verb, "-n", self.namespace, "-f", &path], extra_args].concat()).await
     }
 
     async fn apply(&self, manifest: &str, validation: &str) -> Result<String> {

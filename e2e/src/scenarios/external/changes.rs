@@ -15,22 +15,22 @@ use crate::scenarios::rollout::pod_template::run_planned_failover;
 pub(super) const VALKEY_8: &str = "docker.io/valkey/valkey:8.1.1";
 /// The image to upgrade to. Its tag differs from the default image's, so Pods on the default image are
 /// replaced too.
-const UPGRADED: &str = "docker.io/valkey/valkey:9.1";
+const UPGRADE_IMAGE: &str = "docker.io/valkey/valkey:9.1";
 
 #[derive(Clone, Copy)]
 pub(super) enum Change {
-    HandOver,
+    PlannedFailover,
     Drain,
     Upgrade,
     ScaleOut,
 }
 
 impl Change {
-    pub(super) const ALL: [Self; 4] = [Self::HandOver, Self::Drain, Self::Upgrade, Self::ScaleOut];
+    pub(super) const ALL: [Self; 4] = [Self::PlannedFailover, Self::Drain, Self::Upgrade, Self::ScaleOut];
 
     pub(super) fn name(self) -> &'static str {
         match self {
-            Self::HandOver => "planned failover",
+            Self::PlannedFailover => "planned failover",
             Self::Drain => "drain",
             Self::Upgrade => "upgrade",
             Self::ScaleOut => "scale-out",
@@ -40,7 +40,7 @@ impl Change {
     /// Makes the change, and waits until it is complete.
     pub(super) async fn make(self, exposed: &mut ExposedCluster<'_>) -> Result<()> {
         let result = match self {
-            Self::HandOver => run_planned_failover(exposed.context, &exposed.cluster).await,
+            Self::PlannedFailover => run_planned_failover(exposed.context, &exposed.cluster).await,
             Self::Drain => drain(exposed).await,
             Self::Upgrade => upgrade(exposed).await,
             Self::ScaleOut => exposed.change(json!({ "shards": 4 })).await,
@@ -71,7 +71,7 @@ async fn drain(exposed: &ExposedCluster<'_>) -> Result<()> {
 
 async fn upgrade(exposed: &mut ExposedCluster<'_>) -> Result<()> {
     let before = exposed.cluster.uids().await?;
-    exposed.change(json!({ "image": UPGRADED })).await?;
+    exposed.change(json!({ "image": UPGRADE_IMAGE })).await?;
     let pods = exposed.cluster.pods().await?;
     let mut staying = pods.values().filter(|pod| pod.metadata.deletion_timestamp.is_none());
     let is_new = |uid: &String| !before.contains(uid);

@@ -113,9 +113,9 @@ impl<'a> ExposedCluster<'a> {
     /// Returns the per-node Services and the seed Service, keyed by name.
     pub(super) async fn services(&self) -> Result<BTreeMap<String, Service>> {
         let api: Api<Service> = Api::namespaced(self.context.client.clone(), &self.cluster.namespace);
-        let own =
+        let selector =
             format!("{}={NAME},app.kubernetes.io/component in (node-service,external)", labels::CLUSTER);
-        let list = api.list(&ListParams::default().labels(&own)).await?;
+        let list = api.list(&ListParams::default().labels(&selector)).await?;
         Ok(list.items.into_iter().map(|service| (service.name_any(), service)).collect())
     }
 
@@ -131,15 +131,15 @@ impl<'a> ExposedCluster<'a> {
     /// Checks that the external client has no route to any Pod, discovers every member from the seed
     /// endpoint, reaches the right node under each hostname, and must authenticate there.
     pub(super) async fn ensure_reachable(&self) -> Result<()> {
-        let (pods, first) = (self.cluster.addresses().await?, self.seed_endpoint().await?);
+        let (pods, seed) = (self.cluster.addresses().await?, self.seed_endpoint().await?);
         // `CLUSTER SLOTS` omits a replica until gossip reports a nonzero replication offset for it.
         let listed = eventually("the seed endpoint to list every member", REPLY_TIMEOUT, async || {
-            let mut node = self.client.open(&first, self.cluster.login.clone(), ATTEMPT_TIMEOUT).await?;
+            let mut node = self.client.open(&seed, self.cluster.login.clone(), ATTEMPT_TIMEOUT).await?;
             let slots = node.call(&["CLUSTER", "SLOTS"], REPLY_TIMEOUT).await?;
             let listed = endpoints_in(&SlotMap::read(&slots, "").map_err(anyhow::Error::msg)?);
             ensure!(
                 listed.len() == pods.len(),
-                "{first} lists {listed:?}, but the Pods are {:?}",
+                "{seed} lists {listed:?}, but the Pods are {:?}",
                 pods.keys()
             );
             Ok(listed)
@@ -151,7 +151,7 @@ impl<'a> ExposedCluster<'a> {
             let endpoint = listed.iter().find(|endpoint| {
                 endpoint.host.ends_with(DOMAIN) && routes.pod_behind(&endpoint.host) == Some(address.ip())
             });
-            let endpoint = endpoint.with_context(|| format!("{first} lists {listed:?}, without {pod}"))?;
+            let endpoint = endpoint.with_context(|| format!("{seed} lists {listed:?}, without {pod}"))?;
             self.ensure_routes_to(endpoint, address).await?;
         }
         self.client.ensure_all_verified()

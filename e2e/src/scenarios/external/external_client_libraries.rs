@@ -36,11 +36,11 @@ async fn run(context: &TestContext) -> Result<()> {
     wait_for_gateway(context, &namespace).await?;
     exposed.ensure_reachable().await?;
 
-    let (first, login) = (exposed.seed_endpoint().await?, exposed.cluster.login.clone());
+    let (seed, login) = (exposed.seed_endpoint().await?, exposed.cluster.login.clone());
     let mut applications = Vec::new();
     for (library, program) in &programs {
         let mut shell = exposed.network.command("sh")?;
-        shell.env("HOST", &first.host).env("CA", &exposed.pki.first().pem);
+        shell.env("HOST", &seed.host).env("CA", &exposed.pki.first().pem);
         shell.envs(login.user.iter().map(|user| ("VALKEY_USER", user)));
         shell.envs(login.password.iter().map(|password| ("VALKEY_PASSWORD", password)));
         applications.push(Application::start_in(library, shell, sandbox, program)?);

@@ -41,7 +41,7 @@ async fn run(context: &TestContext) -> Result<()> {
     exposed.settled().await?;
     wait_for_gateway(context, &namespace).await?;
 
-    switch_on(&mut exposed).await?;
+    enable_external_access(&mut exposed).await?;
     let load = ExternalLoad::start(&exposed).await?;
     ensure_gateway_rejects_unknown_hosts(&exposed).await?;
     load.run_changes(&Change::ALL, &mut exposed).await?;
@@ -59,11 +59,11 @@ async fn run(context: &TestContext) -> Result<()> {
 /// Checks that exposing a cluster without authentication is rejected: by the API server without TLS,
 /// and by the operator with TLS.
 async fn ensure_authentication_required(context: &TestContext, namespace: &str) -> Result<()> {
-    let mut open = Cluster::existing(context.kubernetes(), &context.client, namespace, "open");
+    let mut insecure = Cluster::existing(context.kubernetes(), &context.client, namespace, "open");
     let mut networking = serde_json::Map::new();
     networking.insert("discovery".to_owned(), json!({ "preferredEndpointType": "Hostname" }));
     networking.insert("external".to_owned(), json!({ "mode": "NodePort", "domain": DOMAIN }));
-    let Err(refusal) = open.change(json!({ "shards": 1, "networking": networking })).await else {
+    let Err(refusal) = insecure.change(json!({ "shards": 1, "networking": networking })).await else {
         bail!("a cluster without authentication or TLS was accepted");
     };
     ensure!(
@@ -71,16 +71,16 @@ async fn ensure_authentication_required(context: &TestContext, namespace: &str) 
         "unexpected rejection message: {refusal:#}"
     );
 
-    open.enable_tls().await?;
-    let pki = open.pki.clone().context("the cluster has no certificate")?;
+    insecure.enable_tls().await?;
+    let pki = insecure.pki.clone().context("the cluster has no certificate")?;
     pki.issue_also_for(&context.client, &format!("*.{DOMAIN}")).await?;
     networking.extend(pki.networking().as_object().cloned().unwrap_or_default());
-    open.change(json!({ "shards": 1, "replicas": 0, "networking": networking })).await?;
-    open.ready(open.applied, LIMIT).await?;
-    ensure_refused(&open, "ExternalRefused", "exposed without authentication").await?;
+    insecure.change(json!({ "shards": 1, "replicas": 0, "networking": networking })).await?;
+    insecure.ready(insecure.applied, LIMIT).await?;
+    ensure_refused(&insecure, "ExternalRefused", "exposed without authentication").await?;
     let types = context.kubectl(&["get", "services", "-n", namespace, "-ojsonpath={..spec.type}"]).await?;
     ensure!(!types.contains("NodePort"), "the unauthenticated cluster has a NodePort Service");
-    open.api().delete(&open.name, &DeleteParams::default()).await?;
+    insecure.api().delete(&insecure.name, &DeleteParams::default()).await?;
     Ok(())
 }
 
@@ -94,16 +94,16 @@ async fn ensure_refused(cluster: &Cluster, reason: &str, words: &str) -> Result<
 }
 
 /// Enables external access, which takes effect only once the certificate covers the external hostnames.
-async fn switch_on(exposed: &mut ExposedCluster<'_>) -> Result<()> {
+async fn enable_external_access(exposed: &mut ExposedCluster<'_>) -> Result<()> {
     let load = InternalLoad::start(exposed).await?;
     exposed.apply(json!({ "networking": { "external": { "mode": "SNI", "domain": DOMAIN } } })).await?;
     ensure_refused(&exposed.cluster, "CertificateRefused", &format!("*.{DOMAIN}")).await?;
     exposed.certify_domain().await?;
     let endpoints = [format!("valkey-{NAME}.{DOMAIN}:{CLIENT_PORT}")];
-    let given = exposed.cluster.wait_for_status("status.endpoints", LIMIT, |cr| {
+    let published = exposed.cluster.wait_for_status("status.endpoints", LIMIT, |cr| {
         cr.status.as_ref().is_some_and(|status| status.endpoints == endpoints)
     });
-    let took = given.await?.as_secs_f64();
+    let took = published.await?.as_secs_f64();
     exposed.context.say(format_args!("status.endpoints is {endpoints:?} {took:.1} s after the certificate"));
     exposed.ensure_reachable().await?;
     exposed.settled().await?;
@@ -128,8 +128,8 @@ async fn move_to_port_443(exposed: &mut ExposedCluster<'_>) -> Result<()> {
     let namespace = &exposed.cluster.namespace;
     exposed.context.kubectl(&["patch", "service", GATEWAY, "-n", namespace, "-p", &port.to_string()]).await?;
     exposed.change(json!({ "networking": { "external": { "port": 443 } } })).await?;
-    let first = exposed.seed_endpoint().await?;
-    ensure!(first.port == 443, "status.endpoints has {first}");
+    let seed = exposed.seed_endpoint().await?;
+    ensure!(seed.port == 443, "status.endpoints has {seed}");
     Ok(())
 }
 

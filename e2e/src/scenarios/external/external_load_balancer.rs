@@ -39,11 +39,11 @@ async fn run(context: &TestContext) -> Result<()> {
     exposed.certify_domain().await?;
     let off = json!({ "image": VALKEY_8, "networking": { "external": null, "allowedClients": null } });
     exposed.change(off).await?;
-    switch_on(&mut exposed, &balancers).await?;
+    enable_external_access(&mut exposed, &balancers).await?;
 
     // The address quota is exhausted, and none of these changes needs a new address.
     let load = ExternalLoad::start(&exposed).await?;
-    load.run_changes(&[Change::HandOver, Change::Drain, Change::Upgrade], &mut exposed).await?;
+    load.run_changes(&[Change::PlannedFailover, Change::Drain, Change::Upgrade], &mut exposed).await?;
     load.during("scale-out", scale_out(&mut exposed, &balancers)).await?;
     load.during("scale-in", scale_in(&mut exposed)).await?;
     load.verify(&exposed).await?;
@@ -56,7 +56,7 @@ async fn run(context: &TestContext) -> Result<()> {
 }
 
 /// Enables external access with enough quota for only half of the Services, then raises the quota.
-async fn switch_on(exposed: &mut ExposedCluster<'_>, balancers: &Balancers) -> Result<()> {
+async fn enable_external_access(exposed: &mut ExposedCluster<'_>, balancers: &Balancers) -> Result<()> {
     let load = InternalLoad::start(exposed).await?;
     balancers.set_quota(SERVICES / 2);
     let external = json!({ "mode": "LoadBalancer", "domain": DOMAIN,
@@ -111,8 +111,12 @@ async fn wait_for_addresses(exposed: &ExposedCluster<'_>, addresses: usize, serv
         all.retain(|_, service| {
             service.spec.iter().any(|spec| spec.type_.as_deref() == Some("LoadBalancer"))
         });
-        let served = all.values().filter_map(address_of).count();
-        ensure!((served, all.len()) == (addresses, services), "{served} of {:?} have an address", all.keys());
+        let assigned = all.values().filter_map(address_of).count();
+        ensure!(
+            (assigned, all.len()) == (addresses, services),
+            "{assigned} of {:?} have an address",
+            all.keys()
+        );
         Ok(())
     })
     .await
@@ -121,8 +125,9 @@ async fn wait_for_addresses(exposed: &ExposedCluster<'_>, addresses: usize, serv
 async fn ensure_reports_waiting(exposed: &ExposedCluster<'_>) -> Result<()> {
     let status = exposed.status().await?;
     let is_ready = status.conditions.iter().any(|c| c.type_ == "Ready" && c.status == "True");
-    let named = status.waiting.iter().find(|step| step.message.contains("address to be assigned to Service"));
-    ensure!(!is_ready && named.is_some(), "the status is {}", serde_json::to_string(&status)?);
+    let waiting_step =
+        status.waiting.iter().find(|step| step.message.contains("address to be assigned to Service"));
+    ensure!(!is_ready && waiting_step.is_some(), "the status is {}", serde_json::to_string(&status)?);
     exposed.context.say(format_args!("{}: {}", status.reason, status.message));
     Ok(())
 }

@@ -40,7 +40,7 @@ async fn in_plain_text(context: &TestContext) -> Result<()> {
     exposed.change(json!({ "networking": networking })).await?;
     context.say("without TLS:");
     let load = ExternalLoad::start(&exposed).await?;
-    load.run_changes(&[Change::HandOver, Change::ScaleOut], &mut exposed).await?;
+    load.run_changes(&[Change::PlannedFailover, Change::ScaleOut], &mut exposed).await?;
     load.verify(&exposed).await
 }
 
@@ -75,10 +75,10 @@ async fn with_tls(context: &TestContext) -> Result<()> {
     load.run_changes(&Change::ALL, &mut exposed).await?;
     load.during("backup", back_up_to_volume(&mut exposed)).await?;
     load.verify(&exposed).await?;
-    delete_service_of_primary(&exposed).await?;
+    delete_primary_service(&exposed).await?;
     let after = node_ports(&exposed).await?;
-    let are_kept = before.iter().all(|(name, port)| after.get(name) == Some(port));
-    ensure!(are_kept && after.len() == 13, "the node ports went from {before:?} to {after:?}");
+    let are_unchanged = before.iter().all(|(name, port)| after.get(name) == Some(port));
+    ensure!(are_unchanged && after.len() == 13, "the node ports went from {before:?} to {after:?}");
     let probed = plugin.run(&["probe", NAME, "--user", "app", "--for", "1s"])?;
     ensure!(probed.contains("  0 lost  "), "{probed}");
 
@@ -107,7 +107,7 @@ async fn back_up_to_volume(exposed: &mut ExposedCluster<'_>) -> Result<()> {
 }
 
 /// Deletes a Service that is in use, and waits until clients reach its Pod again.
-async fn delete_service_of_primary(exposed: &ExposedCluster<'_>) -> Result<()> {
+async fn delete_primary_service(exposed: &ExposedCluster<'_>) -> Result<()> {
     let cluster = &exposed.cluster;
     let primary = cluster.address(&cluster.primary_of(0).await?).await?;
     let service = cluster.routes().await?.service_of(primary.ip()).context("the primary has no Service")?;

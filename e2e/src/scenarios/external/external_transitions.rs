@@ -39,34 +39,37 @@ async fn run(context: &TestContext) -> Result<()> {
 }
 
 async fn create_with_service_conflict(exposed: &mut ExposedCluster<'_>) -> Result<()> {
-    let taken = format!("valkey-{NAME}-0-1");
-    kubectl(exposed, &["create", "service", "clusterip", &taken, "--tcp=80"]).await?;
+    let conflicting_name = format!("valkey-{NAME}-0-1");
+    kubectl(exposed, &["create", "service", "clusterip", &conflicting_name, "--tcp=80"]).await?;
     let networking = json!({ "allowedClients": null, "external": { "mode": "NodePort" } });
     exposed.apply(json!({ "shards": 1, "networking": networking })).await?;
-    wait_for_reason(&exposed.cluster, "ForeignOperator", &taken).await?;
+    wait_for_reason(&exposed.cluster, "ForeignOperator", &conflicting_name).await?;
     ensure!(exposed.status().await?.endpoints.is_empty(), "the status should have no endpoint");
-    let port = kubectl(exposed, &["get", "service", &taken, "-ojsonpath={.spec.ports[*].port}"]).await?;
+    let port =
+        kubectl(exposed, &["get", "service", &conflicting_name, "-ojsonpath={.spec.ports[*].port}"]).await?;
     ensure!(port.trim() == "80", "the foreign Service now has the ports {port}");
-    kubectl(exposed, &["delete", "service", &taken]).await?;
+    kubectl(exposed, &["delete", "service", &conflicting_name]).await?;
     exposed.settled().await?;
     ensure_services(exposed, "NodePort", 4).await
 }
 
 async fn change_mode(exposed: &mut ExposedCluster<'_>) -> Result<()> {
     let node_port = exposed.seed_endpoint().await?.port;
-    let with = |mode: &str, annotations: Value, ranges: Value| {
+    let external_patch = |mode: &str, annotations: Value, ranges: Value| {
         json!({ "networking": { "external":
             { "mode": mode, "serviceAnnotations": annotations, "loadBalancerSourceRanges": ranges } } })
     };
-    exposed.change(with("LoadBalancer", json!({ "example.com/a": "b" }), json!(["10.0.0.0/8"]))).await?;
+    exposed
+        .change(external_patch("LoadBalancer", json!({ "example.com/a": "b" }), json!(["10.0.0.0/8"])))
+        .await?;
     ensure_services(exposed, "LoadBalancer", 4).await?;
     exposed.ensure_reachable().await?;
 
-    exposed.change(with("LoadBalancer", Value::Null, Value::Null)).await?;
+    exposed.change(external_patch("LoadBalancer", Value::Null, Value::Null)).await?;
     let text = serde_json::to_string(&exposed.services().await?)?;
     ensure!(!text.contains("example.com/a") && !text.contains("10.0.0.0/8"), "the Services are {text}");
 
-    exposed.change(with("NodePort", Value::Null, Value::Null)).await?;
+    exposed.change(external_patch("NodePort", Value::Null, Value::Null)).await?;
     ensure_services(exposed, "NodePort", 4).await?;
     let now = exposed.seed_endpoint().await?.port;
     ensure!(now == node_port, "the seed endpoint has moved from port {node_port} to {now}");
@@ -74,20 +77,20 @@ async fn change_mode(exposed: &mut ExposedCluster<'_>) -> Result<()> {
 }
 
 async fn request_uncertified_domain(exposed: &mut ExposedCluster<'_>) -> Result<()> {
-    let with = |domain: &str| json!({ "networking": { "external": { "domain": domain } } });
-    exposed.apply(with("other.example.com")).await?;
+    let external_patch = |domain: &str| json!({ "networking": { "external": { "domain": domain } } });
+    exposed.apply(external_patch("other.example.com")).await?;
     wait_for_reason(&exposed.cluster, "CertificateRefused", "*.other.example.com").await?;
     // Fails unless the endpoint still has the previous domain.
     exposed.seed_endpoint().await?;
-    exposed.change(with(DOMAIN)).await
+    exposed.change(external_patch(DOMAIN)).await
 }
 
 /// Checks that nodes require a login until the last external Service is gone. A finalizer delays one
 /// Service's deletion, as load balancer controllers do for minutes.
 async fn remove_access_and_password(exposed: &mut ExposedCluster<'_>) -> Result<()> {
-    let held = format!("valkey-{NAME}-external");
+    let seed_service = format!("valkey-{NAME}-external");
     let namespace = exposed.cluster.namespace.clone();
-    let service = ["service", &held, "-n", &namespace];
+    let service = ["service", &seed_service, "-n", &namespace];
     exposed.context.set_finalizers(&service, json!(["example.com/held"])).await?;
     let mut users = sample_spec()?.get("users").and_then(Value::as_array).cloned().context("no users")?;
     users.retain(|user| user.get("name").is_some_and(|name| name != "default"));

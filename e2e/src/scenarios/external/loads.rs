@@ -86,24 +86,25 @@ pub(super) struct InternalLoad {
     load: Load,
     pods: BTreeSet<String>,
     /// Invalid announced endpoints that combine an internal host with an external port.
-    mixed: Arc<Mutex<BTreeSet<String>>>,
+    invalid_endpoints: Arc<Mutex<BTreeSet<String>>>,
 }
 
 impl InternalLoad {
     pub(super) async fn start(exposed: &ExposedCluster<'_>) -> Result<Self> {
         let mut cluster = exposed.cluster.clone();
-        let (routes, mixed) = (cluster.routes().await?, Arc::<Mutex<BTreeSet<String>>>::default());
-        let noticed = Arc::clone(&mixed);
+        let (routes, invalid_endpoints) =
+            (cluster.routes().await?, Arc::<Mutex<BTreeSet<String>>>::default());
+        let recorded = Arc::clone(&invalid_endpoints);
         cluster.address_map = Some(Arc::new(move |endpoint| {
             if !endpoint.host.ends_with(DOMAIN) && endpoint.port != CLIENT_PORT {
-                lock(&noticed).insert(endpoint.to_string());
+                lock(&recorded).insert(endpoint.to_string());
             }
             Some(SocketAddr::new(routes.resolve(&endpoint.host)?, CLIENT_PORT))
         }));
         Ok(Self {
             pods: unmoved_pods(exposed).await?,
             load: Load::start(exposed.context, &cluster).await?,
-            mixed,
+            invalid_endpoints,
         })
     }
 
@@ -114,8 +115,11 @@ impl InternalLoad {
             self.load.stop_and_check_data(exposed.context, &format!("internal client, {what}"), 2).await?;
         ensure!(report.longest_gap() < MAX_GAP, "{what}: a write gap is too long: {}", report.summary());
         ensure!(unmoved_pods(exposed).await?.is_subset(&self.pods), "{what}: Pods were replaced");
-        let mixed = lock(&self.mixed);
-        ensure!(mixed.is_empty(), "{what}: nodes redirected clients to {mixed:?}, where nothing listens");
+        let invalid_endpoints = lock(&self.invalid_endpoints);
+        ensure!(
+            invalid_endpoints.is_empty(),
+            "{what}: nodes redirected clients to {invalid_endpoints:?}, where nothing listens"
+        );
         Ok(())
     }
 }

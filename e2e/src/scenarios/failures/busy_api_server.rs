@@ -61,11 +61,11 @@ async fn limit_to_one_seat(client: &Client) -> Result<()> {
     };
     let account = json!({ "kind": "ServiceAccount",
         "serviceAccount": { "namespace": NAMESPACE, "name": DEPLOYMENT } });
-    let every = json!({ "verbs": ["*"], "apiGroups": ["*"], "resources": ["*"], "namespaces": ["*"],
+    let all_resources = json!({ "verbs": ["*"], "apiGroups": ["*"], "resources": ["*"], "namespaces": ["*"],
         "clusterScope": true });
     let schema = json!({ "metadata": { "name": ONE_SEAT }, "spec": {
         "priorityLevelConfiguration": { "name": ONE_SEAT }, "matchingPrecedence": 1000,
-        "rules": [{ "subjects": [account], "resourceRules": [every] }] } });
+        "rules": [{ "subjects": [account], "resourceRules": [all_resources] }] } });
     let (schemas, levels) = apis(client);
     for (name, shares) in [(OTHERS, 1000), (ONE_SEAT, 1)] {
         levels.create(&PostParams::default(), &serde_json::from_value(level(name, shares))?).await?;
@@ -80,7 +80,7 @@ fn apis(client: &Client) -> (Api<FlowSchema>, Api<PriorityLevelConfiguration>) {
 
 /// Removes the flow control objects, including any left by an interrupted run.
 async fn remove(client: &Client) -> Result<()> {
-    let gone = |error: &kube::Error| matches!(error, kube::Error::Api(s) if s.is_not_found());
+    let is_not_found = |error: &kube::Error| matches!(error, kube::Error::Api(s) if s.is_not_found());
     let now = DeleteParams::default();
     let (schemas, levels) = apis(client);
     for removed in [
@@ -88,7 +88,7 @@ async fn remove(client: &Client) -> Result<()> {
         levels.delete(ONE_SEAT, &now).await.map(drop),
         levels.delete(OTHERS, &now).await.map(drop),
     ] {
-        removed.or_else(|error| if gone(&error) { Ok(()) } else { Err(error) })?;
+        removed.or_else(|error| if is_not_found(&error) { Ok(()) } else { Err(error) })?;
     }
     Ok(())
 }

@@ -87,17 +87,18 @@ async fn password(context: &TestContext, cluster: &Cluster) -> Result<()> {
 
 async fn slots(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let (mut first, mut second) = (Server::primary(cluster, 0).await?, Server::primary(cluster, 1).await?);
-    let (kept, new) = (tag_for(0), tag_for(16_383));
-    first.call(&["SET", &kept, "kept"]).await?;
+    let (existing_key, new_key) = (tag_for(0), tag_for(16_383));
+    first.call(&["SET", &existing_key, "kept"]).await?;
     first.call(&["CLUSTER", "DELSLOTSRANGE", "0", "99"]).await?;
-    let value =
-        eventually("the slots to be served", DETECTION_TIMEOUT, async || first.call(&["GET", &kept]).await)
-            .await?;
+    let value = eventually("the slots to be served", DETECTION_TIMEOUT, async || {
+        first.call(&["GET", &existing_key]).await
+    })
+    .await?;
     ensure!(value.text() == Some("kept"), "the key's value changed to {value:?}");
     wait_for_warning(context, cluster, "SlotsRestored").await?;
     healthy(cluster).await?;
     second.call(&["CLUSTER", "RESET"]).await?;
-    eventually("the node to serve again", LIMIT, async || second.call(&["SET", &new, "1"]).await).await?;
+    eventually("the node to serve again", LIMIT, async || second.call(&["SET", &new_key, "1"]).await).await?;
     cluster.wait_healthy(2, 0, LIMIT).await?;
     healthy(cluster).await
 }

@@ -67,7 +67,7 @@ async fn api_server_outage(context: &TestContext, sandbox: &Sandbox, cluster: &C
         servers.push(running_server(context, cluster, &name).await?);
         names.push(name);
     }
-    let after =
+    let report =
         outage_report::measure_fault(context, cluster, (3, 1), "API server outage", async |load: &Load| {
             let hung = suspend_component(sandbox, "kube-apiserver")?;
             tokio::time::sleep(LEASE_EXPIRY).await;
@@ -86,7 +86,7 @@ async fn api_server_outage(context: &TestContext, sandbox: &Sandbox, cluster: &C
             Ok(())
         })
         .await?;
-    let gap = after.gap();
+    let gap = report.gap();
     ensure!(gap <= context.bound(GAP), "writes stalled for {gap:?}");
     Ok(())
 }
@@ -109,7 +109,7 @@ async fn wait_for_role_label(cluster: &Cluster, shard: u16, primary: &str) -> Re
 async fn slow_etcd(context: &TestContext, sandbox: &Sandbox, cluster: &Cluster) -> Result<()> {
     let primary = cluster.primary_of(0).await?;
     let replica = cluster.replica_of(1, &cluster.primary_of(1).await?).await?;
-    let after = outage_report::measure_fault(context, cluster, (3, 1), "etcd is slow", async |_| {
+    let report = outage_report::measure_fault(context, cluster, (3, 1), "etcd is slow", async |_| {
         for pulse in 0..PULSES {
             let hung = suspend_component(sandbox, "etcd")?;
             tokio::time::sleep(PULSE).await;
@@ -124,7 +124,7 @@ async fn slow_etcd(context: &TestContext, sandbox: &Sandbox, cluster: &Cluster) 
         Ok(())
     })
     .await?;
-    let gap = after.gap();
+    let gap = report.gap();
     ensure!(gap <= context.bound(GAP), "writes stalled for {gap:?}");
     Ok(())
 }
@@ -140,7 +140,7 @@ async fn kill_leader_and_primary(context: &TestContext, cluster: &Cluster) -> Re
             operator_install::leader_pod(&context.client).await
         })
         .await?;
-        let after = outage_report::measure_fault(
+        let report = outage_report::measure_fault(
             context,
             cluster,
             (3, 1),
@@ -153,7 +153,7 @@ async fn kill_leader_and_primary(context: &TestContext, cluster: &Cluster) -> Re
             },
         )
         .await?;
-        gaps.push(after.gap());
+        gaps.push(report.gap());
         operator_install::scale_operator(&context.client, 2).await?;
     }
     let gap = median(gaps);

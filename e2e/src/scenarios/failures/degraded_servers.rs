@@ -36,7 +36,7 @@ const SUSPEND_TIME: Duration = Duration::from_millis(700);
 /// How long the slow server runs in between.
 const RUN_TIME: Duration = Duration::from_millis(100);
 /// A script that ends only when it is killed.
-const FOREVER: &str = "while true do end";
+const ENDLESS_SCRIPT: &str = "while true do end";
 /// Timeout for a healthy node's reply.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// A user that can re-enable the operator's user, which this scenario disables. The operator ignores
@@ -63,10 +63,10 @@ async fn run(context: &TestContext) -> Result<()> {
     let server = running_server(context, &cluster, &slow).await?;
     let script = begin_script(&cluster, &busy).await?;
     let mut helper = disable_operator(&cluster, &locked).await?;
-    let words =
+    let expected_messages =
         [(&slow, "slow responses"), (&busy, "busy with a script"), (&locked, "failed to authenticate")];
     let reported = cluster.wait_for_status("all three servers to be reported", LIMIT, |cr| {
-        words.iter().all(|(pod, what)| is_reported_degraded(cr, pod, what))
+        expected_messages.iter().all(|(pod, what)| is_reported_degraded(cr, pod, what))
     });
     let took = tokio::select! {
         result = suspend_repeatedly(sandbox, &server) => bail!("suspending the server failed: {result:?}"),
@@ -115,11 +115,13 @@ async fn check_loading_replicas(context: &TestContext, cluster: &Cluster) -> Res
     let before = cluster.uids().await?;
     let load = Load::start(context, cluster).await?;
     // Clients get replies after every few keys, as they do after every two megabytes of real data.
-    let slowly = json!({ "key-load-delay": KEY_LOAD_DELAY, "loading-process-events-interval-bytes": "1024" });
-    cluster.change(json!({ "shards": 3, "replicas": 2, "config": slowly })).await?;
+    let slow_loading =
+        json!({ "key-load-delay": KEY_LOAD_DELAY, "loading-process-events-interval-bytes": "1024" });
+    cluster.change(json!({ "shards": 3, "replicas": 2, "config": slow_loading })).await?;
     let began = Instant::now();
-    let new = |cr: &ValkeyCluster| is_reported_degraded(cr, "-2", "loading data");
-    let took = cluster.wait_for_status("the status to report the loading replicas", LIMIT, new).await?;
+    let reports_loading = |cr: &ValkeyCluster| is_reported_degraded(cr, "-2", "loading data");
+    let took =
+        cluster.wait_for_status("the status to report the loading replicas", LIMIT, reports_loading).await?;
     cluster.wait_healthy(3, 2, LIMIT).await.context("after the replicas finished loading")?;
     cluster.ready(began, LIMIT).await?;
     context.say(format_args!(
@@ -174,7 +176,7 @@ async fn begin_script(cluster: &Cluster, pod: &str) -> Result<tokio::task::JoinH
     let mut connection = open(cluster, pod).await?;
     Ok(tokio::spawn(async move {
         // The call ends with an error in any case.
-        let _ = connection.call(&["EVAL", FOREVER, "0"], LIMIT).await;
+        let _ = connection.call(&["EVAL", ENDLESS_SCRIPT, "0"], LIMIT).await;
     }))
 }
 

@@ -39,7 +39,7 @@ enum Loss {
 async fn run(context: &TestContext) -> Result<()> {
     let cluster = context.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
-    let mut broken = Vec::new();
+    let mut failures = Vec::new();
     for loss in [Loss::ReplicaDeleted, Loss::PrimaryDeleted, Loss::ReplicaKilled, Loss::PrimaryKilled] {
         if let (Loss::ReplicaKilled | Loss::PrimaryKilled, Err(why)) = (loss, context.sandbox(SANDBOX_REASON))
         {
@@ -48,11 +48,11 @@ async fn run(context: &TestContext) -> Result<()> {
         }
         // Continue after a failure: all failures are reported at the end.
         if let Err(error) = lose(context, &cluster, loss).await {
-            broken.push(format!("{loss:?}: {error:#}"));
+            failures.push(format!("{loss:?}: {error:#}"));
         }
         cluster.wait_healthy(3, 1, LIMIT).await.with_context(|| format!("after {loss:?}"))?;
     }
-    ensure!(broken.is_empty(), "{}", broken.join("; "));
+    ensure!(failures.is_empty(), "{}", failures.join("; "));
     Ok(())
 }
 
@@ -64,7 +64,7 @@ async fn lose(context: &TestContext, cluster: &Cluster, loss: Loss) -> Result<()
     };
     let pods = cluster.pods().await?;
     let uid = pods.get(&name).and_then(ResourceExt::uid).context("the Pod disappeared before the fault")?;
-    let after = outage_report::measure_fault(context, cluster, (3, 1), &format!("{loss:?}"), async |_| {
+    let report = outage_report::measure_fault(context, cluster, (3, 1), &format!("{loss:?}"), async |_| {
         match loss {
             Loss::ReplicaDeleted | Loss::PrimaryDeleted => cluster.delete_pod(&name).await?,
             Loss::ReplicaKilled | Loss::PrimaryKilled => kill_server(context, cluster, &name).await?,
@@ -77,12 +77,15 @@ async fn lose(context: &TestContext, cluster: &Cluster, loss: Loss) -> Result<()
         .await
     })
     .await?;
-    context.say(after.history.summary());
-    let late = after.ready.saturating_sub(after.whole);
-    ensure!(late < context.bound(MAX_READY_DELAY), "Ready came {late:?} after the cluster recovered");
+    context.say(report.history.summary());
+    let ready_delay = report.ready.saturating_sub(report.whole);
+    ensure!(
+        ready_delay < context.bound(MAX_READY_DELAY),
+        "Ready came {ready_delay:?} after the cluster recovered"
+    );
     match loss {
         // Writes that a killed primary had not replicated are lost; their number is reported above.
         Loss::PrimaryKilled => Ok(()),
-        Loss::ReplicaDeleted | Loss::PrimaryDeleted | Loss::ReplicaKilled => after.nothing_lost(),
+        Loss::ReplicaDeleted | Loss::PrimaryDeleted | Loss::ReplicaKilled => report.nothing_lost(),
     }
 }

@@ -42,7 +42,7 @@ const OVERSIZED_BYTES: usize = 400 << 20;
 
 /// A way in which a single primary fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Death {
+enum Failure {
     Killed,
     ForceDeleted,
     OutOfMemory,
@@ -56,7 +56,9 @@ async fn run(context: &TestContext) -> Result<()> {
     // With two replicas, one is promoted and the other replicates from it.
     match context.suite {
         Suite::Full => check_every_failure(context, 2).await,
-        Suite::Ci => repeat_failure(context, &TestCluster::with_data(context, 2).await?, Death::Killed).await,
+        Suite::Ci => {
+            repeat_failure(context, &TestCluster::with_data(context, 2).await?, Failure::Killed).await
+        }
     }
     .context("3x2")
 }
@@ -64,18 +66,18 @@ async fn run(context: &TestContext) -> Result<()> {
 /// Tests every kind of failure with `replicas` replicas per shard.
 async fn check_every_failure(context: &TestContext, replicas: usize) -> Result<()> {
     let cluster = TestCluster::with_data(context, replicas).await?;
-    for death in [Death::Killed, Death::ForceDeleted] {
-        repeat_failure(context, &cluster, death).await?;
+    for failure in [Failure::Killed, Failure::ForceDeleted] {
+        repeat_failure(context, &cluster, failure).await?;
     }
-    check_confirmed_writes(context, &cluster, Death::Killed).await?;
-    let gap = fail_primary(context, &cluster, 0, Death::DiskFull).await.context("full disk")?;
+    check_confirmed_writes(context, &cluster, Failure::Killed).await?;
+    let gap = fail_primary(context, &cluster, 0, Failure::DiskFull).await.context("full disk")?;
     ensure!(gap <= context.bound(GAP), "full disk: writes stalled for {gap:?}");
     kill_shard(context, &cluster).await.context("a whole shard")?;
     kill_all_primaries(context, &cluster).await.context("all primaries")?;
     kill_all_pods(context, &cluster).await.context("all Pods")?;
     let small = TestCluster::small(context, replicas).await?;
-    repeat_failure(context, &small, Death::OutOfMemory).await?;
-    check_confirmed_writes(context, &small, Death::OutOfMemory).await
+    repeat_failure(context, &small, Failure::OutOfMemory).await?;
+    check_confirmed_writes(context, &small, Failure::OutOfMemory).await
 }
 
 /// A three-shard cluster and its number of replicas per shard.
@@ -87,9 +89,9 @@ struct TestCluster {
 impl TestCluster {
     /// Creates a cluster with data in shard 0, which each kind of failure hits first.
     async fn with_data(context: &TestContext, replicas: usize) -> Result<Self> {
-        let shape = Self::create(context, replicas, json!({ "shards": 3, "replicas": replicas })).await?;
-        fill_one_shard(&shape.cluster, 0).await?;
-        Ok(shape)
+        let fixture = Self::create(context, replicas, json!({ "shards": 3, "replicas": replicas })).await?;
+        fill_one_shard(&fixture.cluster, 0).await?;
+        Ok(fixture)
     }
 
     /// Creates a cluster whose servers can be driven over their memory limit, because neither data nor
@@ -113,75 +115,82 @@ impl TestCluster {
 }
 
 /// Repeats one failure as many times as the suite requires, and checks the median write gap.
-async fn repeat_failure(context: &TestContext, cluster: &TestCluster, death: Death) -> Result<()> {
+async fn repeat_failure(context: &TestContext, cluster: &TestCluster, failure: Failure) -> Result<()> {
     let mut gaps = Vec::new();
     for round in 0..context.times(1, 10) {
         let shard = u16::try_from(round % 3)?;
-        gaps.push(fail_primary(context, cluster, shard, death).await.with_context(|| format!("{death:?}"))?);
+        gaps.push(
+            fail_primary(context, cluster, shard, failure).await.with_context(|| format!("{failure:?}"))?,
+        );
     }
     let median = median(gaps);
     let replica_count = cluster.replicas;
-    context.say(format_args!("{death:?}, 3x{replica_count}: median of the longest gaps {median:?}"));
-    ensure!(median <= context.bound(GAP), "{death:?}, 3x{replica_count}: writes stalled for {median:?}");
+    context.say(format_args!("{failure:?}, 3x{replica_count}: median of the longest gaps {median:?}"));
+    ensure!(median <= context.bound(GAP), "{failure:?}, 3x{replica_count}: writes stalled for {median:?}");
     Ok(())
 }
 
 /// Makes one primary fail, and returns the longest write gap.
 async fn fail_primary(
     context: &TestContext,
-    shape: &TestCluster,
+    fixture: &TestCluster,
     shard: u16,
-    death: Death,
+    failure: Failure,
 ) -> Result<Duration> {
-    let load = Load::start(context, &shape.cluster).await?;
-    let after = crash(context, shape, load, shard, death, "").await?;
-    if death == Death::ForceDeleted {
+    let load = Load::start(context, &fixture.cluster).await?;
+    let report = crash(context, fixture, load, shard, failure, "").await?;
+    if failure == Failure::ForceDeleted {
         // The server kept running long enough for a planned failover.
-        after.nothing_lost()?;
+        report.nothing_lost()?;
     }
-    Ok(after.gap())
+    Ok(report.gap())
 }
 
 /// Checks that no write confirmed by a replica is lost.
-async fn check_confirmed_writes(context: &TestContext, shape: &TestCluster, death: Death) -> Result<()> {
+async fn check_confirmed_writes(
+    context: &TestContext,
+    fixture: &TestCluster,
+    failure: Failure,
+) -> Result<()> {
     for round in 0..context.times(1, 3) {
-        let load = Load::confirmed(context, &shape.cluster).await?;
-        let after = crash(context, shape, load, u16::try_from(round)?, death, ", writes with WAIT 1").await?;
-        after.nothing_lost().with_context(|| format!("{death:?}, with WAIT 1"))?;
+        let load = Load::confirmed(context, &fixture.cluster).await?;
+        let report =
+            crash(context, fixture, load, u16::try_from(round)?, failure, ", writes with WAIT 1").await?;
+        report.nothing_lost().with_context(|| format!("{failure:?}, with WAIT 1"))?;
     }
     Ok(())
 }
 
 async fn crash(
     context: &TestContext,
-    shape: &TestCluster,
+    fixture: &TestCluster,
     load: Load,
     shard: u16,
-    death: Death,
-    how: &str,
+    failure: Failure,
+    label_suffix: &str,
 ) -> Result<OutageReport> {
-    let cluster = &shape.cluster;
+    let cluster = &fixture.cluster;
     let name = cluster.primary_of(shard).await?;
     let failovers = Failovers::snapshot(cluster).await?;
     outage_report::measure_fault_under(
         context,
         cluster,
         load,
-        shape.size(),
-        &format!("{death:?}{how}"),
+        fixture.size(),
+        &format!("{failure:?}{label_suffix}"),
         async |_| {
-            match death {
-                Death::Killed => kill_server(context, cluster, &name).await?,
-                Death::ForceDeleted => {
+            match failure {
+                Failure::Killed => kill_server(context, cluster, &name).await?,
+                Failure::ForceDeleted => {
                     let now = DeleteParams::default().grace_period(0);
                     cluster.pod_api().delete(&name, &now).await?;
                 }
-                Death::OutOfMemory => out_of_memory(cluster, &name).await?,
-                Death::DiskFull => fill_disk(context, cluster, (shard, &name)).await?,
+                Failure::OutOfMemory => out_of_memory(cluster, &name).await?,
+                Failure::DiskFull => fill_disk(context, cluster, (shard, &name)).await?,
             }
             wait_for_new_primary(cluster, shard, &name).await?;
             // A force-deleted Pod's server keeps running and does a planned failover instead.
-            if death != Death::ForceDeleted {
+            if failure != Failure::ForceDeleted {
                 failovers.ensure_forced(&name).await?;
             }
             Ok(())
@@ -244,12 +253,12 @@ async fn out_of_memory(cluster: &Cluster, name: &str) -> Result<()> {
 
 /// Kills all members of a shard. Its data is lost, but the other shards keep serving and the shard
 /// comes back empty.
-async fn kill_shard(context: &TestContext, shape: &TestCluster) -> Result<()> {
-    let cluster = &shape.cluster;
+async fn kill_shard(context: &TestContext, fixture: &TestCluster) -> Result<()> {
+    let cluster = &fixture.cluster;
     let members = members_of(cluster, 1).await?;
     functions_and_databases::load_function(cluster).await?;
     let inject = async |_: &Load| kill_all(context, cluster, &members).await;
-    outage_report::measure_fault(context, cluster, shape.size(), "a whole shard", inject).await?;
+    outage_report::measure_fault(context, cluster, fixture.size(), "a whole shard", inject).await?;
     functions_and_databases::function_is_everywhere(cluster).await?;
     let args = ["get", "events", "-n", &cluster.namespace, "--field-selector=reason=ShardLost", "-o", "name"];
     eventually("a ShardLost event", LIMIT, async || {
@@ -261,24 +270,24 @@ async fn kill_shard(context: &TestContext, shape: &TestCluster) -> Result<()> {
 
 /// Kills all primaries. No node is left to vote, so the replicas take over when their primaries are
 /// proven dead.
-async fn kill_all_primaries(context: &TestContext, shape: &TestCluster) -> Result<()> {
-    let cluster = &shape.cluster;
+async fn kill_all_primaries(context: &TestContext, fixture: &TestCluster) -> Result<()> {
+    let cluster = &fixture.cluster;
     let mut names = Vec::new();
     for shard in 0..3 {
         names.push(cluster.primary_of(shard).await?);
     }
     let inject = async |_: &Load| kill_all(context, cluster, &names).await;
-    outage_report::measure_fault(context, cluster, shape.size(), "all primaries", inject).await.map(drop)
+    outage_report::measure_fault(context, cluster, fixture.size(), "all primaries", inject).await.map(drop)
 }
 
 /// Kills all Pods. The cluster restarts empty. There is no write load, because a client that knows only
 /// the old addresses could not reconnect.
-async fn kill_all_pods(context: &TestContext, shape: &TestCluster) -> Result<()> {
-    let cluster = &shape.cluster;
+async fn kill_all_pods(context: &TestContext, fixture: &TestCluster) -> Result<()> {
+    let cluster = &fixture.cluster;
     let names: Vec<String> = cluster.pods().await?.into_keys().collect();
     let began = Instant::now();
     kill_all(context, cluster, &names).await?;
-    cluster.wait_healthy(3, shape.replicas, LIMIT).await?;
+    cluster.wait_healthy(3, fixture.replicas, LIMIT).await?;
     context.say(format_args!("all Pods: recovered after {:.1} s", began.elapsed().as_secs_f64()));
     cluster.ready(began, LIMIT).await.map(drop)
 }

@@ -202,17 +202,17 @@ struct ActivePod {
     name: String,
     /// The UID of the member that this Pod replaces, if the only purpose is to move it to another
     /// worker.
-    instead_of: Option<String>,
+    replaces: Option<String>,
 }
 
 /// Returns the Pods that are not terminating, by UID.
 async fn active_pods(cluster: &Cluster) -> Result<BTreeMap<String, ActivePod>> {
     let active = cluster.pods().await?.into_iter().filter(|(_, p)| p.metadata.deletion_timestamp.is_none());
-    let kept = |(name, p): (String, Pod)| {
-        let instead_of = p.annotations().get(labels::INSTEAD_OF).cloned();
-        Some((p.uid()?, ActivePod { name, instead_of }))
+    let to_entry = |(name, p): (String, Pod)| {
+        let replaces = p.annotations().get(labels::INSTEAD_OF).cloned();
+        Some((p.uid()?, ActivePod { name, replaces }))
     };
-    Ok(active.filter_map(kept).collect())
+    Ok(active.filter_map(to_entry).collect())
 }
 
 /// Returns the Pods that were created or deleted, except for moves to a better worker.
@@ -223,10 +223,10 @@ fn unexplained_changes(
     before: &BTreeMap<String, ActivePod>,
     after: &BTreeMap<String, ActivePod>,
 ) -> Vec<String> {
-    let moved: BTreeSet<&String> = after.values().filter_map(|p| p.instead_of.as_ref()).collect();
+    let moved: BTreeSet<&String> = after.values().filter_map(|p| p.replaces.as_ref()).collect();
     let gone = before.iter().filter(|(uid, _)| !after.contains_key(*uid) && !moved.contains(uid));
     let new = after.iter().filter(|(uid, pod)| {
-        !before.contains_key(*uid) && pod.instead_of.as_ref().is_none_or(|old| !before.contains_key(old))
+        !before.contains_key(*uid) && pod.replaces.as_ref().is_none_or(|old| !before.contains_key(old))
     });
     let gone = gone.map(|(uid, pod)| format!("{} ({uid}) is gone", pod.name));
     gone.chain(new.map(|(uid, pod)| format!("{} ({uid}) is new", pod.name))).collect()
@@ -237,11 +237,11 @@ mod tests {
     use super::*;
 
     fn pods(all: &[(&str, Option<&str>)]) -> BTreeMap<String, ActivePod> {
-        let kept = |(uid, instead_of): &(&str, Option<&str>)| {
-            let pod = ActivePod { name: format!("pod-{uid}"), instead_of: instead_of.map(str::to_owned) };
+        let to_entry = |(uid, replaces): &(&str, Option<&str>)| {
+            let pod = ActivePod { name: format!("pod-{uid}"), replaces: replaces.map(str::to_owned) };
             ((*uid).to_owned(), pod)
         };
-        all.iter().map(kept).collect()
+        all.iter().map(to_entry).collect()
     }
 
     #[test]

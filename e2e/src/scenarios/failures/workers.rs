@@ -62,10 +62,10 @@ pub(crate) async fn worker_of_leader(context: &TestContext) -> Result<String> {
 pub(super) async fn separate_operators(context: &TestContext) -> Result<()> {
     let worker = worker_of_leader(context).await?;
     let leader = operator_install::leader_pod(&context.client).await?;
-    let alongside = format!("--field-selector=spec.nodeName={worker},metadata.name!={leader}");
+    let standby_selector = format!("--field-selector=spec.nodeName={worker},metadata.name!={leader}");
     let cordon = cordon_worker(context, &worker).await?;
     let (namespace, selector) = (operator_install::NAMESPACE, operator_install::SELECTOR);
-    context.kubectl(&["delete", "pods", "-n", namespace, "-l", selector, &alongside]).await?;
+    context.kubectl(&["delete", "pods", "-n", namespace, "-l", selector, &standby_selector]).await?;
     operator_install::scale_operator(&context.client, 2).await?;
     cordon.repair()
 }

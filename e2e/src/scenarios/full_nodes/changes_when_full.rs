@@ -117,7 +117,7 @@ impl Target {
 }
 
 /// The data that the cluster was filled with.
-struct Filled {
+struct FillData {
     /// The keys to overwrite.
     bulk: BulkData,
     /// The number of keys in the cluster.
@@ -125,7 +125,7 @@ struct Filled {
 }
 
 /// Fills one shard, or both for a scale-in.
-async fn fill_cluster(trial: &Trial<'_>, cluster: &Cluster, row: &Row, shard: u16) -> Result<Filled> {
+async fn fill_cluster(trial: &Trial<'_>, cluster: &Cluster, row: &Row, shard: u16) -> Result<FillData> {
     let began = Instant::now();
     let mut bulk = BulkData::of(row.values).with_ttl(evicts_by_ttl(row));
     if row.change != Change::ScaleIn {
@@ -139,7 +139,7 @@ async fn fill_cluster(trial: &Trial<'_>, cluster: &Cluster, row: &Row, shard: u1
     }
     let keys = count_keys(cluster).await?;
     trial.note(format_args!("{keys} keys in {:.1} s", began.elapsed().as_secs_f64()));
-    Ok(Filled { bulk, keys })
+    Ok(FillData { bulk, keys })
 }
 
 pub(super) async fn start_write_checker(

@@ -128,12 +128,12 @@ pub(super) async fn long_partition(trial: &Trial<'_>) -> Result<()> {
     let partition = partition_worker(sandbox, &worker)?;
     tokio::time::sleep(LONG_PARTITION).await;
     partition.repair()?;
-    let back = Instant::now();
+    let returned_at = Instant::now();
     let ended = eventually("the deleted Pods' servers to exit", EXIT_TIMEOUT, async || {
         // SIGCONT has no effect on a running process, and fails if the process has exited.
         let running = servers.iter().filter(|s| sandbox.signal_running(s, Signal::SIGCONT).is_ok()).count();
         ensure!(running == 0, "{running} of {} servers are still running", servers.len());
-        Ok(back.elapsed())
+        Ok(returned_at.elapsed())
     })
     .await;
     // The next case needs the worker, whatever the result.

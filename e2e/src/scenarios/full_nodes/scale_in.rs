@@ -49,7 +49,7 @@ pub(super) async fn full_cache(trial: &Trial<'_>, shards: u16) -> Result<()> {
     let spec = with_policy(&spec_with_memory_limit(shards + 1, 1, "96Mi"), "allkeys-lru");
     let cluster = trial.cluster(spec.clone()).await?;
     BulkData::of(Values::Strings(25_000)).fill(&cluster, Level::Full).await?;
-    let room = count_keys(&cluster).await? * i64::from(shards) / i64::from(shards + 1);
+    let capacity = count_keys(&cluster).await? * i64::from(shards) / i64::from(shards + 1);
     cluster.change(with_field(&spec, "shards", shards)).await?;
-    trial.ends_as_cache(&cluster, room).await
+    trial.ends_as_cache(&cluster, capacity).await
 }

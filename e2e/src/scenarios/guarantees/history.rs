@@ -55,8 +55,8 @@ impl History {
 fn count_late_writes(old: &[Write], new: &[Write]) -> usize {
     let Some(began) = old.iter().map(|write| write.acknowledged).min() else { return 0 };
     let later = new.iter().filter(|write| write.sent > began);
-    let Some(succeeded) = later.map(|write| write.acknowledged).min() else { return 0 };
-    old.iter().filter(|write| write.sent > succeeded).count()
+    let Some(takeover) = later.map(|write| write.acknowledged).min() else { return 0 };
+    old.iter().filter(|write| write.sent > takeover).count()
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use rand::{Rng as _, SeedableRng as _};
 use tokio::time::sleep;
 
 use super::faults::{Fault, Targets};
-use super::subject::Subject;
+use super::subject::SafeCluster;
 use crate::harness::backup_storage::BackupStorage;
 use crate::harness::context::TestContext;
 use crate::harness::fault_guard::FaultGuard;
@@ -38,29 +38,29 @@ const DELAYS_MS: [u64; 5] = [0, 500, 3000, 8000, 25_000];
 /// How long both faults overlap, in seconds: from shorter than a failover to much longer.
 const OVERLAP_S: std::ops::Range<u64> = 3..25;
 /// The pause after each repair, which exposes the clusters to the remaining fault alone.
-const AFTER_REPAIR: Duration = Duration::from_secs(2);
+const PAUSE_AFTER_REPAIR: Duration = Duration::from_secs(2);
 
 async fn run(context: &TestContext) -> Result<()> {
     let (duration, mut random) = (duration()?, StdRng::seed_from_u64(context.seed()?));
     let namespace = context.namespace().await?;
     let bucket = BackupStorage::bucket(context, &namespace).await?;
-    let mut subjects =
-        try_join_all(SHAPES.map(|shape| Subject::apply(context, &namespace, &bucket, shape))).await?;
+    let mut safe_clusters =
+        try_join_all(SHAPES.map(|shape| SafeCluster::apply(context, &namespace, &bucket, shape))).await?;
     // Behind a firewall, a cluster can be healthy although the host cannot reach it.
     context.forget_clusters();
     let mut pairs = Fault::pairs();
     pairs.shuffle(&mut random);
     let began = Instant::now();
     for (round, pair) in (1..).zip(pairs.into_iter().cycle()) {
-        let report = run_round(context, &bucket, &mut subjects, pair, &mut random).await;
+        let report = run_round(context, &bucket, &mut safe_clusters, pair, &mut random).await;
         let report = report.with_context(|| format!("round {round}"))?;
         context.say(format_args!("round {round}: {report}"));
         if began.elapsed() >= duration {
             break;
         }
     }
-    for subject in &subjects {
-        context.note(&subject.cluster);
+    for safe_cluster in &safe_clusters {
+        context.note(&safe_cluster.cluster);
     }
     scale_operator(&context.client, 2).await
 }
@@ -74,24 +74,27 @@ fn duration() -> Result<Duration> {
 async fn run_round(
     context: &TestContext,
     bucket: &BackupStorage,
-    subjects: &mut [Subject],
+    safe_clusters: &mut [SafeCluster],
     pair: (Fault, Fault),
     random: &mut StdRng,
 ) -> Result<String> {
     let sandbox = context.sandbox("connects from the workers")?;
-    try_join_all(subjects.iter_mut().map(|subject| subject.start_writers(context, sandbox))).await?;
-    let clusters: Vec<_> = subjects.iter().map(|subject| subject.cluster.clone()).collect();
+    try_join_all(safe_clusters.iter_mut().map(|safe_cluster| safe_cluster.start_writers(context, sandbox)))
+        .await?;
+    let clusters: Vec<_> = safe_clusters.iter().map(|safe_cluster| safe_cluster.cluster.clone()).collect();
     // Every attempt starts from the same seed, so that retries do not change later rounds.
     let seed = random.random();
     let choose = async || Targets::choose(context, bucket, &clusters, StdRng::seed_from_u64(seed)).await;
     let targets = eventually("the targets of the faults", LIMIT, choose).await?;
-    let faults = cause_and_repair(&targets, pair, random).await.with_context(|| format!("{pair:?}"))?;
+    let faults = inject_and_repair(&targets, pair, random).await.with_context(|| format!("{pair:?}"))?;
     let repaired = Instant::now();
-    try_join_all(subjects.iter().map(|subject| subject.recover(context))).await.context(faults.clone())?;
+    try_join_all(safe_clusters.iter().map(|safe_cluster| safe_cluster.recover(context)))
+        .await
+        .context(faults.clone())?;
     let mut parts = vec![faults, format!("healthy after {} s", repaired.elapsed().as_secs())];
     let mut violations = Vec::new();
-    for subject in subjects {
-        let verdict = subject.verify().await?;
+    for safe_cluster in safe_clusters {
+        let verdict = safe_cluster.verify().await?;
         parts.push(verdict.counts);
         violations.extend(verdict.violations);
     }
@@ -101,7 +104,7 @@ async fn run_round(
 }
 
 /// Injects both faults, repairs them in random order, and returns a description.
-async fn cause_and_repair(
+async fn inject_and_repair(
     targets: &Targets<'_>,
     (first, second): (Fault, Fault),
     random: &mut StdRng,
@@ -115,7 +118,7 @@ async fn cause_and_repair(
     faults.shuffle(random);
     for guards in faults {
         guards.into_iter().try_for_each(FaultGuard::repair)?;
-        sleep(AFTER_REPAIR).await;
+        sleep(PAUSE_AFTER_REPAIR).await;
     }
     let (first, second) = (targets.description(first), targets.description(second));
     Ok(format!("{first}, {second} {:.1} s later, both for {} s", delay.as_secs_f64(), overlap.as_secs()))

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use futures::FutureExt;
 
-use super::subject::Subject;
+use super::subject::SafeCluster;
 use crate::harness::backup_storage::BackupStorage;
 use crate::harness::context::TestContext;
 use crate::harness::fault_guard::{cordon_worker, reject_valkey_ports};
@@ -31,16 +31,16 @@ async fn run(context: &TestContext) -> Result<()> {
     let bucket = BackupStorage::bucket(context, &namespace).await?;
     // A leader on the primary's side of the firewall would have no reason for a failover.
     let cordon = cordon_worker(context, &worker_of_leader(context).await?).await?;
-    let mut subject = Subject::apply(context, &namespace, &bucket, (1, 1)).await?;
-    subject.start_writers(context, sandbox).await?;
+    let mut safe_cluster = SafeCluster::apply(context, &namespace, &bucket, (1, 1)).await?;
+    safe_cluster.start_writers(context, sandbox).await?;
     cordon.repair()?;
 
-    let primary = subject.cluster.primary_of(0).await?;
-    let replica = subject.cluster.replica_of(0, &primary).await?;
-    let workers = subject.cluster.workers().await?;
+    let primary = safe_cluster.cluster.primary_of(0).await?;
+    let replica = safe_cluster.cluster.replica_of(0, &primary).await?;
+    let workers = safe_cluster.cluster.workers().await?;
     let worker = workers.get(&primary).context("the primary has no worker")?;
     ensure!(workers.get(&replica) != Some(worker), "both members are on {worker}");
-    let writers = subject.writers.first().context("there are no clients")?;
+    let writers = safe_cluster.writers.first().context("there are no clients")?;
 
     let began = Instant::now();
     let firewall = reject_valkey_ports(sandbox, worker)?;
@@ -51,8 +51,8 @@ async fn run(context: &TestContext) -> Result<()> {
     tokio::time::sleep(WATCH_DURATION).await;
     firewall.repair()?;
 
-    subject.recover(context).await?;
-    let verdict = subject.verify().await?;
+    safe_cluster.recover(context).await?;
+    let verdict = safe_cluster.verify().await?;
     let took = taken_over.saturating_duration_since(began).as_secs_f64();
     context.say(format_args!("the replica took over after {took:.1} s; {}", verdict.counts));
     ensure!(verdict.violations.is_empty(), "{}", verdict.violations.join("; "));

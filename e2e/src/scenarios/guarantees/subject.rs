@@ -27,7 +27,7 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_mins(5);
 const REFILL: &str = "valkey.io/refill";
 
 /// The cluster under test, with all the writes that it has confirmed so far.
-pub(super) struct Subject {
+pub(super) struct SafeCluster {
     pub(super) cluster: Cluster,
     shards: Vec<ConfirmedSet>,
     replicas: u16,
@@ -49,7 +49,7 @@ pub(super) struct Verdict {
     pub(super) violations: Vec<String>,
 }
 
-impl Subject {
+impl SafeCluster {
     /// Creates a cluster named after its shard and replica counts.
     pub(super) async fn apply(
         context: &TestContext,
@@ -115,7 +115,8 @@ impl Subject {
         let (name, mut violations) = (&self.cluster.name, Vec::new());
         let (mut acknowledged, mut confirmed, mut lost) = (0, 0, 0);
         for ((shard, set), history) in (0..).zip(&mut self.shards).zip(histories) {
-            violations.extend(history.second_writers().iter().map(|which| format!("two writers: {which}")));
+            violations
+                .extend(history.second_writers().iter().map(|violation| format!("two writers: {violation}")));
             acknowledged += history.terms.values().map(Vec::len).sum::<usize>();
             confirmed += history.confirmed.len();
             set.values.extend(history.confirmed.into_keys());
@@ -133,8 +134,9 @@ impl Subject {
 impl ConfirmedSet {
     async fn count_missing(&self, cluster: &Cluster, shard: u16) -> Result<usize> {
         let read = async || Server::primary(cluster, shard).await?.call(&["SMEMBERS", &self.key]).await;
-        let kept = eventually("the primary to list its values", REPLY, read).await?;
-        let kept: BTreeSet<&str> = kept.items().unwrap_or_default().iter().filter_map(Reply::text).collect();
-        Ok(self.values.iter().filter(|value| !kept.contains(value.as_str())).count())
+        let stored = eventually("the primary to list its values", REPLY, read).await?;
+        let stored: BTreeSet<&str> =
+            stored.items().unwrap_or_default().iter().filter_map(Reply::text).collect();
+        Ok(self.values.iter().filter(|value| !stored.contains(value.as_str())).count())
     }
 }

@@ -75,7 +75,9 @@ async fn follow_members(cluster: Cluster, shard: Shard, clients: Vec<Client>) {
     loop {
         if let Ok(Ok(members)) = timeout(TIMEOUT, cluster.addresses()).await {
             for (pod, address) in members {
-                if shard_and_index(&pod).is_some_and(|(own, _)| own == shard) && known.insert(address) {
+                if shard_and_index(&pod).is_some_and(|(pod_shard, _)| pod_shard == shard)
+                    && known.insert(address)
+                {
                     for client in &clients {
                         running.spawn(client.clone().run(pod.clone(), address));
                     }

@@ -33,12 +33,12 @@ const CRDGEN_TIMEOUT: Duration = Duration::from_mins(10);
 
 async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.sandbox("removes most of the operator's permissions, and reads the audit log")?;
-    let (here, elsewhere) = (context.namespace().await?, context.namespace().await?);
+    let (watched_namespace, other_namespace) = (context.namespace().await?, context.namespace().await?);
     // Stop the cluster-wide operator first, because the narrower permissions would deny its requests.
     operator_install::scale_operator(&context.client, 0).await?;
     let result = async {
-        let operators = start_operator(context, sandbox, &here).await?;
-        check_lifecycle(context, &here, &elsewhere).await?;
+        let operators = start_operator(context, sandbox, &watched_namespace).await?;
+        check_lifecycle(context, &watched_namespace, &other_namespace).await?;
         anyhow::Ok(operators)
     }
     .await;
@@ -46,44 +46,56 @@ async fn run(context: &TestContext) -> Result<()> {
     operator_install::scale_operator(&context.client, 0).await?;
     operator_install::install_operator(sandbox, &context.client).await?;
     // Read the audit log last, because a watch is only logged when it ends.
-    check_requests(context, &AuditedRequests::sent_by(&sandbox.audit_log_path(), &result?)?, &here)
+    check_requests(
+        context,
+        &AuditedRequests::sent_by(&sandbox.audit_log_path(), &result?)?,
+        &watched_namespace,
+    )
 }
 
 /// Starts the operator for one namespace, and returns the UIDs of its Pods.
-async fn start_operator(context: &TestContext, sandbox: &Sandbox, here: &str) -> Result<BTreeSet<String>> {
+async fn start_operator(
+    context: &TestContext,
+    sandbox: &Sandbox,
+    watched_namespace: &str,
+) -> Result<BTreeSet<String>> {
     let began = Instant::now();
-    install(sandbox, here)?;
+    install(sandbox, watched_namespace)?;
     operator_install::scale_operator(&context.client, 2)
         .await
         .context("with permissions in one namespace")?;
-    context.say(format_args!("installed for {here} in {:.1} s", began.elapsed().as_secs_f64()));
+    context.say(format_args!("installed for {watched_namespace} in {:.1} s", began.elapsed().as_secs_f64()));
     let pods = operator_install::operator_pods(&context.client).await?;
     Ok(pods.into_iter().filter_map(|pod| pod.metadata.uid).collect())
 }
 
 /// Creates and deletes a cluster in the watched namespace, and checks that a cluster in another
 /// namespace is ignored.
-async fn check_lifecycle(context: &TestContext, here: &str, elsewhere: &str) -> Result<()> {
+async fn check_lifecycle(
+    context: &TestContext,
+    watched_namespace: &str,
+    other_namespace: &str,
+) -> Result<()> {
     let spec = || json!({ "shards": 1, "replicas": 1 });
-    let ignored = context.apply(elsewhere, "demo", spec()).await?;
-    let cluster = context.apply(here, "demo", spec()).await?;
+    let ignored = context.apply(other_namespace, "demo", spec()).await?;
+    let cluster = context.apply(watched_namespace, "demo", spec()).await?;
     let ready = cluster.ready(cluster.applied, LIMIT).await?;
     cluster.wait_healthy(1, 1, LIMIT).await?;
     context.say(format_args!("Ready after {:.2} s", ready.as_secs_f64()));
     ensure!(
         ignored.get().await?.status.is_none_or(|s| s.observed_generation == Some(-1)),
-        "the operator reconciled a cluster in {elsewhere}"
+        "the operator reconciled a cluster in {other_namespace}"
     );
-    ensure!(ignored.pods().await?.is_empty(), "the operator created Pods in {elsewhere}");
+    ensure!(ignored.pods().await?.is_empty(), "the operator created Pods in {other_namespace}");
     // Delete the ignored cluster, so that the cluster-wide operator does not reconcile it later.
     ignored.api().delete(&ignored.name, &DeleteParams::default()).await?;
     cluster.api().delete(&cluster.name, &DeleteParams::default()).await?;
-    let secrets: Api<Secret> = Api::namespaced(context.client.clone(), here);
+    let secrets: Api<Secret> = Api::namespaced(context.client.clone(), watched_namespace);
     let secret = labels::secret_name(&cluster.name);
     eventually("the Pods and the password Secret to be deleted", LIMIT, async || {
         let left = cluster.pods().await?.len();
-        let passwords = secrets.get_metadata_opt(&secret).await?.is_some();
-        ensure!(left == 0 && !passwords, "{left} Pods remain; {secret} exists: {passwords}");
+        let secret_exists = secrets.get_metadata_opt(&secret).await?.is_some();
+        ensure!(left == 0 && !secret_exists, "{left} Pods remain; {secret} exists: {secret_exists}");
         Ok(())
     })
     .await
@@ -98,16 +110,17 @@ fn install(sandbox: &Sandbox, namespace: &str) -> Result<()> {
 }
 
 /// Checks that the audited requests stayed within the granted permissions and namespaces.
-fn check_requests(context: &TestContext, seen: &AuditedRequests, here: &str) -> Result<()> {
-    ensure!(seen.used.contains("watch /pods"), "the operator's watches are missing from the audit log");
-    seen.within(&permissions::permission_names(&[rbac::NAMESPACED, rbac::GLOBAL, rbac::OWN].concat()))?;
-    let places: BTreeSet<String> = [here, operator_install::NAMESPACE].map(str::to_owned).into();
-    let foreign: BTreeSet<_> = seen.namespaces.difference(&places).cloned().collect();
+fn check_requests(context: &TestContext, audited: &AuditedRequests, watched_namespace: &str) -> Result<()> {
+    ensure!(audited.used.contains("watch /pods"), "the operator's watches are missing from the audit log");
+    audited.within(&permissions::permission_names(&[rbac::NAMESPACED, rbac::GLOBAL, rbac::OWN].concat()))?;
+    let allowed: BTreeSet<String> =
+        [watched_namespace, operator_install::NAMESPACE].map(str::to_owned).into();
+    let foreign: BTreeSet<_> = audited.namespaces.difference(&allowed).cloned().collect();
     ensure!(
         foreign.is_empty(),
         "the operator accessed other namespaces: {}",
         permissions::join_permissions(&foreign)
     );
-    context.say(format_args!("{} requests, none denied, none in other namespaces", seen.requests));
+    context.say(format_args!("{} requests, none denied, none in other namespaces", audited.requests));
     Ok(())
 }

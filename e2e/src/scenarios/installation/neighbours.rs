@@ -39,9 +39,9 @@ async fn run(context: &TestContext) -> Result<()> {
     let workers = context.workers().await?;
     let draining = workers.first().context("there is no worker")?;
     let namespace = context.namespace().await?;
-    let admitted = simulate_openshift(context, &namespace).await;
+    let setup = simulate_openshift(context, &namespace).await;
     let result = async {
-        admitted?;
+        setup?;
         add_windows_worker(context).await?;
         let cluster = create_over_restored_service(context, &namespace).await?;
         for (name, pod) in cluster.pods().await? {
@@ -61,9 +61,9 @@ async fn run(context: &TestContext) -> Result<()> {
 /// `linux`, so it only stays Ready for 40 s.
 async fn add_windows_worker(context: &TestContext) -> Result<()> {
     remove_windows_worker(context).await?;
-    let room = json!({ "cpu": "64", "memory": "256Gi", "pods": "250" });
+    let capacity = json!({ "cpu": "64", "memory": "256Gi", "pods": "250" });
     let labels = json!({ "kubernetes.io/os": "windows", "kubernetes.io/hostname": WINDOWS });
-    let status = json!({ "capacity": room, "allocatable": room, "conditions": [{ "type": "Ready", "status": "True" }] });
+    let status = json!({ "capacity": capacity, "allocatable": capacity, "conditions": [{ "type": "Ready", "status": "True" }] });
     let node = json!({ "metadata": { "name": WINDOWS, "labels": labels }, "status": status });
     let nodes = Api::<Node>::all(context.client.clone());
     nodes.create(&PostParams::default(), &serde_json::from_value(node)?).await?;
@@ -88,8 +88,8 @@ async fn create_over_restored_service(context: &TestContext, namespace: &str) ->
     let restored = json!({ "metadata": { "name": "valkey-demo", "labels": labels },
         "spec": { "clusterIP": "None", "selector": selector } });
     services.create(&PostParams::default(), &serde_json::from_value(restored)?).await?;
-    let apart = json!({ "node": { "spread": { "shard": { "mode": "Required" } } } });
-    let spec = json!({ "shards": 2, "replicas": 1, "scheduling": apart });
+    let required_spread = json!({ "node": { "spread": { "shard": { "mode": "Required" } } } });
+    let spec = json!({ "shards": 2, "replicas": 1, "scheduling": required_spread });
     let cluster = context.apply(namespace, "demo", spec).await?;
     let took = cluster.ready(cluster.applied, LIMIT).await?;
     cluster.wait_healthy(2, 1, LIMIT).await?;
@@ -99,8 +99,11 @@ async fn create_over_restored_service(context: &TestContext, namespace: &str) ->
         adopted.owner_references().iter().any(|o| Some(&o.uid) == uid.as_ref()),
         "the restored Service was not adopted"
     );
-    let selects = adopted.spec.and_then(|s| s.selector).unwrap_or_default();
-    ensure!(selects.get("valkey.io/cluster-uid") == uid.as_ref(), "the Service's selector is {selects:?}");
+    let adopted_selector = adopted.spec.and_then(|s| s.selector).unwrap_or_default();
+    ensure!(
+        adopted_selector.get("valkey.io/cluster-uid") == uid.as_ref(),
+        "the Service's selector is {adopted_selector:?}"
+    );
     context.say(format_args!("Ready under OpenShift's UID rules after {:.1} s", took.as_secs_f64()));
     Ok(cluster)
 }
@@ -154,9 +157,9 @@ fn ensure_not_pinned(pod: &Pod) -> Result<()> {
     let nodes = spec.affinity.and_then(|a| a.node_affinity);
     let required = json!(nodes.and_then(|n| n.required_during_scheduling_ignored_during_execution));
     let selector = spec.node_selector.unwrap_or_default();
-    let named = |text: &str| text.contains("kubernetes.io/hostname") || text.contains("metadata.name");
+    let names_worker = |text: &str| text.contains("kubernetes.io/hostname") || text.contains("metadata.name");
     ensure!(
-        !named(&required.to_string()) && !named(&json!(selector).to_string()),
+        !names_worker(&required.to_string()) && !names_worker(&json!(selector).to_string()),
         "the Pod is pinned to a worker: {required}"
     );
     Ok(())
@@ -194,9 +197,9 @@ async fn simulate_openshift(context: &TestContext, namespace: &str) -> Result<()
     ];
     let rules: Vec<Value> = rules.iter().map(|rule| json!({ "expression": rule })).collect();
     let pods = json!([{ "apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["pods"] }]);
-    let here = json!({ "matchLabels": { "kubernetes.io/metadata.name": namespace } });
+    let namespace_selector = json!({ "matchLabels": { "kubernetes.io/metadata.name": namespace } });
     let policy = json!({ "metadata": { "name": POLICY }, "spec": { "failurePolicy": "Fail", "validations": rules,
-        "matchConstraints": { "resourceRules": pods, "namespaceSelector": here } } });
+        "matchConstraints": { "resourceRules": pods, "namespaceSelector": namespace_selector } } });
     let binding = json!({ "metadata": { "name": POLICY },
         "spec": { "policyName": POLICY, "validationActions": ["Deny"] } });
     // An interrupted run may have left the policy behind.
@@ -215,8 +218,8 @@ async fn ensure_default_uid_rejected(context: &TestContext, namespace: &str) -> 
     let spec = json!({ "containers": [container], "securityContext": { "runAsNonRoot": true, "runAsUser": 999,
         "fsGroup": 999, "seccompProfile": { "type": "RuntimeDefault" } } });
     let pod = serde_json::from_value(json!({ "metadata": { "name": "other" }, "spec": spec }))?;
-    let tried = PostParams { dry_run: true, ..PostParams::default() };
-    match Api::<Pod>::namespaced(context.client.clone(), namespace).create(&tried, &pod).await {
+    let dry_run_params = PostParams { dry_run: true, ..PostParams::default() };
+    match Api::<Pod>::namespaced(context.client.clone(), namespace).create(&dry_run_params, &pod).await {
         Ok(_) => bail!("a Pod outside the UID range was admitted"),
         Err(kube::Error::Api(s)) if s.message.contains(POLICY) => Ok(()),
         Err(error) => Err(error.into()),
@@ -231,12 +234,12 @@ fn policy_apis(
 
 async fn remove_policy(context: &TestContext) -> Result<()> {
     let (policies, bindings) = policy_apis(context);
-    let gone = |error: &kube::Error| matches!(error, kube::Error::Api(s) if s.is_not_found());
+    let is_not_found = |error: &kube::Error| matches!(error, kube::Error::Api(s) if s.is_not_found());
     for removed in [
         bindings.delete(POLICY, &DeleteParams::default()).await.map(drop),
         policies.delete(POLICY, &DeleteParams::default()).await.map(drop),
     ] {
-        removed.or_else(|error| if gone(&error) { Ok(()) } else { Err(error) })?;
+        removed.or_else(|error| if is_not_found(&error) { Ok(()) } else { Err(error) })?;
     }
     Ok(())
 }

@@ -66,13 +66,13 @@ async fn run(context: &TestContext) -> Result<()> {
     })
     .await?;
     let whole_suite = context.suite_audit_logs.get();
-    let mut seen = AuditedRequests::default();
+    let mut audited = AuditedRequests::default();
     for log in whole_suite.unwrap_or(&vec![sandbox.audit_log_path()]) {
-        seen.read(log, |_| true)?;
+        audited.read(log, |_| true)?;
     }
     let granted = granted();
-    seen.within(&granted)?;
-    let unseen: BTreeSet<String> = NEVER_AUDITED.map(str::to_owned).into();
+    audited.within(&granted)?;
+    let never_audited: BTreeSet<String> = NEVER_AUDITED.map(str::to_owned).into();
     let rare: BTreeSet<String> = RARE.map(|(permission, _)| permission.to_owned()).into();
     ensure!(
         rare.is_subset(&granted),
@@ -80,17 +80,17 @@ async fn run(context: &TestContext) -> Result<()> {
         join_permissions(&rare)
     );
     ensure!(
-        unseen.is_subset(&granted) && unseen.is_disjoint(&seen.used),
+        never_audited.is_subset(&granted) && never_audited.is_disjoint(&audited.used),
         "these permissions should be granted but absent from the audit log: {}",
-        join_permissions(&unseen)
+        join_permissions(&never_audited)
     );
-    let excused = |permission: &String| unseen.contains(permission) || rare.contains(permission);
-    let unused: BTreeSet<_> = granted.difference(&seen.used).filter(|r| !excused(r)).cloned().collect();
+    let is_exempt = |permission: &String| never_audited.contains(permission) || rare.contains(permission);
+    let unused: BTreeSet<_> = granted.difference(&audited.used).filter(|r| !is_exempt(r)).cloned().collect();
     context.say(format_args!(
         "{} of {} permissions used, none refused in {} requests",
-        seen.used.len(),
+        audited.used.len(),
         granted.len(),
-        seen.requests
+        audited.requests
     ));
     if whole_suite.is_some() {
         ensure!(
@@ -115,13 +115,13 @@ fn granted() -> BTreeSet<String> {
 
 /// Returns permissions as `verb group/resource`.
 pub(crate) fn permission_names(all: &[rbac::Permission]) -> BTreeSet<String> {
-    let each = |rbac::Permission { group, resources, verbs, .. }: &rbac::Permission| {
+    let expand = |rbac::Permission { group, resources, verbs, .. }: &rbac::Permission| {
         let with_verbs = |resource: &&str| {
             verbs.iter().map(|verb| format!("{verb} {group}/{resource}")).collect::<Vec<_>>()
         };
         resources.iter().flat_map(with_verbs).collect::<Vec<_>>()
     };
-    all.iter().flat_map(each).collect()
+    all.iter().flat_map(expand).collect()
 }
 
 /// The operator's requests in the audit log.
@@ -151,11 +151,11 @@ impl AuditedRequests {
             "operator requests were denied: {}",
             join_permissions(&self.refused)
         );
-        let more: BTreeSet<_> = self.used.difference(granted).cloned().collect();
+        let ungranted: BTreeSet<_> = self.used.difference(granted).cloned().collect();
         ensure!(
-            more.is_empty(),
+            ungranted.is_empty(),
             "the operator used permissions that its roles do not grant: {}",
-            join_permissions(&more)
+            join_permissions(&ungranted)
         );
         Ok(())
     }
@@ -168,9 +168,9 @@ impl AuditedRequests {
     /// # Errors
     /// If the log cannot be read.
     pub(crate) fn sent_by(log: &Path, pod_uids: &BTreeSet<String>) -> Result<Self> {
-        let mut seen = Self::default();
-        seen.read(log, |event| is_sent_by(event, pod_uids))?;
-        Ok(seen)
+        let mut audited = Self::default();
+        audited.read(log, |event| is_sent_by(event, pod_uids))?;
+        Ok(audited)
     }
 
     /// Adds the selected requests from an audit log.
@@ -239,8 +239,8 @@ mod tests {
         let log = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&log, format!("{}\n{}\n", watch("new", Some("a")), watch("old", None))).unwrap();
         for (pod, namespace) in [("new", "a"), ("old", ALL_NAMESPACES)] {
-            let seen = AuditedRequests::sent_by(log.path(), &[pod.to_owned()].into()).unwrap();
-            assert_eq!(seen.namespaces, [namespace.to_owned()].into());
+            let audited = AuditedRequests::sent_by(log.path(), &[pod.to_owned()].into()).unwrap();
+            assert_eq!(audited.namespaces, [namespace.to_owned()].into());
         }
     }
 
@@ -252,7 +252,7 @@ mod tests {
             json!({ "user": { "username": ACCOUNT }, "verb": verb, "objectRef": object, "responseStatus": { "code": code },
                 "annotations": { "authorization.k8s.io/decision": decision } })
         };
-        let mut seen = AuditedRequests::default();
+        let mut audited = AuditedRequests::default();
         let external =
             json!({ "user": { "username": "admin" }, "verb": "delete", "objectRef": { "resource": "pods" } });
         let worker =
@@ -264,14 +264,14 @@ mod tests {
             event("get", "forbid", 403, ""),
             external,
         ] {
-            seen.record(&event);
+            audited.record(&event);
         }
         assert_eq!(
-            join_permissions(&seen.used),
+            join_permissions(&audited.used),
             "create /pods, list /nodes, patch /pods, patch /pods/status"
         );
-        assert_eq!((join_permissions(&seen.refused).as_str(), seen.requests), ("get /pods", 4));
-        assert_eq!(join_permissions(&seen.namespaces), "a");
+        assert_eq!((join_permissions(&audited.refused).as_str(), audited.requests), ("get /pods", 4));
+        assert_eq!(join_permissions(&audited.namespaces), "a");
         assert!(granted().contains("patch valkey.io/valkeyclusters/status"));
         assert!(granted().iter().all(|permission| !permission.contains('*')));
     }

@@ -31,11 +31,11 @@ async fn run(context: &TestContext) -> Result<()> {
 /// Builds two images and returns their digests. The full suite builds the second from scratch in a
 /// separate directory, which takes many minutes. Otherwise both come from the same build.
 fn build_twice(full: bool, progress: &Progress) -> Result<(String, String)> {
-    let elsewhere = std::env::temp_dir().join(format!("operator-again-{}", std::process::id()));
+    let second_dir = std::env::temp_dir().join(format!("operator-again-{}", std::process::id()));
     let first = images::operator_digest(None, progress)?;
-    let second = images::operator_digest(full.then_some(elsewhere.as_path()), progress);
+    let second = images::operator_digest(full.then_some(second_dir.as_path()), progress);
     if full {
-        std::fs::remove_dir_all(&elsewhere)?;
+        std::fs::remove_dir_all(&second_dir)?;
     }
     Ok((first, second?))
 }

@@ -299,22 +299,22 @@ async fn remedy_refused_layout(context: &TestContext, cluster: &Cluster) -> Resu
 }
 
 fn ensure_no_lost_writes(context: &TestContext, report: &WriteReport) -> Result<()> {
-    let when = |at: f64| {
+    let round_at = |at: f64| {
         let before = report.marks.iter().rev().find(|mark| mark.at_ms <= at);
         before.map_or("before the first round", |mark| mark.name.as_str())
     };
     let mut rounds = BTreeSet::new();
     for lane in &report.lanes {
-        for seen in &lane.regressions {
+        for regression in &lane.regressions {
             context.say(format_args!(
                 "slot {}: a counter went back from {} to {} at {:.0} ms, in {}",
                 lane.slot,
-                seen.acknowledged,
-                seen.found,
-                seen.at_ms,
-                when(seen.at_ms)
+                regression.acknowledged,
+                regression.found,
+                regression.at_ms,
+                round_at(regression.at_ms)
             ));
-            rounds.insert(when(seen.at_ms));
+            rounds.insert(round_at(regression.at_ms));
         }
     }
     ensure!(report.judged.unread == 0, "{} writes could not be read back", report.judged.unread);

@@ -170,8 +170,8 @@ impl Schedule {
         if self.rng.random_bool(0.6) { MemberRole::Primary(shard) } else { MemberRole::Replica(shard) }
     }
 
-    fn seconds(&mut self, least: u64, most: u64) -> Duration {
-        Duration::from_millis(self.rng.random_range(least * 1000..=most * 1000))
+    fn seconds(&mut self, min: u64, max: u64) -> Duration {
+        Duration::from_millis(self.rng.random_range(min * 1000..=max * 1000))
     }
 
     fn fault(&mut self) -> Fault {
@@ -199,8 +199,8 @@ impl Schedule {
             }
             13 => {
                 // Failures need a second shard for an election.
-                let fewest = if self.mix == Mix::PlannedWork { 1 } else { 2 };
-                self.size.shards = self.rng.random_range(fewest..=3);
+                let minimum = if self.mix == Mix::PlannedWork { 1 } else { 2 };
+                self.size.shards = self.rng.random_range(minimum..=3);
                 return Fault::Resize(self.size);
             }
             _ => return Fault::Restart,
@@ -244,9 +244,9 @@ impl Iterator for Schedule {
     fn next(&mut self) -> Option<Round> {
         self.number += 1;
         // A single planned change is known to be safe, so always combine several.
-        let fewest = if self.mix == Mix::PlannedWork { 2 } else { 1 };
+        let minimum = if self.mix == Mix::PlannedWork { 2 } else { 1 };
         let faults =
-            (0..self.rng.random_range(fewest..=MAX_FAULTS)).map(|_| (self.seconds(0, 6), self.fault()));
+            (0..self.rng.random_range(minimum..=MAX_FAULTS)).map(|_| (self.seconds(0, 6), self.fault()));
         let faults = faults.collect();
         Some(Round { number: self.number, faults, size: self.size })
     }
@@ -340,13 +340,14 @@ mod tests {
     #[test]
     fn covers_all_faults_and_tracks_size() {
         let rounds: Vec<Round> = Schedule::new(1, 3, Size::INITIAL, Mix::Failures).take(300).collect();
-        let all =
-            |is: fn(&Fault) -> bool| rounds.iter().flat_map(|r| &r.faults).filter(|(_, f)| is(f)).count();
-        assert!(all(|f| matches!(f, Fault::PowerOff(..))) > 10);
-        assert!(all(|f| matches!(f, Fault::KillOperator { both: true })) > 0);
-        assert!(all(|f| matches!(f, Fault::Partition(_, time) if time.as_secs() == 0)) > 0);
-        assert!(all(|f| matches!(f, Fault::Busy(MemberRole::Primary(_), _))) > 10);
-        assert!(all(|f| *f == Fault::Restart) > 0);
+        let count_faults = |predicate: fn(&Fault) -> bool| {
+            rounds.iter().flat_map(|r| &r.faults).filter(|(_, f)| predicate(f)).count()
+        };
+        assert!(count_faults(|f| matches!(f, Fault::PowerOff(..))) > 10);
+        assert!(count_faults(|f| matches!(f, Fault::KillOperator { both: true })) > 0);
+        assert!(count_faults(|f| matches!(f, Fault::Partition(_, time) if time.as_secs() == 0)) > 0);
+        assert!(count_faults(|f| matches!(f, Fault::Busy(MemberRole::Primary(_), _))) > 10);
+        assert!(count_faults(|f| *f == Fault::Restart) > 0);
         for pair in rounds.windows(2) {
             let last = pair[1].faults.iter().rev().find_map(|(_, f)| match f {
                 Fault::Resize(size) => Some(*size),

@@ -37,8 +37,9 @@ pub(crate) fn keeps_a_copy_of_every_shard(
 /// Whether the partitioned nodes include at most half of the primaries.
 pub(crate) fn partition_lacks_majority(check: &ClusterCheck, partitioned: &BTreeSet<SocketAddr>) -> bool {
     let shards = check.shards();
-    let far = shards.iter().filter_map(|s| s.primary_addr).filter(|addr| partitioned.contains(addr)).count();
-    far * 2 <= shards.len()
+    let partitioned_primaries =
+        shards.iter().filter_map(|s| s.primary_addr).filter(|addr| partitioned.contains(addr)).count();
+    partitioned_primaries * 2 <= shards.len()
 }
 
 #[cfg(test)]
@@ -57,14 +58,14 @@ mod tests {
     }
 
     /// Returns a cluster with primaries numbered from 1. Primary `n` has the in-sync replica `10 + n`.
-    /// The nodes in `silent` do not reply.
-    fn cluster(primaries: usize, silent: &[usize]) -> ClusterCheck {
+    /// The nodes in `unresponsive` do not reply.
+    fn cluster(primaries: usize, unresponsive: &[usize]) -> ClusterCheck {
         let all: Vec<usize> = (1..=primaries).flat_map(|n| [n, 10 + n]).collect();
         let seen = all.iter().map(|n| {
-            let answer = if silent.contains(n) {
+            let answer = if unresponsive.contains(n) {
                 Answer::Unresponsive("connection refused".to_owned())
             } else {
-                Answer::Answered(Box::new(facts_of(*n, &all)))
+                Answer::Answered(Box::new(node_facts(*n, &all)))
             };
             (addr(*n), answer)
         });
@@ -72,7 +73,7 @@ mod tests {
     }
 
     /// Returns what the node `viewer` reports in a cluster of these nodes.
-    fn facts_of(viewer: usize, all: &[usize]) -> NodeFacts {
+    fn node_facts(viewer: usize, all: &[usize]) -> NodeFacts {
         let text: String = all.iter().map(|n| cluster_nodes_line(*n, viewer)).collect();
         let replication = if viewer > 10 {
             "role:slave\nmaster_link_status:up\nmaster_sync_in_progress:0\nloading:0\n".to_owned()
@@ -93,7 +94,7 @@ mod tests {
         let myself = if n == viewer { "myself," } else { "" };
         let at = format!("id{n} 127.0.1.{n}:7000@17000 {myself}");
         match n.checked_sub(10) {
-            Some(of) => format!("{at}slave id{of} 0 0 {of} connected\n"),
+            Some(primary_number) => format!("{at}slave id{primary_number} 0 0 {primary_number} connected\n"),
             None => format!("{at}master - 0 0 {n} connected {}-{}\n", n * 1000, n * 1000 + 999),
         }
     }

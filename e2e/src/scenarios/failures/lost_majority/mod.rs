@@ -108,11 +108,11 @@ fn check_outcome(context: &TestContext, round: Round, outcome: &Outcome) -> Resu
 /// Partitions one of two shards that have no replicas. A data store waits for the shard and keeps
 /// serving the other. A cache gives up on it and recreates it empty.
 async fn check_unreplicated_shards(context: &TestContext) -> Result<()> {
-    let [lost, kept] = two_workers(context).await?;
-    let store = context.cluster(spec_on([&lost, &kept], 2, 0, &json!({}))).await?;
+    let [lost_worker, surviving_worker] = two_workers(context).await?;
+    let store = context.cluster(spec_on([&lost_worker, &surviving_worker], 2, 0, &json!({}))).await?;
     let cache = context
         .cluster(spec_on(
-            [&lost, &kept],
+            [&lost_worker, &surviving_worker],
             2,
             0,
             &json!({ "giveUpShardAfterSeconds": GIVE_UP_AFTER.as_secs() }),
@@ -121,19 +121,19 @@ async fn check_unreplicated_shards(context: &TestContext) -> Result<()> {
     for cluster in [&store, &cache] {
         cluster.ready(cluster.applied, LIMIT).await?;
     }
-    let (_, survivor, _) = primary_on(&store, |worker| worker == kept).await?;
-    let (given_up, ..) = primary_on(&cache, |worker| worker == lost).await?;
+    let (_, survivor, _) = primary_on(&store, |worker| worker == surviving_worker).await?;
+    let (abandoned_shard, ..) = primary_on(&cache, |worker| worker == lost_worker).await?;
     let mut survivor = Server::of_pod(&store, &survivor).await?;
     let (writes, pods) = (Box::pin(BothSides::start(context, &store)).await?, store.uids().await?);
 
     let (partition, partitioned_at) =
-        (partition_worker(context.sandbox("partitions workers")?, &lost)?, Instant::now());
+        (partition_worker(context.sandbox("partitions workers")?, &lost_worker)?, Instant::now());
     let has_lost_shard = |cr: &ValkeyCluster| {
         let status = cr.status.as_ref().filter(|status| status.shards == 2);
         status.and_then(|status| status.last_loss.as_ref()).is_some_and(|loss| loss.reason == "ShardLost")
     };
     let took = cache.wait_for_status("the cache to abandon its shard", LIMIT, has_lost_shard).await?;
-    context.say(format_args!("shard {given_up} of a cache serves again after {took:.1?}"));
+    context.say(format_args!("shard {abandoned_shard} of a cache serves again after {took:.1?}"));
     let is_in_time = took >= GIVE_UP_AFTER && took <= GIVE_UP_AFTER + context.bound(JOIN_TIMEOUT);
     ensure!(is_in_time, "the shard was abandoned after {took:?}");
     store
@@ -159,7 +159,7 @@ async fn check_unreplicated_shards(context: &TestContext) -> Result<()> {
         "the data store did not recover intact: {findings:?}"
     );
     ensure!(survivor.setting("cluster-node-timeout").await? == "6000", "the node timeout was not restored");
-    wait_for_worker(context, &lost).await?;
+    wait_for_worker(context, &lost_worker).await?;
     context.clean().await
 }
 

@@ -120,26 +120,27 @@ impl Round {
     pub(crate) async fn run(self, context: &TestContext, shapes: &[Shape]) -> Result<Vec<Outcome>> {
         let sandbox = context.sandbox("powers off and partitions workers")?;
         let mut others = workers_without_leader(context).await?;
-        let kept = others.pop().context("at least two workers are needed")?;
-        let lost = if self.with_leader { Some(worker_of_leader(context).await?) } else { others.pop() };
-        let lost = lost.context("there are only two workers")?;
+        let surviving_worker = others.pop().context("at least two workers are needed")?;
+        let lost_worker =
+            if self.with_leader { Some(worker_of_leader(context).await?) } else { others.pop() };
+        let lost_worker = lost_worker.context("there are only two workers")?;
         let mut clusters = Vec::new();
         for shape in shapes {
-            clusters.push(self.prepare(context, *shape, &lost, &kept).await?);
+            clusters.push(self.prepare(context, *shape, &lost_worker, &surviving_worker).await?);
         }
         // In `Safe` mode the fence is a static setting that needs no renewal.
         let fast = shapes.iter().zip(&clusters).filter(|(shape, _)| !shape.is_safe);
         try_join_all(fast.map(|(_, (cluster, _))| wait_for_fences(cluster))).await?;
         let loads = clusters.iter().map(|(cluster, data)| Clients::start(context, cluster, data.as_ref()));
         let loads = try_join_all(loads).await?;
-        let mut to_be_forced = Vec::new();
+        let mut expected_failovers = Vec::new();
         // Without a majority of the primaries, Valkey's own election cannot win.
         for (cluster, _) in clusters.iter().filter(|_| self.with_most_primaries) {
-            let (_, primary, _) = primary_on(cluster, |worker| worker == lost).await?;
-            to_be_forced.push((Failovers::snapshot(cluster).await?, primary));
+            let (_, primary, _) = primary_on(cluster, |worker| worker == lost_worker).await?;
+            expected_failovers.push((Failovers::snapshot(cluster).await?, primary));
         }
 
-        let (fault, lost_at) = (self.loss.cause(sandbox, &lost)?, Instant::now());
+        let (fault, lost_at) = (self.loss.cause(sandbox, &lost_worker)?, Instant::now());
         try_join_all(loads.iter().map(|load| load.checker.wait_flowing_within(LIMIT))).await?;
         tokio::time::sleep_until((lost_at + MIN_OUTAGE).into()).await;
         try_join_all(loads.iter().map(|load| load.checker.wait_flowing_within(LIMIT))).await?;
@@ -148,10 +149,10 @@ impl Round {
             drop(load.overwrites);
             gaps_and_clients.push((load.checker.stop().await?.longest_gap(), load.both_sides));
         }
-        try_join_all(to_be_forced.iter().map(|(failovers, primary)| failovers.ensure_forced(primary)))
+        try_join_all(expected_failovers.iter().map(|(failovers, primary)| failovers.ensure_forced(primary)))
             .await?;
         fault.repair()?;
-        wait_for_worker(context, &lost).await?;
+        wait_for_worker(context, &lost_worker).await?;
 
         let mut outcomes = Vec::new();
         for ((shape, (cluster, _)), (gap, both_sides)) in shapes.iter().zip(&clusters).zip(gaps_and_clients) {
@@ -177,14 +178,21 @@ impl Round {
         self,
         context: &TestContext,
         shape: Shape,
-        lost: &str,
-        kept: &str,
+        lost_worker: &str,
+        surviving_worker: &str,
     ) -> Result<(Cluster, Option<BulkData>)> {
         let failover = json!({ "mode": if shape.is_safe { "Safe" } else { "Fast" } });
-        let cluster = context.cluster(spec_on([lost, kept], shape.shards, shape.replicas, &failover)).await?;
-        cluster.ready(cluster.applied, LIMIT).await?;
-        move_most_primaries(context, &cluster, shape, if self.with_most_primaries { lost } else { kept })
+        let cluster = context
+            .cluster(spec_on([lost_worker, surviving_worker], shape.shards, shape.replicas, &failover))
             .await?;
+        cluster.ready(cluster.applied, LIMIT).await?;
+        move_most_primaries(
+            context,
+            &cluster,
+            shape,
+            if self.with_most_primaries { lost_worker } else { surviving_worker },
+        )
+        .await?;
         if !self.is_loaded {
             return Ok((cluster, None));
         }
@@ -193,23 +201,28 @@ impl Round {
     }
 }
 
-/// Ensures that worker `to` hosts at least half of the primaries. They are spread evenly, so one
+/// Ensures that worker `target` hosts at least half of the primaries. They are spread evenly, so one
 /// planned failover is enough.
-async fn move_most_primaries(context: &TestContext, cluster: &Cluster, shape: Shape, to: &str) -> Result<()> {
+async fn move_most_primaries(
+    context: &TestContext,
+    cluster: &Cluster,
+    shape: Shape,
+    target: &str,
+) -> Result<()> {
     let workers = cluster.workers().await?;
-    let is_there = |pod: &String| workers.get(pod).is_some_and(|worker| worker == to);
+    let is_on_target = |pod: &String| workers.get(pod).is_some_and(|worker| worker == target);
     let has_most = async || -> Result<bool> {
-        Ok(2 * cluster.primaries().await?.iter().filter(|pod| is_there(pod)).count()
+        Ok(2 * cluster.primaries().await?.iter().filter(|pod| is_on_target(pod)).count()
             >= usize::from(shape.shards))
     };
     if !has_most().await? {
         let primaries = cluster.primaries().await?;
-        let replica = workers.keys().find(|pod| is_there(pod) && !primaries.contains(pod));
+        let replica = workers.keys().find(|pod| is_on_target(pod) && !primaries.contains(pod));
         let request = format!("valkey.io/hand-over={}", replica.context("the worker has no replica")?);
         context.kubectl(&["annotate", "-n", &cluster.namespace, "vkc", &cluster.name, &request]).await?;
     }
     eventually("the primaries to move", LIMIT, async || {
-        ensure!(has_most().await?, "{to} hosts fewer than half of the primaries");
+        ensure!(has_most().await?, "{target} hosts fewer than half of the primaries");
         Ok(())
     })
     .await?;

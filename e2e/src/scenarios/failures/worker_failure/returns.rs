@@ -39,8 +39,8 @@ pub(crate) fn requested_count() -> Result<Option<usize>> {
 
 /// Returns the longest write gap since the worker returned.
 pub(crate) fn gap_since_return(report: &WriteReport) -> Result<Duration> {
-    let back = report.mark_ms(RETURN_MARK).context("the return was not marked")?;
-    Ok(Duration::from_secs_f64(report.window(back, f64::INFINITY).longest_gap_ms / 1000.0))
+    let returned_at = report.mark_ms(RETURN_MARK).context("the return was not marked")?;
+    Ok(Duration::from_secs_f64(report.window(returned_at, f64::INFINITY).longest_gap_ms / 1000.0))
 }
 
 /// Measures `times` worker returns and checks the longest write gap.
@@ -56,9 +56,9 @@ pub(crate) async fn check_returns(context: &TestContext, sandbox: &Sandbox, time
         }
     }
     let (longest, count) = (gaps.iter().max().copied().unwrap_or_default(), gaps.len());
-    let above = gaps.iter().filter(|gap| **gap > GAP).count();
+    let long_gaps = gaps.iter().filter(|gap| **gap > GAP).count();
     context.say(format_args!(
-        "longest gaps in {count} worker returns: median {:?}, maximum {longest:?}, {above} above {GAP:?}",
+        "longest gaps in {count} worker returns: median {:?}, maximum {longest:?}, {long_gaps} above {GAP:?}",
         median(gaps)
     ));
     ensure!(longest <= context.bound(GAP), "writes stalled for {longest:?} after a worker returned");
@@ -89,10 +89,10 @@ async fn measure_return(
     let reports = try_join_all(checkers.into_iter().map(RunningChecker::stop)).await?;
     wait_for_worker(context, &worker).await?;
     let gaps: Vec<Duration> = reports.iter().map(gap_since_return).collect::<Result<_>>()?;
-    let leads = join_all(clusters.iter().map(|cluster| primary_on(cluster, |w| w == worker))).await;
-    let leads = leads.iter().filter(|found| found.is_ok()).count();
+    let with_primary = join_all(clusters.iter().map(|cluster| primary_on(cluster, |w| w == worker))).await;
+    let with_primary = with_primary.iter().filter(|found| found.is_ok()).count();
     context.say(format_args!(
-        "{worker} is back and hosts primaries for {leads} of {} clusters again: gaps {gaps:?}",
+        "{worker} is back and hosts primaries for {with_primary} of {} clusters again: gaps {gaps:?}",
         clusters.len()
     ));
     Ok(gaps)

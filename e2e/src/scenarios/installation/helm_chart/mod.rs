@@ -177,12 +177,12 @@ async fn upgrade_and_roll_back(
         |arguments: &[&str]| helm.run(&helm.with_force(&[arguments, &["--namespace", NAMESPACE]].concat()));
     run(&["install", RELEASE, earlier, "--take-ownership", "--wait"]).context("over install.yaml")?;
     operator_install::scale_operator(&context.client, 2).await?;
-    let had = has_later_field(context).await?;
-    ensure!(had == (earlier == OPERATOR), "the earlier CRD was not installed");
+    let had_later_field = has_later_field(context).await?;
+    ensure!(had_later_field == (earlier == OPERATOR), "the earlier CRD was not installed");
     run(&["upgrade", RELEASE, OPERATOR, "--wait"])?;
     ensure!(has_later_field(context).await?, "the upgrade has not changed the CRD");
     run(&["rollback", RELEASE, "1", "--wait"])?;
-    ensure!(has_later_field(context).await? == had, "the rollback has not changed the CRD");
+    ensure!(has_later_field(context).await? == had_later_field, "the rollback has not changed the CRD");
     let release = sandbox.kubectl(["get", "deployment", DEPLOYMENT, "-n", NAMESPACE, "-o", "yaml"])?;
     ensure!(release.contains("managed-by: Helm"), "the Deployment does not belong to Helm");
     Ok(())
@@ -250,8 +250,8 @@ fn earlier_chart(folder: &Path) -> Result<String> {
             Skipped(format!("the history of this repository does not go back to {FIRST_RELEASE}"))
         })?;
     copy_chart(folder)?;
-    let kept = "metadata:\n  annotations:\n    helm.sh/resource-policy: keep\n";
-    fs::write(folder.join("earlier-crd.yaml"), crd.replacen("metadata:\n", kept, 1))?;
+    let keep_annotation = "metadata:\n  annotations:\n    helm.sh/resource-policy: keep\n";
+    fs::write(folder.join("earlier-crd.yaml"), crd.replacen("metadata:\n", keep_annotation, 1))?;
     // Include the CRD as a plain file, so that Helm does not parse it as a template.
     fs::write(folder.join("templates/crd.yaml"), "{{ .Files.Get \"earlier-crd.yaml\" }}\n")?;
     Ok(folder.to_string_lossy().into_owned())

@@ -55,7 +55,7 @@ async fn run(context: &TestContext) -> Result<()> {
 async fn check_policy(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
     let (restricted, unlabelled) = (context.namespace().await?, context.namespace().await?);
     context.kubectl(&["label", "namespace", &unlabelled, "pod-security.kubernetes.io/enforce-"]).await?;
-    let (author, elsewhere) = (
+    let (author, unlabelled_author) = (
         Author::new(context, sandbox, &restricted).await?,
         Author::new(context, sandbox, &unlabelled).await?,
     );
@@ -68,17 +68,19 @@ async fn check_policy(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
         tokio::task::block_in_place(|| Helm::new(HelmVersion::V4, sandbox.kubeconfig(), &context.progress))?;
     let install = |values: &str| {
         let values = format!("sharedCluster.enabled=true,namespaces={{{restricted},{unlabelled}}},{values}");
-        let only = "--show-only=templates/shared-cluster.yaml";
+        let show_only = "--show-only=templates/shared-cluster.yaml";
         apply_manifest(
             sandbox,
-            &helm.run(&["template", "a", OPERATOR, "--namespace=shared", only, "--set", &values])?,
+            &helm.run(&["template", "a", OPERATOR, "--namespace=shared", show_only, "--set", &values])?,
         )
     };
     install("")?;
     let account = json!({ "shards": 1, "serviceAccountName": "valkey-member" });
-    eventually("the policy to apply", LIMIT, async || author.is_refused(&account, "serviceAccounts").await)
-        .await?;
-    check_defaults(&author, &elsewhere).await?;
+    eventually("the policy to apply", LIMIT, async || {
+        author.ensure_rejected(&account, "serviceAccounts").await
+    })
+    .await?;
+    check_defaults(&author, &unlabelled_author).await?;
     check_preexisting_cluster(&author).await?;
 
     install(PERMITTED)?;
@@ -87,31 +89,36 @@ async fn check_policy(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
     })
     .await?;
     every_field(context, &author).await?;
-    let at = |endpoint| json!({ "shards": 1, "backup": { "storage": { "s3": { "bucket": "backups", "secretName": "valkey-a", "endpoint": endpoint } } } });
-    author.try_to_create(&at("https://eu.storage.example")).await?.map_err(anyhow::Error::msg)?;
-    author.is_refused(&at("https://other.example/.storage.example"), "endpoints").await?;
+    let spec_with_endpoint = |endpoint| json!({ "shards": 1, "backup": { "storage": { "s3": { "bucket": "backups", "secretName": "valkey-a", "endpoint": endpoint } } } });
+    author
+        .try_to_create(&spec_with_endpoint("https://eu.storage.example"))
+        .await?
+        .map_err(anyhow::Error::msg)?;
+    author
+        .ensure_rejected(&spec_with_endpoint("https://other.example/.storage.example"), "endpoints")
+        .await?;
     let sidecar =
         json!({ "shards": 1, "containers": [{ "name": "a", "image": "registry.example/sidecar:1" }] });
-    elsewhere.is_refused(&sidecar, "enforce=restricted").await?;
+    unlabelled_author.ensure_rejected(&sidecar, "enforce=restricted").await?;
     pod_security_refuses_privileges(context, &restricted).await
 }
 
 /// Checks the chart's defaults: an ordinary cluster is admitted, and every kind of extra permission is
 /// rejected.
-async fn check_defaults(author: &Author, elsewhere: &Author) -> Result<()> {
+async fn check_defaults(author: &Author, unlabelled_author: &Author) -> Result<()> {
     let ordinary = json!({ "shards": 3, "replicas": 1, "exporter": { "enabled": true },
         "users": [{ "name": "default", "enabled": false }, { "name": "app", "passwordSecret": { "name": "valkey-users" } }],
         "backup": { "storage": { "s3": { "bucket": "backups", "secretName": "valkey-bucket" } } } });
-    for who in [author, elsewhere] {
-        who.try_to_create(&ordinary).await?.map_err(anyhow::Error::msg)?;
+    for user in [author, unlabelled_author] {
+        user.try_to_create(&ordinary).await?.map_err(anyhow::Error::msg)?;
     }
     let cases: Vec<(String, Value)> = serde_saphyr::from_str(include_str!("refused.yaml"))?;
     for (words, mut spec) in cases {
         json_patch::merge(&mut spec, &json!({ "shards": 1 }));
-        elsewhere.is_refused(&spec, &words).await?;
+        unlabelled_author.ensure_rejected(&spec, &words).await?;
     }
     for (spec, value) in open_network_specs().iter().zip(["egressRules", "egressRules", "foreignClients"]) {
-        author.is_refused(spec, value).await?;
+        author.ensure_rejected(spec, value).await?;
     }
     Ok(())
 }
@@ -224,7 +231,7 @@ impl Author {
     }
 
     /// Checks that the policy rejects `spec` with a message that contains `words`.
-    async fn is_refused(&self, spec: &Value, words: &str) -> Result<()> {
+    async fn ensure_rejected(&self, spec: &Value, words: &str) -> Result<()> {
         let why = self
             .try_to_create(spec)
             .await?

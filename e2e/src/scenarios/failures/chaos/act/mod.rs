@@ -63,7 +63,7 @@ enum Remedy {
 /// The state of a round.
 #[derive(Default)]
 struct RoundState {
-    broken: Vec<ActiveFault>,
+    active_faults: Vec<ActiveFault>,
     /// Members that were killed or force-deleted and may exit at any moment.
     doomed: BTreeSet<SocketAddr>,
 }
@@ -106,7 +106,7 @@ impl<'a> FaultInjector<'a> {
                 Err(why) => return Err(why.context(fault.to_string())),
             }
         }
-        while let Some(until) = state.broken.iter().map(|b| b.until).max() {
+        while let Some(until) = state.active_faults.iter().map(|b| b.until).max() {
             self.sleep_and_repair(until.saturating_duration_since(Instant::now()), &mut state).await?;
         }
         self.wait_for_workers().await
@@ -117,7 +117,7 @@ impl<'a> FaultInjector<'a> {
         let end = Instant::now() + time;
         loop {
             while let Some(at) = state.due() {
-                match state.broken.remove(at).remedy {
+                match state.active_faults.remove(at).remedy {
                     Remedy::Machine(remedy) | Remedy::Api(remedy) => remedy.repair()?,
                     Remedy::Cordon(worker) => drop(self.context.kubectl(&["uncordon", &worker]).await?),
                     Remedy::Pause => self.change(json!({ "paused": false })).await?,
@@ -165,17 +165,18 @@ impl<'a> FaultInjector<'a> {
             }
             Fault::PowerOff(at, time) | Fault::Partition(at, time) => {
                 let worker = self.worker(at)?;
-                let here = self.pods().await?.into_values().filter(|p| p.worker.as_ref() == Some(&worker));
-                let gone: BTreeSet<SocketAddr> = here.map(|p| p.addr).collect();
-                let power = matches!(fault, Fault::PowerOff(..));
+                let worker_pods =
+                    self.pods().await?.into_values().filter(|p| p.worker.as_ref() == Some(&worker));
+                let gone: BTreeSet<SocketAddr> = worker_pods.map(|p| p.addr).collect();
+                let is_power_off = matches!(fault, Fault::PowerOff(..));
                 let check = self.cluster.check().await?;
-                if power && !keeps_a_copy_of_every_shard(&check, &gone, &state.doomed) {
+                if is_power_off && !keeps_a_copy_of_every_shard(&check, &gone, &state.doomed) {
                     return Ok(Some("a shard would lose its last copy".to_owned()));
                 }
-                if !power && !partition_lacks_majority(&check, &gone) {
+                if !is_power_off && !partition_lacks_majority(&check, &gone) {
                     return Ok(Some("a majority of the primaries would be partitioned".to_owned()));
                 }
-                let remedy = if power {
+                let remedy = if is_power_off {
                     fault_guard::power_off(self.sandbox, &worker)?
                 } else {
                     fault_guard::partition_worker(self.sandbox, &worker)?
@@ -306,23 +307,25 @@ struct Member {
 impl RoundState {
     /// Whether the API server is suspended, which blocks all lookups.
     fn is_api_down(&self) -> bool {
-        self.broken.iter().any(|b| matches!(b.remedy, Remedy::Api(_)))
+        self.active_faults.iter().any(|b| matches!(b.remedy, Remedy::Api(_)))
     }
 
     /// Returns the faults that can be repaired now.
     fn repairable(&self) -> impl Iterator<Item = &ActiveFault> {
         let api_down = self.is_api_down();
-        self.broken.iter().filter(move |b| !api_down || matches!(b.remedy, Remedy::Api(_)))
+        self.active_faults.iter().filter(move |b| !api_down || matches!(b.remedy, Remedy::Api(_)))
     }
 
     /// Returns the index of a fault that is due for repair.
     fn due(&self) -> Option<usize> {
         let (api_down, now) = (self.is_api_down(), Instant::now());
-        self.broken.iter().position(|b| b.until <= now && (!api_down || matches!(b.remedy, Remedy::Api(_))))
+        self.active_faults
+            .iter()
+            .position(|b| b.until <= now && (!api_down || matches!(b.remedy, Remedy::Api(_))))
     }
 
     fn add_fault(&mut self, time: Duration, remedy: Remedy) {
-        self.broken.push(ActiveFault { until: Instant::now() + time, remedy });
+        self.active_faults.push(ActiveFault { until: Instant::now() + time, remedy });
     }
 }
 

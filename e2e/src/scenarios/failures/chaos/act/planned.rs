@@ -42,7 +42,7 @@ impl FaultInjector<'_> {
                 state.add_fault(time, Remedy::Machine(fault_guard::suspend_server(self.sandbox, backup)?));
             }
             Work::FreezeOperator(time) => {
-                let Ok(leader) = self.leading_operator().await else {
+                let Ok(leader) = self.operator_leader().await else {
                     return Ok(Some("there is no operator leader".to_owned()));
                 };
                 state.add_fault(time, Remedy::Machine(fault_guard::suspend_server(self.sandbox, leader)?));
@@ -86,7 +86,7 @@ impl FaultInjector<'_> {
         .await
     }
 
-    async fn leading_operator(&self) -> Result<Running> {
+    async fn operator_leader(&self) -> Result<Running> {
         let pod = &operator_install::leader_pod(&self.context.client).await?;
         let (namespace, name) = (operator_install::NAMESPACE, operator_install::CONTAINER);
         self.sandbox.find(&Container { namespace, pod, name }).await
