@@ -104,9 +104,9 @@ fn user_lacks_permissions(name: &str, user: &User) -> Option<Advice> {
             "give it commands.allow and keys.readWrite in spec.users",
         ));
     }
-    let is_for_data =
+    let has_data_commands =
         has_rule(user, &["allcommands", "+@all", "+@read", "+@write", "+@string", "+get", "+set"]);
-    if is_for_data && !has_rule(user, &["~", "%", "allkeys", "&", "allchannels"]) {
+    if has_data_commands && !has_rule(user, &["~", "%", "allkeys", "&", "allchannels"]) {
         return Some(Advice::new(
             format!("the user {name} cannot access any keys, so its reads and writes fail with NOPERM"),
             "give it keys.readWrite or keys.readOnly in spec.users",
@@ -135,7 +135,7 @@ fn external_clients_blocked(desired: &Desired, clients: &[NetworkPolicyPeer]) ->
 
 /// Warns if the IP blocks in `clients` do not cover every worker. For node port traffic, kube-proxy
 /// replaces the client's source IP with the worker's.
-pub fn workers_are_not_admitted(
+pub fn blocked_workers_advice(
     desired: &Desired,
     clients: &[NetworkPolicyPeer],
     workers: &[Node],
@@ -146,10 +146,10 @@ pub fn workers_are_not_admitted(
     }
     for worker in workers {
         let listed = worker.status.iter().flat_map(|status| status.addresses.iter().flatten());
-        let own: Vec<IpAddr> =
+        let worker_ips: Vec<IpAddr> =
             listed.filter(|a| a.type_ == "InternalIP").filter_map(|a| a.address.parse().ok()).collect();
-        let Some(first) = own.first() else { continue };
-        if !own.iter().any(|ip| blocks.iter().any(|block| contains(block, *ip))) {
+        let Some(first) = worker_ips.first() else { continue };
+        if !worker_ips.iter().any(|ip| blocks.iter().any(|block| contains(block, *ip))) {
             let problem = format!(
                 "no ipBlock in allowedClients contains {first} (worker {}), but external traffic usually has \
                  a worker's source IP rather than the client's",

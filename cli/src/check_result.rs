@@ -27,7 +27,7 @@ pub enum CheckResult<Why = String> {
     /// There is a potential problem, but the request may still succeed.
     Doubtful(Why),
     /// The check was skipped, for the given reason.
-    NotTried(String),
+    Skipped(String),
 }
 
 impl CheckResult {
@@ -40,10 +40,12 @@ impl CheckResult {
                     .iter()
                     .flat_map(|details| &details.causes)
                     .map(|cause| cause.message.trim());
-                let more = causes.filter(|cause| !status.message.contains(cause));
-                Self::Refused([status.message.trim()].into_iter().chain(more).collect::<Vec<_>>().join(" "))
+                let extra_causes = causes.filter(|cause| !status.message.contains(cause));
+                Self::Refused(
+                    [status.message.trim()].into_iter().chain(extra_causes).collect::<Vec<_>>().join(" "),
+                )
             }
-            Err(error) => Self::NotTried(describe_error(&error, permission)),
+            Err(error) => Self::Skipped(describe_error(&error, permission)),
         }
     }
 }
@@ -63,19 +65,19 @@ pub enum EvictionResult {
     /// Something else blocks the eviction. Contains the API server's message.
     Refused(String),
     /// The check was skipped, for the given reason.
-    NotTried(String),
+    Skipped(String),
 }
 
 impl EvictionResult {
     /// Classifies the API server's response to evicting one of this cluster's Pods.
     pub fn of(result: kube::Result<Value>, cluster: &str) -> Self {
-        let waits =
+        let is_budget_blocked =
             matches!(&result, Err(kube::Error::Api(status)) if is_held_by_own_budget(status, cluster));
         match CheckResult::of(result, "create pods/eviction") {
             CheckResult::Allowed => Self::Allowed,
-            CheckResult::Refused(why) if waits => Self::WaitsForOwnBudget(why),
+            CheckResult::Refused(why) if is_budget_blocked => Self::WaitsForOwnBudget(why),
             CheckResult::Refused(why) | CheckResult::Doubtful(why) => Self::Refused(why),
-            CheckResult::NotTried(why) => Self::NotTried(why),
+            CheckResult::Skipped(why) => Self::Skipped(why),
         }
     }
 }
@@ -108,9 +110,9 @@ pub enum WriteResult {
     /// The server serves reads, but writes are paused.
     Paused,
     /// The server could not be reached, for this reason.
-    Silent(String),
+    Unresponsive(String),
     /// The write could not be tested, for the given reason.
-    NotTried(String),
+    Skipped(String),
 }
 
 /// Reads a primary's `INFO`, then tests writing by deleting a nonexistent key in `slot`.
@@ -125,7 +127,7 @@ pub async fn try_write(
         Ok(_) if nodes.is_restricted() => {
             return (
                 None,
-                WriteResult::NotTried(
+                WriteResult::Skipped(
                     "requires permission to get secrets, because the default user is restricted".to_owned(),
                 ),
             );
@@ -150,34 +152,34 @@ pub async fn try_write(
 async fn delete_unused_key(nodes: &Nodes, users: &[AppUser], pod: &str, slot: u16) -> WriteResult {
     for user in users {
         let (Ok(login), Some(key)) = (&user.login, user.unused_key(slot)) else { continue };
-        let printed = nodes.run(pod, login, &["-s", SOCKET, "del", &key]).await;
-        if let Some(outcome) = classify_deletion(printed, login.user.is_some()) {
+        let output = nodes.run(pod, login, &["-s", SOCKET, "del", &key]).await;
+        if let Some(outcome) = classify_deletion(output, login.user.is_some()) {
             return outcome;
         }
     }
-    WriteResult::NotTried("no user with a readable password is allowed to delete a test key".to_owned())
+    WriteResult::Skipped("no user with a readable password is allowed to delete a test key".to_owned())
 }
 
 /// Classifies the `DEL` reply. Returns `None` if the next user should be tried.
-fn classify_deletion(printed: Result<CliOutput, NoReply>, is_named_user: bool) -> Option<WriteResult> {
-    match printed {
+fn classify_deletion(output: Result<CliOutput, NoReply>, is_named_user: bool) -> Option<WriteResult> {
+    match output {
         // The login check reports a rejected password.
-        Ok(printed) if printed.errors.contains("AUTH failed") => None,
-        Ok(printed) if is_named_user && printed.replies.starts_with("NOPERM") => None,
-        other => Some(classify_write_reply(&other.map(|printed| printed.replies))),
+        Ok(output) if output.errors.contains("AUTH failed") => None,
+        Ok(output) if is_named_user && output.replies.starts_with("NOPERM") => None,
+        other => Some(classify_write_reply(&other.map(|output| output.replies))),
     }
 }
 
 fn classify_write_reply(reply: &Result<String, NoReply>) -> WriteResult {
     match reply.as_deref().map(|text| text.lines().next().unwrap_or_default().trim()) {
         Ok("0") => WriteResult::Accepted,
-        Ok("") => WriteResult::Silent("its server does not accept connections".to_owned()),
+        Ok("") => WriteResult::Unresponsive("its server does not accept connections".to_owned()),
         Ok(line) if line.starts_with("MOVED ") || line.starts_with("ASK ") => {
-            WriteResult::NotTried("slots have moved since the status was written".to_owned())
+            WriteResult::Skipped("slots have moved since the status was written".to_owned())
         }
         Ok(line) => WriteResult::Refused(line.to_owned()),
-        Err(NoReply::Denied(permission)) => WriteResult::NotTried(permission.clone()),
-        Err(why) => WriteResult::Silent(why.to_string()),
+        Err(NoReply::Denied(permission)) => WriteResult::Skipped(permission.clone()),
+        Err(why) => WriteResult::Unresponsive(why.to_string()),
     }
 }
 
@@ -190,6 +192,6 @@ mod tests {
     #[test]
     fn timeout_is_not_reported_as_pause() {
         let outcome = classify_deletion(Err(NoReply::TimedOut(Duration::from_secs(5))), false);
-        assert_eq!(outcome, Some(WriteResult::Silent("no reply within 5 s".to_owned())));
+        assert_eq!(outcome, Some(WriteResult::Unresponsive("no reply within 5 s".to_owned())));
     }
 }

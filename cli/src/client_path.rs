@@ -57,7 +57,7 @@ pub enum LoginResult {
     /// The node rejected the password.
     Refused,
     /// The login could not be tested, for the given reason.
-    NotTried(String),
+    Skipped(String),
 }
 
 /// The result of a connection attempt.
@@ -74,7 +74,7 @@ pub enum Reachability {
     /// The connection failed with this error.
     Failed(String),
     /// The connection could not be tested, for the given reason.
-    NotTried(String),
+    Skipped(String),
 }
 
 /// Runs the connection tests, given the cluster's `pods` and `services`. Returns `None` if it finds no
@@ -95,7 +95,7 @@ pub async fn test_client_path(
     if let Reachability::Failed(why) = client.connect(&own_endpoint, None).await {
         let how = if desired.template.tls.is_some() { "with" } else { "without" };
         let why = format!("{pod} does not respond {how} TLS at its own address: {why}");
-        path.connections.insert(own_endpoint, Reachability::NotTried(why));
+        path.connections.insert(own_endpoint, Reachability::Skipped(why));
         return Some(path);
     }
 
@@ -107,7 +107,7 @@ pub async fn test_client_path(
         targets.extend(
             primaries.iter().take(MAX_PROBES).map(|(endpoint, slot)| (endpoint.clone(), Some(*slot))),
         );
-        if let Some(slot) = slot_of_last_shard(status) {
+        if let Some(slot) = last_shard_slot(status) {
             path.redirected_to = client.redirect_for(user, slot).await;
             targets.extend(path.redirected_to.clone().map(|endpoint| (endpoint, Some(slot))));
         }
@@ -117,12 +117,13 @@ pub async fn test_client_path(
         );
     }
     let user = topology.map(|(user, _)| user);
-    let reached =
+    let results =
         join_all(targets.iter().map(|(endpoint, slot)| client.connect(endpoint, user.zip(*slot)))).await;
-    path.connections = targets.into_keys().zip(reached).collect();
+    path.connections = targets.into_keys().zip(results).collect();
     if let Some(login) = user.and_then(|user| user.login.as_ref().ok()) {
-        let held: Vec<_> = services.iter().filter_map(|service| expected_node(service, pods)).collect();
-        for batch in held.chunks(MAX_PROBES) {
+        let assigned_addresses: Vec<_> =
+            services.iter().filter_map(|service| expected_node(service, pods)).collect();
+        for batch in assigned_addresses.chunks(MAX_PROBES) {
             let faults = join_all(batch.iter().map(|(ip, node)| client.compare_id(login, ip, node))).await;
             path.connections.extend(faults.into_iter().flatten());
         }
@@ -141,7 +142,7 @@ fn client_pod<'a>(status: &'a ValkeyClusterStatus, pods: &'a [Pod]) -> Option<(&
     Some((name, pod.status.as_ref()?.pod_ip.as_ref()?))
 }
 
-fn slot_of_last_shard(status: &ValkeyClusterStatus) -> Option<u16> {
+fn last_shard_slot(status: &ValkeyClusterStatus) -> Option<u16> {
     status.topology.iter().rev().find_map(|shard| shard.slots.parse::<Slots>().ok()?.iter().next())
 }
 
@@ -220,26 +221,26 @@ impl Client<'_> {
     async fn log_in(&self, user: &AppUser) -> LoginResult {
         let login = match &user.login {
             Ok(login) => login,
-            Err(why) => return LoginResult::NotTried(why.clone()),
+            Err(why) => return LoginResult::Skipped(why.clone()),
         };
         match self.query_local_node(login, &["-2", "--json", "cluster", "slots"]).await {
-            Ok(printed) => classify_login(&printed, user.key_prefix.is_some()),
-            Err(why) => LoginResult::NotTried(why.to_string()),
+            Ok(output) => classify_login(&output, user.key_prefix.is_some()),
+            Err(why) => LoginResult::Skipped(why.to_string()),
         }
     }
 
     async fn redirect_for(&self, user: &AppUser, slot: u16) -> Option<String> {
         let command = ["exists", &user.unused_key(slot)?];
-        let printed = self.query_local_node(user.login.as_ref().ok()?, &command).await.ok()?;
-        let endpoint = printed.replies.strip_prefix("MOVED ")?.split_whitespace().nth(1)?;
+        let output = self.query_local_node(user.login.as_ref().ok()?, &command).await.ok()?;
+        let endpoint = output.replies.strip_prefix("MOVED ")?.split_whitespace().nth(1)?;
         Some(endpoint.to_owned())
     }
 
     /// Checks that the expected node replies at `ip`. If not, returns the endpoint and the failure.
     async fn compare_id(&self, login: &Login, ip: &str, expected: &NodeId) -> Option<(String, Reachability)> {
         let arguments = [self.connect_args(ip), vec!["cluster", "myid"]].concat();
-        let reach = classify_id(&self.nodes.run(self.pod, login, &arguments).await.ok()?, expected);
-        (reach != Reachability::Replied).then(|| (format!("{ip}:{CLIENT_PORT}"), reach))
+        let reachability = classify_id(&self.nodes.run(self.pod, login, &arguments).await.ok()?, expected);
+        (reachability != Reachability::Replied).then(|| (format!("{ip}:{CLIENT_PORT}"), reachability))
     }
 
     /// Sends `EXISTS` for a key in the given slot as the given user, falling back to `PING`.
@@ -260,9 +261,9 @@ impl Client<'_> {
             &Login::default()
         };
         match self.nodes.run(self.pod, login, &arguments).await {
-            Ok(printed) => classify_connection(&printed, self.needs_certificate()),
+            Ok(output) => classify_connection(&output, self.needs_certificate()),
             Err(why @ NoReply::TimedOut(_)) => Reachability::Failed(why.to_string()),
-            Err(why) => Reachability::NotTried(why.to_string()),
+            Err(why) => Reachability::Skipped(why.to_string()),
         }
     }
 }
@@ -282,15 +283,15 @@ pub fn is_external_name(desired: &Desired, endpoint: &str) -> bool {
 }
 
 /// Classifies the JSON output of `CLUSTER SLOTS`. Only users with key access need that command.
-pub fn classify_login(printed: &CliOutput, has_keys: bool) -> LoginResult {
-    if printed.errors.contains("WRONGPASS") {
+pub fn classify_login(output: &CliOutput, has_keys: bool) -> LoginResult {
+    if output.errors.contains("WRONGPASS") {
         return LoginResult::Refused;
     }
-    if printed.replies.contains("NOPERM") {
+    if output.replies.contains("NOPERM") {
         return if has_keys { LoginResult::WithoutTopology } else { LoginResult::Accepted(BTreeMap::new()) };
     }
-    let Ok(Value::Array(ranges)) = serde_json::from_str(&printed.replies) else {
-        return LoginResult::NotTried(format!("the node replied: {}", first_line(printed)));
+    let Ok(Value::Array(ranges)) = serde_json::from_str(&output.replies) else {
+        return LoginResult::Skipped(format!("the node replied: {}", first_line(output)));
     };
     let primary = |range: &Value| {
         let endpoint = format!("{}:{}", range.pointer("/2/0")?.as_str()?, range.pointer("/2/1")?.as_u64()?);
@@ -301,12 +302,12 @@ pub fn classify_login(printed: &CliOutput, has_keys: bool) -> LoginResult {
 
 /// Classifies the output of a command sent over the network. A node that requires a client certificate
 /// aborts the TLS handshake with an alert, which proves that it is reachable.
-pub fn classify_connection(printed: &CliOutput, needs_certificate: bool) -> Reachability {
-    let message = first_line(printed);
-    if printed.replies.starts_with("MOVED ") {
+pub fn classify_connection(output: &CliOutput, needs_certificate: bool) -> Reachability {
+    let message = first_line(output);
+    if output.replies.starts_with("MOVED ") {
         return Reachability::OtherNode;
     }
-    if !printed.replies.trim().is_empty() || message.starts_with("AUTH failed") {
+    if !output.replies.trim().is_empty() || message.starts_with("AUTH failed") {
         return Reachability::Replied;
     }
     if DNS_ERRORS.iter().any(|text| message.contains(text)) {
@@ -319,17 +320,17 @@ pub fn classify_connection(printed: &CliOutput, needs_certificate: bool) -> Reac
 }
 
 /// Classifies the output of `CLUSTER MYID`, which the user may not be allowed to run.
-pub fn classify_id(printed: &CliOutput, expected: &NodeId) -> Reachability {
-    let reply = printed.replies.trim();
+pub fn classify_id(output: &CliOutput, expected: &NodeId) -> Reachability {
+    let reply = output.replies.trim();
     if reply.contains("cluster support disabled") {
         return Reachability::WrongId("none".to_owned());
     }
     if reply.len() == expected.as_str().len() && reply != expected.as_str() && !reply.contains(' ') {
         return Reachability::WrongId(reply.to_owned());
     }
-    classify_connection(printed, false)
+    classify_connection(output, false)
 }
 
-fn first_line(printed: &CliOutput) -> &str {
-    printed.errors.lines().chain(printed.replies.lines()).find(|line| !line.is_empty()).unwrap_or("no reply")
+fn first_line(output: &CliOutput) -> &str {
+    output.errors.lines().chain(output.replies.lines()).find(|line| !line.is_empty()).unwrap_or("no reply")
 }

@@ -84,8 +84,8 @@ async fn cluster_names(words: &[String]) -> Vec<String> {
 /// # Errors
 /// If the link cannot be written.
 pub fn install_link() -> Result<()> {
-    let called = std::env::args_os().next().map(PathBuf::from).filter(|path| path.is_absolute());
-    let program = called.map_or_else(std::env::current_exe, Ok)?;
+    let invoked_path = std::env::args_os().next().map(PathBuf::from).filter(|path| path.is_absolute());
+    let program = invoked_path.map_or_else(std::env::current_exe, Ok)?;
     let link = program.with_file_name(PROGRAM).with_extension(std::env::consts::EXE_EXTENSION);
     if link.symlink_metadata().is_err() {
         make_link(&program, &link).with_context(|| link.display().to_string())?;

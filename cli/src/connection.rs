@@ -46,7 +46,7 @@ impl Connection {
     /// # Errors
     /// If the kubeconfig cannot be used.
     pub async fn open(selection: &KubeSelection) -> Result<Self> {
-        let (base_client, limit) = (open_client(selection).await?, selection.request_limit());
+        let (base_client, limit) = (open_client(selection).await?, selection.effective_timeout());
         check_name("namespace", base_client.default_namespace())?;
         Ok(Self {
             namespace: base_client.default_namespace().to_owned(),
@@ -102,7 +102,9 @@ impl Connection {
         let slices: Api<EndpointSlice> = Api::namespaced(self.client.clone(), namespace);
         let by_service = ListParams::default().labels(&format!("kubernetes.io/service-name={service}"));
         let mut slices = known(slices.list(&by_service).await, "list endpointslices")?.items;
-        slices.retain(|slice| port.is_none() || slice.ports.iter().flatten().any(|own| own.port == port));
+        slices.retain(|slice| {
+            port.is_none() || slice.ports.iter().flatten().any(|slice_port| slice_port.port == port)
+        });
         let endpoints = slices.iter().flat_map(|slice| &slice.endpoints);
         Ok(endpoints
             .filter(|endpoint| endpoint.conditions.as_ref().and_then(|c| c.ready) != Some(false))
@@ -134,7 +136,7 @@ impl Connection {
     ///
     /// # Errors
     /// If the API server rejects the cluster.
-    pub async fn try_to_create(
+    pub async fn dry_run_create(
         &self,
         metadata: ObjectMeta,
         spec: Value,
@@ -219,19 +221,19 @@ impl Connection {
     /// Returns a not-found error that suggests similar names or another namespace.
     async fn unknown_cluster_error(&self, name: &str) -> anyhow::Error {
         let sentence = format!("there is no ValkeyCluster {name} in namespace {}", self.namespace);
-        let Ok(here) = self.clusters(false).await else { return anyhow!(sentence) };
-        let elsewhere = self.clusters(true).await.unwrap_or_default();
-        let other = elsewhere
+        let Ok(local_clusters) = self.clusters(false).await else { return anyhow!(sentence) };
+        let all_clusters = self.clusters(true).await.unwrap_or_default();
+        let other = all_clusters
             .iter()
             .find(|cluster| cluster.name_any() == name)
             .and_then(kube::ResourceExt::namespace);
         if let Some(namespace) = other {
             return anyhow!("{sentence}; there is one in namespace {namespace}: add -n {namespace}");
         }
-        let names: Vec<String> = here.iter().map(kube::ResourceExt::name_any).collect();
+        let names: Vec<String> = local_clusters.iter().map(kube::ResourceExt::name_any).collect();
         match nearest_names(name, &names) {
-            near if near.is_empty() => anyhow!("{sentence}, which has {} others", names.len()),
-            near => anyhow!("{sentence}; similar names: {}", near.join(", ")),
+            suggestions if suggestions.is_empty() => anyhow!("{sentence}, which has {} others", names.len()),
+            suggestions => anyhow!("{sentence}; similar names: {}", suggestions.join(", ")),
         }
     }
 }
@@ -339,8 +341,8 @@ impl Changes {
                 return self.connection.cluster(&self.name).await;
             }
             let Some(events) = &mut self.events else {
-                let only = WatchParams::default().fields(&format!("metadata.name={}", self.name));
-                match self.connection.api().watch(&only, &self.version).await {
+                let watch_params = WatchParams::default().fields(&format!("metadata.name={}", self.name));
+                match self.connection.api().watch(&watch_params, &self.version).await {
                     Ok(events) => self.events = Some(events.boxed()),
                     Err(_) => self.is_watch_denied = true,
                 }

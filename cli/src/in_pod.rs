@@ -93,7 +93,7 @@ pub struct Nodes {
     /// A system user, if one is needed and its password can be read.
     login: Login,
     /// Timeout per command.
-    limit: Duration,
+    command_timeout: Duration,
 }
 
 /// The output of `valkey-cli`.
@@ -120,7 +120,7 @@ impl std::fmt::Display for NoReply {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Denied(why) | Self::Failed(why) => f.write_str(why),
-            Self::TimedOut(limit) => write!(f, "no reply within {} s", limit.as_secs()),
+            Self::TimedOut(command_timeout) => write!(f, "no reply within {} s", command_timeout.as_secs()),
         }
     }
 }
@@ -150,12 +150,14 @@ impl Nodes {
     /// Uses the `default` user, or the exporter user if the spec restricts `default`. The latter
     /// requires read access to the system users' Secret.
     pub async fn of(connection: &Connection, cluster: &ValkeyCluster) -> Self {
-        Self::with_system_user(connection, cluster, |known| Login::new(EXPORTER_USER, known.exporter)).await
+        Self::with_system_user(connection, cluster, |passwords| Login::new(EXPORTER_USER, passwords.exporter))
+            .await
     }
 
     /// Like [`Nodes::of`], but uses the operator user, which can also read slot statistics.
     pub async fn as_operator(connection: &Connection, cluster: &ValkeyCluster) -> Self {
-        Self::with_system_user(connection, cluster, |known| Login::new(OPERATOR_USER, known.operator)).await
+        Self::with_system_user(connection, cluster, |passwords| Login::new(OPERATOR_USER, passwords.operator))
+            .await
     }
 
     async fn with_system_user(
@@ -171,13 +173,13 @@ impl Nodes {
                 login = Credentials::from_secret(&secret).map(choose).unwrap_or_default();
             }
         }
-        Self { pods: connection.pods(), is_restricted, login, limit: DEFAULT_TIMEOUT }
+        Self { pods: connection.pods(), is_restricted, login, command_timeout: DEFAULT_TIMEOUT }
     }
 
     /// Returns a copy with a different command timeout.
     #[must_use]
-    pub fn with_command_timeout(&self, limit: Duration) -> Self {
-        Self { limit, ..self.clone() }
+    pub fn with_command_timeout(&self, command_timeout: Duration) -> Self {
+        Self { command_timeout, ..self.clone() }
     }
 
     /// Whether the spec restricts the user `default`, so that only metrics can be read.
@@ -201,7 +203,7 @@ impl Nodes {
         let user = login.user.iter().flat_map(|user| ["--user", user]);
         let arguments: Vec<String> = user.chain(arguments.iter().copied()).map(str::to_owned).collect();
         let input = stdin_header(&login.password, None);
-        let answer = async {
+        let execution = async {
             let mut process =
                 self.pods.exec(pod, valkey_cli_command(&arguments), &attach_params(false)).await?;
             let (mut replies, mut errors) = (String::new(), String::new());
@@ -215,7 +217,9 @@ impl Nodes {
             wait_for_exit(&mut process, exchange).await.map_err(|why| NoReply::Failed(format!("{why:#}")))?;
             Ok(CliOutput { replies: replies.trim_start_matches(char::from(START_MARKER)).to_owned(), errors })
         };
-        tokio::time::timeout(self.limit, answer).await.unwrap_or(Err(NoReply::TimedOut(self.limit)))
+        tokio::time::timeout(self.command_timeout, execution)
+            .await
+            .unwrap_or(Err(NoReply::TimedOut(self.command_timeout)))
     }
 
     /// Like [`Nodes::reply`], but treats a rejected command as an error.

@@ -62,7 +62,7 @@ impl KubeSelection {
     }
 
     /// Returns the request timeout, if any.
-    pub fn request_limit(&self) -> Option<Duration> {
+    pub fn effective_timeout(&self) -> Option<Duration> {
         Some(self.request_timeout).filter(|limit| !limit.is_zero())
     }
 }

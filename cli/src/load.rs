@@ -71,16 +71,16 @@ impl LoadError {
 /// # Errors
 /// If the load is unavailable. The message includes the fix.
 pub async fn read_load(connection: &Connection, cluster: &ValkeyCluster) -> Known<LoadFacts> {
-    if let Some(why) = why_not_measured(cluster) {
+    if let Some(why) = unmeasured_reason(cluster) {
         return Err(why);
     }
     let (pods, names) = operator::list_pods(connection).await.map_err(|error| format!("{error:#}"))?;
     let path = format!("/metrics/load/{}/{}", connection.namespace, cluster.name_any());
-    best_answer(join_all(names.iter().map(|name| query_pod(&pods, name, &path))).await)
+    best_response(join_all(names.iter().map(|name| query_pod(&pods, name, &path))).await)
 }
 
 /// Returns why the cluster's load is not being measured, if its spec or status shows a reason.
-pub fn why_not_measured(cluster: &ValkeyCluster) -> Option<String> {
+pub fn unmeasured_reason(cluster: &ValkeyCluster) -> Option<String> {
     if cluster.spec.balance.is_none() {
         return Some(format!(
             "the operator only measures it if spec.balance is set; to measure it without moving slots, run: \
@@ -100,8 +100,8 @@ pub fn why_not_measured(cluster: &ValkeyCluster) -> Option<String> {
 ///
 /// # Errors
 /// The most helpful error, if no Pod reported the load.
-pub fn best_answer(answers: Vec<Result<LoadFacts, LoadError>>) -> Known<LoadFacts> {
-    let best = answers.into_iter().min_by_key(|answer| answer.as_ref().err().cloned());
+pub fn best_response(responses: Vec<Result<LoadFacts, LoadError>>) -> Known<LoadFacts> {
+    let best = responses.into_iter().min_by_key(|response| response.as_ref().err().cloned());
     best.unwrap_or(Err(LoadError::NotMeasured)).map_err(LoadError::into_message)
 }
 
@@ -158,9 +158,9 @@ async fn http_get(
         Ok((head.status, body.to_bytes()))
     };
     // Connection errors can be ignored here, because they also fail the request.
-    let driven = connection.then(|_| std::future::pending());
+    let connection_task = connection.then(|_| std::future::pending());
     tokio::select! {
         reply = read => reply,
-        never = driven => never,
+        never = connection_task => never,
     }
 }

@@ -107,8 +107,8 @@ pub(crate) fn covers_port(port: &NetworkPolicyPort, number: i32) -> bool {
 
 /// Whether the address is in the block, and in none of its exceptions.
 pub(crate) fn contains(block: &IPBlock, ip: IpAddr) -> bool {
-    let has = |cidr: &String| cidr.parse::<IpNet>().is_ok_and(|network| network.contains(&ip));
-    has(&block.cidr) && !block.except.iter().flatten().any(has)
+    let in_cidr = |cidr: &String| cidr.parse::<IpNet>().is_ok_and(|network| network.contains(&ip));
+    in_cidr(&block.cidr) && !block.except.iter().flatten().any(in_cidr)
 }
 
 fn foreign_egress_policies(policies: &[NetworkPolicy], member: &BTreeMap<String, String>) -> Vec<String> {
@@ -121,11 +121,11 @@ fn foreign_egress_policies(policies: &[NetworkPolicy], member: &BTreeMap<String,
 
 /// Checks whether each peer matches any application Pod.
 pub async fn match_peers(connection: &Connection, peers: &[NetworkPolicyPeer]) -> Vec<AllowedPeer> {
-    let one = async |peer: &NetworkPolicyPeer| AllowedPeer {
+    let match_peer = async |peer: &NetworkPolicyPeer| AllowedPeer {
         peer: peer.clone(),
         is_matched: has_pods(connection, peer).await,
     };
-    join_all(peers.iter().map(one)).await
+    join_all(peers.iter().map(match_peer)).await
 }
 
 async fn has_pods(connection: &Connection, peer: &NetworkPolicyPeer) -> Known<bool> {
@@ -153,11 +153,11 @@ async fn has_pods(connection: &Connection, peer: &NetworkPolicyPeer) -> Known<bo
 /// Formats a peer's selectors in `kubectl get -l` syntax.
 pub(crate) fn describe_peer(peer: &NetworkPolicyPeer) -> String {
     let mut parts = Vec::new();
-    for (field, given) in
+    for (field, label_selector) in
         [("podSelector", &peer.pod_selector), ("namespaceSelector", &peer.namespace_selector)]
     {
-        let Some(given) = given else { continue };
-        parts.push(match selector(Some(given)) {
+        let Some(label_selector) = label_selector else { continue };
+        parts.push(match selector(Some(label_selector)) {
             Ok(labels) if !labels.selects_all() => format!("the {field} {labels}"),
             _ => format!("the {field}"),
         });
@@ -165,6 +165,7 @@ pub(crate) fn describe_peer(peer: &NetworkPolicyPeer) -> String {
     parts.join(" and ")
 }
 
-fn selector(given: Option<&LabelSelector>) -> Known<Selector> {
-    Selector::try_from(given.cloned().unwrap_or_default()).map_err(|_| "its selector is invalid".to_owned())
+fn selector(label_selector: Option<&LabelSelector>) -> Known<Selector> {
+    Selector::try_from(label_selector.cloned().unwrap_or_default())
+        .map_err(|_| "its selector is invalid".to_owned())
 }

@@ -26,7 +26,7 @@ pub struct Problem {
 }
 
 /// Returns the problems, failures first. A cause that breaks both the backups and the journal appears once.
-pub fn problems_of(cluster: &ValkeyCluster) -> Vec<Problem> {
+pub fn cluster_problems(cluster: &ValkeyCluster) -> Vec<Problem> {
     let Some(status) = &cluster.status else { return Vec::new() };
     let mut all: Vec<Problem> = Vec::new();
     for condition in problem_conditions(status) {

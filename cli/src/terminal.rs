@@ -12,15 +12,15 @@ use crate::render::text::wrap_sentence;
 pub struct Screen {
     terminal: Option<Term>,
     /// Number of terminal rows that the previous frame used.
-    drawn: usize,
+    drawn_rows: usize,
     /// The last lines that were written to a file or a pipe.
-    written: Vec<String>,
+    last_lines: Vec<String>,
 }
 
 impl Default for Screen {
     fn default() -> Self {
         let terminal = std::io::stdout().is_terminal().then(Term::stdout);
-        Self { terminal, drawn: 0, written: Vec::new() }
+        Self { terminal, drawn_rows: 0, last_lines: Vec::new() }
     }
 }
 
@@ -43,25 +43,26 @@ impl Screen {
     /// Redraws the screen in place. Without a terminal, appends the lines if they have changed.
     pub fn draw(&mut self, lines: &[String]) {
         let Some(terminal) = &self.terminal else {
-            if self.written != lines {
+            if self.last_lines != lines {
                 print_line(&lines.join(
                     "
 ",
                 ));
-                self.written = lines.to_vec();
+                self.last_lines = lines.to_vec();
             }
             return;
         };
         let (height, width) = terminal.size_checked().unwrap_or((u16::MAX, u16::MAX));
-        let mut text = if self.drawn > 0 { format!("\u{1b}[{}F\u{1b}[J", self.drawn) } else { String::new() };
-        self.drawn = 0;
+        let mut text =
+            if self.drawn_rows > 0 { format!("\u{1b}[{}F\u{1b}[J", self.drawn_rows) } else { String::new() };
+        self.drawn_rows = 0;
         for line in lines {
             let rows = measure_text_width(line).div_ceil(usize::from(width).max(1)).max(1);
             // Stop at the screen height, because lines that scroll off cannot be redrawn.
-            if self.drawn + rows >= usize::from(height) {
+            if self.drawn_rows + rows >= usize::from(height) {
                 break;
             }
-            self.drawn += rows;
+            self.drawn_rows += rows;
             text.extend([line.as_str(), "\n"]);
         }
         // Ignore errors: if the terminal has closed, SIGHUP ends the process.

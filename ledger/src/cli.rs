@@ -138,7 +138,7 @@ impl Cli {
         let mut signals = [signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?];
         let mut commands = self.stdin.then(|| BufReader::new(tokio::io::stdin()).lines());
         let mut second = interval(Duration::from_secs(1));
-        let mut flowed = false;
+        let mut has_started = false;
         let mut waiting: FuturesUnordered<BoxFuture<'_, (String, Result<()>)>> = FuturesUnordered::new();
         eprintln!("writing on {} plain and {} client lanes", self.lanes, self.client_lanes);
         loop {
@@ -146,9 +146,9 @@ impl Cli {
                 () = sleep_until(end) => break,
                 () = any_signal(&mut signals) => break,
                 _ = second.tick() => print_status(handle),
-                flowing = handle.wait_flowing_within(ENDLESS), if !flowed => {
+                flowing = handle.wait_flowing_within(ENDLESS), if !has_started => {
                     flowing?;
-                    flowed = true;
+                    has_started = true;
                     eprintln!("flowing: every plain lane has writes acknowledged");
                 }
                 Some((name, result)) = waiting.next() => print_flowing(&name, result),

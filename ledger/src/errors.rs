@@ -45,7 +45,7 @@ impl ErrorKind {
     }
 
     /// Classifies an error reply by its first word.
-    pub fn of_reply(text: &str) -> Self {
+    pub fn from_reply(text: &str) -> Self {
         match text.split(' ').next().unwrap_or_default() {
             "MOVED" => Self::Moved,
             "ASK" => Self::Ask,
@@ -58,7 +58,7 @@ impl ErrorKind {
     }
 
     /// Classifies a connection-level failure.
-    pub fn of_fault(fault: &Fault) -> Self {
+    pub fn from_fault(fault: &Fault) -> Self {
         match fault {
             Fault::Refused => Self::Refused,
             Fault::Reset => Self::Reset,
@@ -141,10 +141,10 @@ mod tests {
 
     #[test]
     fn classifies_replies_by_first_word() {
-        assert_eq!(ErrorKind::of_reply("MOVED 1 a:1"), ErrorKind::Moved);
-        assert_eq!(ErrorKind::of_reply("CLUSTERDOWN Hash slot not served"), ErrorKind::ClusterDown);
-        assert_eq!(ErrorKind::of_reply("NOREPLICAS Not enough good replicas"), ErrorKind::Other);
-        assert_eq!(ErrorKind::of_reply(""), ErrorKind::Other);
+        assert_eq!(ErrorKind::from_reply("MOVED 1 a:1"), ErrorKind::Moved);
+        assert_eq!(ErrorKind::from_reply("CLUSTERDOWN Hash slot not served"), ErrorKind::ClusterDown);
+        assert_eq!(ErrorKind::from_reply("NOREPLICAS Not enough good replicas"), ErrorKind::Other);
+        assert_eq!(ErrorKind::from_reply(""), ErrorKind::Other);
     }
 
     #[test]

@@ -176,8 +176,8 @@ impl WriteCheckerHandle {
     pub async fn wait_started(&self) -> Result<()> {
         let refused = async {
             loop {
-                if let Some(words) = self.lanes.iter().find_map(LiveLane::first_refusal) {
-                    bail!("the server rejects the writes: {words}");
+                if let Some(message) = self.lanes.iter().find_map(LiveLane::first_refusal) {
+                    bail!("the server rejects the writes: {message}");
                 }
                 sleep(POLL).await;
             }
@@ -195,8 +195,8 @@ impl WriteCheckerHandle {
     pub async fn wait_flowing_within(&self, limit: Duration) -> Result<()> {
         let plain = || self.lanes.iter().filter(|live| live.lane.kind == LaneKind::Plain);
         // Wait for two more writes: the first may have been sent before this call.
-        let wanted: Vec<_> = plain().map(|live| live.acked() + 2).collect();
-        let waiting = || plain().zip(&wanted).filter(|(live, wanted)| live.acked() < **wanted);
+        let target_acks: Vec<_> = plain().map(|live| live.acked() + 2).collect();
+        let waiting = || plain().zip(&target_acks).filter(|(live, target_acks)| live.acked() < **target_acks);
         let deadline = Instant::now() + limit;
         while waiting().next().is_some() {
             if Instant::now() >= deadline {

@@ -46,9 +46,9 @@ pub(crate) struct Regression {
 
 /// Write statistics for one connection and its counter field.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Segment {
+struct ConnectionStats {
     /// Acknowledged writes that the counter should still contain.
-    alive: u64,
+    retained: u64,
     /// The counter's last acknowledged value.
     last: u64,
     /// Writes with an unknown outcome.
@@ -63,11 +63,11 @@ struct Segment {
 #[derive(Clone, Debug)]
 pub(crate) struct LaneRecord {
     interval: Duration,
-    floor: Duration,
-    segments: BTreeMap<u32, Segment>,
+    min_gap: Duration,
+    segments: BTreeMap<u32, ConnectionStats>,
     last_ack: Duration,
     acked: u64,
-    since_ack: Errors,
+    errors_since_ack: Errors,
     /// Whether the time before the first acknowledged write counts as a gap.
     pub counts_start: bool,
     /// The first 10,000 gaps that reached the minimum length.
@@ -105,18 +105,18 @@ pub(crate) struct LaneSums {
 
 impl LaneRecord {
     /// Creates a record that begins at `start`, relative to the start of the run. Writes are due every
-    /// `interval`, and gaps shorter than `floor` are not stored.
+    /// `interval`, and gaps shorter than `min_gap` are not stored.
     ///
     /// # Errors
     /// If the histogram cannot be created, which its constant bounds rule out.
-    pub(crate) fn new(start: Duration, interval: Duration, floor: Duration) -> Result<Self, CreationError> {
+    pub(crate) fn new(start: Duration, interval: Duration, min_gap: Duration) -> Result<Self, CreationError> {
         Ok(Self {
             interval,
-            floor,
+            min_gap,
             segments: BTreeMap::new(),
             last_ack: start,
             acked: 0,
-            since_ack: Errors::default(),
+            errors_since_ack: Errors::default(),
             counts_start: true,
             gaps: Vec::new(),
             gap_count: 0,
@@ -143,18 +143,18 @@ impl LaneRecord {
         let before = value.saturating_sub(1);
         if before < segment.last {
             self.regressions.push(Regression { at, acknowledged: segment.last, found: before });
-            segment.lose_down_to(before);
+            segment.record_rollback(before);
         } else {
             segment.unacknowledged += before - segment.last;
         }
-        segment.alive += 1;
+        segment.retained += 1;
         segment.last = value;
     }
 
     /// Records a failed write. If it may still have been applied, `sent` is its counter field.
     pub(crate) fn failed(&mut self, kind: ErrorKind, message: &str, sent: Option<u32>) {
         self.errors.add(kind, message);
-        self.since_ack.add(kind, message);
+        self.errors_since_ack.add(kind, message);
         if let Some(field) = sent {
             self.segments.entry(field).or_default().uncertain += 1;
         }
@@ -181,7 +181,7 @@ impl LaneRecord {
         for (field, segment) in &mut self.segments {
             let found = counters.get(field).copied().unwrap_or_default();
             if found < segment.last {
-                segment.lose_down_to(found);
+                segment.record_rollback(found);
             } else {
                 segment.unacknowledged += found - segment.last;
             }
@@ -203,9 +203,9 @@ impl LaneRecord {
 
     fn close_gap(&mut self, at: Duration, open: bool) {
         let length = at.saturating_sub(self.last_ack).saturating_sub(self.interval);
-        let errors = std::mem::take(&mut self.since_ack);
+        let errors = std::mem::take(&mut self.errors_since_ack);
         self.longest_gap = self.longest_gap.max(length);
-        if length < self.floor {
+        if length < self.min_gap {
             return;
         }
         self.gap_count += 1;
@@ -225,11 +225,11 @@ impl LaneRecord {
     }
 }
 
-impl Segment {
-    fn lose_down_to(&mut self, value: u64) {
-        let gone = self.alive.saturating_sub(value);
-        self.lost += gone;
-        self.alive -= gone;
+impl ConnectionStats {
+    fn record_rollback(&mut self, value: u64) {
+        let newly_lost = self.retained.saturating_sub(value);
+        self.lost += newly_lost;
+        self.retained -= newly_lost;
     }
 }
 

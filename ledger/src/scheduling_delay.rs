@@ -32,24 +32,24 @@ pub struct Stall {
 }
 
 impl Control {
-    fn record(&mut self, start: Duration, late: Duration, floor: Duration) {
-        self.longest_stall_ms = self.longest_stall_ms.max(as_milliseconds(late));
-        if late >= floor && self.stalls.len() < MAX_STALLS {
-            self.stalls.push(Stall { start_ms: as_milliseconds(start), length_ms: as_milliseconds(late) });
+    fn record(&mut self, start: Duration, delay: Duration, min_stall: Duration) {
+        self.longest_stall_ms = self.longest_stall_ms.max(as_milliseconds(delay));
+        if delay >= min_stall && self.stalls.len() < MAX_STALLS {
+            self.stalls.push(Stall { start_ms: as_milliseconds(start), length_ms: as_milliseconds(delay) });
         }
     }
 }
 
-/// Ticks at the interval `every` and records how late each tick is, until `stop` is cancelled.
+/// Ticks at the interval `period` and records how late each tick is, until `stop` is cancelled.
 /// Timestamps are relative to `start_time`.
 pub(crate) async fn measure_delay(
     start_time: Instant,
-    every: Duration,
-    floor: Duration,
+    period: Duration,
+    min_stall: Duration,
     stop: CancellationToken,
 ) -> Control {
     let mut control = Control::default();
-    let mut ticks = interval_at(start_time + every, every);
+    let mut ticks = interval_at(start_time + period, period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut last = start_time;
     loop {
@@ -57,8 +57,8 @@ pub(crate) async fn measure_delay(
             _ = ticks.tick() => {}
             () = stop.cancelled() => return control,
         }
-        let late = last.elapsed().saturating_sub(every);
-        control.record(last - start_time, late, floor);
+        let delay = last.elapsed().saturating_sub(period);
+        control.record(last - start_time, delay, min_stall);
         last = Instant::now();
     }
 }
@@ -69,10 +69,10 @@ mod tests {
 
     #[tokio::test]
     async fn records_blocked_thread_as_stall() {
-        let (every, floor, stop) =
+        let (period, min_stall, stop) =
             (Duration::from_millis(4), Duration::from_millis(30), CancellationToken::new());
         let start_time = Instant::now();
-        let task = tokio::spawn(measure_delay(start_time, every, floor, stop.clone()));
+        let task = tokio::spawn(measure_delay(start_time, period, min_stall, stop.clone()));
         tokio::time::sleep(Duration::from_millis(20)).await;
         // This runtime has a single thread: no tick happens while it is blocked.
         std::thread::sleep(Duration::from_millis(60));

@@ -11,7 +11,7 @@ use crate::report::{GapReport, LaneReport, Totals, WriteReport};
 /// With more lanes than this, only lanes with lost writes or errors are listed.
 const MAX_LISTED_LANES: usize = 24;
 /// How many gaps are listed.
-const GAPS: usize = 10;
+const MAX_LISTED_GAPS: usize = 10;
 
 impl WriteReport {
     /// Returns a human-readable, multi-line summary.
@@ -45,14 +45,13 @@ impl WriteReport {
             "P99 ms",
             "ERRORS",
         ]);
-        let everything = self.lanes.len() <= MAX_LISTED_LANES;
-        for lane in self.lanes.iter().filter(|lane| everything || lane.lost > 0 || lane.errors.failures() > 0)
-        {
+        let show_all = self.lanes.len() <= MAX_LISTED_LANES;
+        for lane in self.lanes.iter().filter(|lane| show_all || lane.lost > 0 || lane.errors.failures() > 0) {
             builder.push_record([
                 name(lane),
                 lane.slot.to_string(),
                 lane.acked.to_string(),
-                loss(lane.lost, lane.lost_at_most, lane.unread.is_some()),
+                format_loss(lane.lost, lane.lost_at_most, lane.unread.is_some()),
                 lane.unacknowledged.to_string(),
                 lane.gap_count.to_string(),
                 format!("{:.1}", lane.longest_gap_ms),
@@ -81,7 +80,7 @@ impl WriteReport {
                 title.to_owned(),
                 totals.lanes.to_string(),
                 totals.acked.to_string(),
-                loss(totals.lost, totals.lost_at_most, totals.unread > 0),
+                format_loss(totals.lost, totals.lost_at_most, totals.unread > 0),
                 totals.unacknowledged.to_string(),
                 totals.gaps.to_string(),
                 format!("{:.1}", totals.longest_gap_ms),
@@ -97,11 +96,11 @@ impl WriteReport {
     }
 
     fn longest_gaps(&self) -> Vec<String> {
-        let of_lane =
+        let lane_gaps =
             |lane: &'_ LaneReport| lane.gaps.iter().map(|gap| (name(lane), gap.clone())).collect::<Vec<_>>();
-        let mut gaps: Vec<(String, GapReport)> = self.lanes.iter().flat_map(of_lane).collect();
+        let mut gaps: Vec<(String, GapReport)> = self.lanes.iter().flat_map(lane_gaps).collect();
         gaps.sort_by(|(_, a), (_, b)| b.length_ms.total_cmp(&a.length_ms));
-        gaps.truncate(GAPS);
+        gaps.truncate(MAX_LISTED_GAPS);
         let line = |(lane, gap): &(String, GapReport)| {
             let GapReport { start_ms, length_ms, open, errors } = gap;
             let end = if *open { ", ongoing" } else { "" };
@@ -118,7 +117,7 @@ fn name(lane: &LaneReport) -> String {
     }
 }
 
-fn loss(lost: u64, at_most: u64, unread: bool) -> String {
+fn format_loss(lost: u64, at_most: u64, unread: bool) -> String {
     match (unread, at_most > lost) {
         (true, _) => format!("{lost} + unread"),
         (false, true) => format!("{lost} to {at_most}"),

@@ -111,7 +111,7 @@ struct Node {
     unreachable_since: Option<Instant>,
 }
 
-enum Finished {
+enum TaskResult {
     Queried(Node, Result<(Hint, BTreeSet<SocketAddr>), String>),
     Resolved(BTreeSet<SocketAddr>),
 }
@@ -121,35 +121,40 @@ pub(crate) struct Topology {
     seeds: Vec<String>,
     access: Access,
     resolver: Resolver,
-    limit: Duration,
+    request_timeout: Duration,
     hints: watch::Sender<Hint>,
     stalled: Arc<StalledLanes>,
     redirects: (mpsc::UnboundedSender<SocketAddr>, mpsc::UnboundedReceiver<SocketAddr>),
     idle: VecDeque<Node>,
     known: BTreeSet<SocketAddr>,
-    mapped: BTreeSet<SocketAddr>,
-    running: FuturesUnordered<BoxFuture<'static, Finished>>,
-    answered: Option<Instant>,
+    in_slot_map: BTreeSet<SocketAddr>,
+    running: FuturesUnordered<BoxFuture<'static, TaskResult>>,
+    last_reply_at: Option<Instant>,
     last_failure: watch::Sender<String>,
 }
 
 impl Topology {
-    /// Creates the task with these seeds (`host:port`, names are resolved). `limit` is the timeout
+    /// Creates the task with these seeds (`host:port`, names are resolved). `request_timeout` is the timeout
     /// for each request.
-    pub(crate) fn new(seeds: Vec<String>, access: Access, resolver: Resolver, limit: Duration) -> Self {
+    pub(crate) fn new(
+        seeds: Vec<String>,
+        access: Access,
+        resolver: Resolver,
+        request_timeout: Duration,
+    ) -> Self {
         Self {
             seeds,
             access,
             resolver,
-            limit,
+            request_timeout,
             hints: watch::Sender::default(),
             stalled: Arc::default(),
             redirects: mpsc::unbounded_channel(),
             idle: VecDeque::new(),
             known: BTreeSet::new(),
-            mapped: BTreeSet::new(),
+            in_slot_map: BTreeSet::new(),
             running: FuturesUnordered::new(),
-            answered: None,
+            last_reply_at: None,
             last_failure: watch::Sender::default(),
         }
     }
@@ -176,7 +181,7 @@ impl Topology {
                 Some(finished) = self.running.next() => self.take(finished),
                 () = stalled.began.notified() => due = Instant::now(),
                 Some(addr) = self.redirects.1.recv() => {
-                    if self.learn(&BTreeSet::from([addr])) {
+                    if self.add_nodes(&BTreeSet::from([addr])) {
                         due = Instant::now();
                     }
                 }
@@ -189,7 +194,7 @@ impl Topology {
     }
 
     fn poll_interval(&self) -> Duration {
-        match (self.stalled.exists(), self.answered) {
+        match (self.stalled.exists(), self.last_reply_at) {
             (true, _) => FAST_INTERVAL,
             (false, None) => 10 * FAST_INTERVAL,
             (false, Some(_)) => IDLE_INTERVAL,
@@ -198,13 +203,14 @@ impl Topology {
 
     fn query_nodes(&mut self) {
         let now = Instant::now();
-        if self.answered.is_none_or(|at| now - at > 2 * IDLE_INTERVAL) && self.running.is_empty() {
+        if self.last_reply_at.is_none_or(|at| now - at > 2 * IDLE_INTERVAL) && self.running.is_empty() {
             self.resolve_seeds();
         }
         for _ in 0..NODES_PER_ROUND {
             let Some(node) = self.idle.pop_front() else { return };
-            let (access, resolver, limit) = (self.access.clone(), self.resolver.clone(), self.limit);
-            self.running.push(Box::pin(query_node(node, access, resolver, limit)));
+            let (access, resolver, request_timeout) =
+                (self.access.clone(), self.resolver.clone(), self.request_timeout);
+            self.running.push(Box::pin(query_node(node, access, resolver, request_timeout)));
         }
     }
 
@@ -219,19 +225,19 @@ impl Topology {
                     Err(error) => drop(failure.send_replace(format!("{seed}: {error}"))),
                 }
             }
-            Finished::Resolved(found)
+            TaskResult::Resolved(found)
         }));
     }
 
-    fn take(&mut self, finished: Finished) {
+    fn take(&mut self, finished: TaskResult) {
         match finished {
-            Finished::Resolved(addrs) => {
-                self.learn(&addrs);
+            TaskResult::Resolved(addrs) => {
+                self.add_nodes(&addrs);
             }
-            Finished::Queried(node, Ok((hint, addrs))) => {
-                self.learn(&addrs);
-                self.mapped = addrs;
-                self.answered = Some(Instant::now());
+            TaskResult::Queried(node, Ok((hint, addrs))) => {
+                self.add_nodes(&addrs);
+                self.in_slot_map = addrs;
+                self.last_reply_at = Some(Instant::now());
                 if hint.owners.is_empty() {
                     let why = format!("{} reports no assigned slots: form the cluster first", node.addr);
                     self.last_failure.send_replace(why);
@@ -243,10 +249,10 @@ impl Topology {
                 });
                 self.idle.push_back(node);
             }
-            Finished::Queried(node, Err(why)) => {
+            TaskResult::Queried(node, Err(why)) => {
                 self.last_failure.send_replace(format!("{}: {why}", node.addr));
                 let old = node.unreachable_since.is_some_and(|since| since.elapsed() > FORGET_AFTER);
-                if old && !self.mapped.contains(&node.addr) {
+                if old && !self.in_slot_map.contains(&node.addr) {
                     self.known.remove(&node.addr);
                 } else {
                     self.idle.push_back(node);
@@ -256,7 +262,7 @@ impl Topology {
     }
 
     /// Adds the given nodes and returns whether any were new.
-    fn learn(&mut self, addrs: &BTreeSet<SocketAddr>) -> bool {
+    fn add_nodes(&mut self, addrs: &BTreeSet<SocketAddr>) -> bool {
         let before = self.known.len();
         for addr in addrs {
             if self.known.insert(*addr) {
@@ -267,28 +273,36 @@ impl Topology {
     }
 }
 
-async fn query_node(mut node: Node, access: Access, resolver: Resolver, limit: Duration) -> Finished {
-    let answer = slots_of(&mut node, &access, &resolver, limit).await;
+async fn query_node(
+    mut node: Node,
+    access: Access,
+    resolver: Resolver,
+    request_timeout: Duration,
+) -> TaskResult {
+    let answer = fetch_slot_map(&mut node, &access, &resolver, request_timeout).await;
     if answer.is_ok() {
         node.unreachable_since = None;
     } else {
         node.connection = None;
         node.unreachable_since.get_or_insert_with(Instant::now);
     }
-    Finished::Queried(node, answer)
+    TaskResult::Queried(node, answer)
 }
 
-async fn slots_of(
+async fn fetch_slot_map(
     node: &mut Node,
     access: &Access,
     resolver: &Resolver,
-    limit: Duration,
+    request_timeout: Duration,
 ) -> Result<(Hint, BTreeSet<SocketAddr>), String> {
     let mut connection = match node.connection.take() {
         Some(connection) => connection,
-        None => Connection::open(access, node.addr, limit).await.map_err(|fault| fault.to_string())?,
+        None => {
+            Connection::open(access, node.addr, request_timeout).await.map_err(|fault| fault.to_string())?
+        }
     };
-    let reply = connection.call(&["CLUSTER", "SLOTS"], limit).await.map_err(|fault| fault.to_string())?;
+    let reply =
+        connection.call(&["CLUSTER", "SLOTS"], request_timeout).await.map_err(|fault| fault.to_string())?;
     if let Some(error) = reply.error() {
         return Err(error.to_owned());
     }

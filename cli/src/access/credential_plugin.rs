@@ -43,7 +43,7 @@ struct Credential {
 /// A plugin that issues tokens, and its latest token.
 pub(super) struct CredentialPlugin {
     exec: ExecConfig,
-    newest: Mutex<Credential>,
+    cached: Mutex<Credential>,
 }
 
 impl CredentialPlugin {
@@ -53,15 +53,16 @@ impl CredentialPlugin {
     /// # Errors
     /// If the plugin fails.
     pub(super) async fn take_from(user: &mut AuthInfo) -> Result<Option<Self>> {
-        let others =
+        let other_credentials =
             [&user.token_file, &user.username, &user.client_certificate, &user.client_certificate_data];
-        let has_others = user.token.is_some() || others.iter().any(|other| other.is_some());
-        let Some(exec) = user.exec.take().filter(|_| !has_others) else { return Ok(None) };
+        let has_other_credentials =
+            user.token.is_some() || other_credentials.iter().any(|other| other.is_some());
+        let Some(exec) = user.exec.take().filter(|_| !has_other_credentials) else { return Ok(None) };
         let mut credential = run_plugin(&exec).await?;
         user.client_certificate_data = credential.client_certificate_data.take().and_then(encode_base64);
         user.client_key_data = credential.client_key_data.take().and_then(encode_base64).map(Into::into);
         let issues_tokens = credential.token.as_ref().is_some_and(|token| !token.is_empty());
-        Ok(issues_tokens.then(|| Self { exec, newest: Mutex::new(credential) }))
+        Ok(issues_tokens.then(|| Self { exec, cached: Mutex::new(credential) }))
     }
 
     /// Returns a client that sends the token with each request.
@@ -78,12 +79,12 @@ impl CredentialPlugin {
     }
 
     async fn authorization(&self) -> Result<HeaderValue> {
-        let mut newest = self.newest.lock().await;
-        if newest.expiration_timestamp.as_ref().is_some_and(|end| end.0 <= Timestamp::now()) {
-            *newest = run_plugin(&self.exec).await?;
+        let mut cached = self.cached.lock().await;
+        if cached.expiration_timestamp.as_ref().is_some_and(|end| end.0 <= Timestamp::now()) {
+            *cached = run_plugin(&self.exec).await?;
         }
         let mut header =
-            HeaderValue::try_from(format!("Bearer {}", newest.token.as_deref().unwrap_or_default()))?;
+            HeaderValue::try_from(format!("Bearer {}", cached.token.as_deref().unwrap_or_default()))?;
         header.set_sensitive(true);
         Ok(header)
     }
@@ -98,7 +99,7 @@ async fn run_plugin(exec: &ExecConfig) -> Result<Credential> {
     let request = json!({ "apiVersion": exec.api_version, "kind": "ExecCredential",
         "spec": { "interactive": is_interactive, "cluster": exec.cluster } });
     let variables = exec.env.iter().flatten().filter_map(|pair| pair.get("name").zip(pair.get("value")));
-    let started = Command::new(program)
+    let spawned = Command::new(program)
         .args(exec.args.iter().flatten())
         .envs(variables)
         .env("KUBERNETES_EXEC_INFO", request.to_string())
@@ -108,12 +109,12 @@ async fn run_plugin(exec: &ExecConfig) -> Result<Credential> {
         .spawn();
     let hint = exec.install_hint.as_ref().map(|hint| format!(" ({})", hint.trim())).unwrap_or_default();
     let plugin =
-        started.with_context(|| format!("the credential plugin {program} cannot be started{hint}"))?;
+        spawned.with_context(|| format!("the credential plugin {program} cannot be started{hint}"))?;
     let output = plugin.wait_with_output().await?;
     ensure!(output.status.success(), "the credential plugin {program} failed ({})", output.status);
     // Discard the parse error, which would leak part of the credential.
-    let printed = serde_saphyr::from_slice::<ExecCredential>(&output.stdout).ok();
-    Ok(printed
+    let parsed = serde_saphyr::from_slice::<ExecCredential>(&output.stdout).ok();
+    Ok(parsed
         .with_context(|| format!("the credential plugin {program} did not return an ExecCredential"))?
         .status)
 }

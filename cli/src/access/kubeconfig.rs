@@ -30,10 +30,10 @@ pub(super) fn read_config(selection: &KubeSelection) -> Result<Config> {
     let mut config = if let Some(server) = non_empty(cluster.server.as_ref()) {
         Config::new(parse_server(server)?)
     } else {
-        let own = in_cluster_config()?;
-        user.token_file = user.token_file.or_else(|| own.auth_info.token_file.clone());
-        cluster.server = Some(own.cluster_url.to_string());
-        own
+        let in_cluster = in_cluster_config()?;
+        user.token_file = user.token_file.or_else(|| in_cluster.auth_info.token_file.clone());
+        cluster.server = Some(in_cluster.cluster_url.to_string());
+        in_cluster
     };
     let loaded = ExecAuthCluster::try_from(&cluster)?;
     if let Some(pem) = &loaded.certificate_authority_data {
@@ -127,11 +127,11 @@ fn selected_user(file: &Kubeconfig, context: &Context, selection: &KubeSelection
         user.auth_provider = None;
         user.password = None;
     }
-    let replaced = |option: Option<&String>, stored: Option<String>| {
+    let with_override = |option: Option<&String>, stored: Option<String>| {
         non_empty(option).or(non_empty(stored.as_ref())).map(str::to_owned)
     };
-    user.impersonate = replaced(selection.as_user.as_ref(), user.impersonate);
-    user.impersonate_uid = replaced(selection.as_uid.as_ref(), user.impersonate_uid);
+    user.impersonate = with_override(selection.as_user.as_ref(), user.impersonate);
+    user.impersonate_uid = with_override(selection.as_uid.as_ref(), user.impersonate_uid);
     if !selection.as_group.is_empty() {
         user.impersonate_groups = Some(selection.as_group.clone());
     }

@@ -11,12 +11,12 @@ use tower::retry::Retry;
 use tower::{BoxError, service_fn};
 
 /// Returns a client that passes each request to `send`, together with the given client.
-pub fn with_middleware<Sent>(
+pub fn with_middleware<Fut>(
     client: Client,
-    send: impl Fn(Client, Request<Body>) -> Sent + Send + 'static,
+    send: impl Fn(Client, Request<Body>) -> Fut + Send + 'static,
 ) -> Client
 where
-    Sent: Future<Output = Result<Response<Body>, BoxError>> + Send + 'static,
+    Fut: Future<Output = Result<Response<Body>, BoxError>> + Send + 'static,
 {
     let namespace = client.default_namespace().to_owned();
     Client::new(service_fn(move |request| send(client.clone(), request)), namespace)
@@ -25,11 +25,11 @@ where
 /// Returns a client that retries requests while the API server is overloaded.
 pub fn with_retries(client: Client) -> Client {
     let namespace = client.default_namespace().to_owned();
-    let once = service_fn(move |request| {
+    let single_attempt = service_fn(move |request| {
         let client = client.clone();
         async move { client.send(request).await.map_err(BoxError::from) }
     });
-    Client::new(Retry::new(RetryPolicy::server_retry(), once), namespace)
+    Client::new(Retry::new(RetryPolicy::server_retry(), single_attempt), namespace)
 }
 
 /// Returns a client with a timeout for the response headers. Watches, log streams and exec sessions may

@@ -103,10 +103,12 @@ fn check_changed_secrets(facts: &ClusterFacts, last_backup: Timestamp) -> Vec<Fi
     let (name, cluster_args) = (facts.cluster.name_any(), cluster_arguments(&facts.cluster));
     let encryption = facts.cluster.spec.backup.as_ref().and_then(|backup| backup.storage.encryption.as_ref());
     let mut all = Vec::new();
-    for (secret, written) in facts.backup_secrets.iter().filter(|(_, written)| **written >= last_backup) {
+    for (secret, updated_at) in
+        facts.backup_secrets.iter().filter(|(_, updated_at)| **updated_at >= last_backup)
+    {
         let text = format!(
             "the Secret {secret} was updated at {}, and no backup has succeeded with it since",
-            format_time(*written)
+            format_time(*updated_at)
         );
         let mut next = format!("test it: kubectl valkey backup now {cluster_args}");
         if encryption.is_some_and(|encryption| encryption.secret_name == *secret) {

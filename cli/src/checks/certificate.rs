@@ -13,11 +13,11 @@ const EXPIRY_WARNING_S: i64 = 14 * 86_400;
 
 pub(super) fn check_certificate(
     desired: &Desired,
-    read: &Result<Certificate, CertificateError>,
+    loaded: &Result<Certificate, CertificateError>,
     now: Timestamp,
 ) -> Vec<Finding> {
     let name = &desired.key.name;
-    match read {
+    match loaded {
         Err(CertificateError::MissingPermission(why)) => {
             vec![Finding::new(name, Level::Unchecked, format!("certificate: {why}"))]
         }
@@ -33,17 +33,17 @@ pub(super) fn check_certificate(
     }
 }
 
-fn check_expiry(name: &str, left_s: i64) -> Finding {
+fn check_expiry(name: &str, remaining_s: i64) -> Finding {
     let next = "renew the certificate in its Secret";
-    if left_s <= 0 {
+    if remaining_s <= 0 {
         return Finding::new(name, Level::Failure, "the certificate has expired").with_next_step(next);
     }
-    let left = format_duration(left_s);
-    if left_s < EXPIRY_WARNING_S {
-        return Finding::new(name, Level::Warning, format!("the certificate expires in {left}"))
+    let remaining = format_duration(remaining_s);
+    if remaining_s < EXPIRY_WARNING_S {
+        return Finding::new(name, Level::Warning, format!("the certificate expires in {remaining}"))
             .with_next_step(next);
     }
-    Finding::new(name, Level::Ok, format!("the certificate is valid for {left}"))
+    Finding::new(name, Level::Ok, format!("the certificate is valid for {remaining}"))
 }
 
 /// Warns if the certificate does not cover the Service name. Neither the nodes nor `valkey-cli` verify

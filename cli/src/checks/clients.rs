@@ -8,7 +8,7 @@ use valkey_cluster_core::model::addresses::external::ExternalMode;
 use valkey_cluster_core::resources::labels;
 
 use super::{Finding, Level};
-use crate::advice::{spec_advice, unchecked_gateway, workers_are_not_admitted};
+use crate::advice::{blocked_workers_advice, spec_advice, unchecked_gateway};
 use crate::client_path::{ClientPath, LoginResult, Reachability, is_external_name};
 use crate::network_policies::{AllowedPeer, PolicyFacts, describe_peer};
 use crate::render::text::format_count;
@@ -24,7 +24,7 @@ pub(super) fn check_admission(
     let peers: Option<Vec<NetworkPolicyPeer>> =
         policies.clients.as_ref().map(|all| all.iter().map(|admitted| admitted.peer.clone()).collect());
     let mut all = Vec::new();
-    let worker_advice = workers_are_not_admitted(desired, peers.as_deref().unwrap_or_default(), workers);
+    let worker_advice = blocked_workers_advice(desired, peers.as_deref().unwrap_or_default(), workers);
     for advice in spec_advice(desired, peers.as_deref()).into_iter().chain(worker_advice) {
         all.push(Finding::new(name, Level::Warning, advice.problem).with_next_step(advice.next));
     }
@@ -52,7 +52,7 @@ pub fn check_peers(desired: &Desired, clients: &[AllowedPeer]) -> Vec<Finding> {
     let name = &desired.key.name;
     let mut all = Vec::new();
     for AllowedPeer { peer, is_matched } in
-        clients.iter().filter(|one| desired.allowed_clients.contains(&one.peer))
+        clients.iter().filter(|allowed| desired.allowed_clients.contains(&allowed.peer))
     {
         let peer = describe_peer(peer);
         match is_matched {
@@ -77,7 +77,7 @@ pub fn check_peers(desired: &Desired, clients: &[AllowedPeer]) -> Vec<Finding> {
             }
         }
     }
-    if all.is_empty() && clients.iter().all(|one| one.is_matched == Ok(false)) {
+    if all.is_empty() && clients.iter().all(|allowed| allowed.is_matched == Ok(false)) {
         all.push(
             Finding::new(
                 name,
@@ -94,11 +94,16 @@ pub fn check_peers(desired: &Desired, clients: &[AllowedPeer]) -> Vec<Finding> {
 pub(super) fn check_path(desired: &Desired, path: &ClientPath) -> Vec<Finding> {
     let mut all = check_logins(desired, path);
     let mut failed: Vec<(&Reachability, bool, Vec<&str>)> = Vec::new();
-    for (endpoint, reach) in path.connections.iter().filter(|(_, reach)| **reach != Reachability::Replied) {
+    for (endpoint, reachability) in
+        path.connections.iter().filter(|(_, reachability)| **reachability != Reachability::Replied)
+    {
         let is_external = is_external_name(desired, endpoint);
-        match failed.iter_mut().find(|(known, outside, _)| *known == reach && *outside == is_external) {
+        match failed
+            .iter_mut()
+            .find(|(known, group_is_external, _)| *known == reachability && *group_is_external == is_external)
+        {
             Some((.., endpoints)) => endpoints.push(endpoint),
-            None => failed.push((reach, is_external, vec![endpoint])),
+            None => failed.push((reachability, is_external, vec![endpoint])),
         }
     }
     if failed.is_empty() {
@@ -107,8 +112,8 @@ pub(super) fn check_path(desired: &Desired, path: &ClientPath) -> Vec<Finding> {
             format!("a client can reach {}{redirect}", format_count(path.connections.len(), "endpoint"));
         all.push(Finding::new(&desired.key.name, Level::Ok, text));
     }
-    for (reach, is_external, endpoints) in failed {
-        all.push(check_connections(desired, &path.pod, (reach, is_external), &endpoints));
+    for (reachability, is_external, endpoints) in failed {
+        all.push(check_connections(desired, &path.pod, (reachability, is_external), &endpoints));
     }
     all
 }
@@ -140,7 +145,7 @@ fn check_logins(desired: &Desired, path: &ClientPath) -> Vec<Finding> {
                          or the user has an invalid rule",
                 ),
             ),
-            LoginResult::NotTried(why) => {
+            LoginResult::Skipped(why) => {
                 all.push(Finding::new(name, Level::Unchecked, format!("login as {user}: {why}")));
             }
         }
@@ -155,15 +160,15 @@ fn check_logins(desired: &Desired, path: &ClientPath) -> Vec<Finding> {
 fn check_connections(
     desired: &Desired,
     pod: &str,
-    (reach, is_external): (&Reachability, bool),
+    (reachability, is_external): (&Reachability, bool),
     endpoints: &[&str],
 ) -> Finding {
     let (name, namespace) = (&desired.key.name, &desired.key.namespace);
-    let which = match endpoints {
+    let endpoint_list = match endpoints {
         [first, more @ ..] if !more.is_empty() => format!("{first} and {} more", more.len()),
         all => all.concat(),
     };
-    match reach {
+    match reachability {
         Reachability::Unresolved => {
             let next = if is_external {
                 external_dns_advice(desired)
@@ -173,7 +178,7 @@ fn check_connections(
             Finding::new(
                 name,
                 Level::Failure,
-                format!("the hostname of {which} does not resolve in the Pod {pod}"),
+                format!("the hostname of {endpoint_list} does not resolve in the Pod {pod}"),
             )
             .with_next_step(next)
         }
@@ -181,7 +186,7 @@ fn check_connections(
         Reachability::Failed(why) if is_external => Finding::new(
             name,
             Level::Warning,
-            format!("the Pod {pod} cannot connect to the external endpoint {which}: {why}"),
+            format!("the Pod {pod} cannot connect to the external endpoint {endpoint_list}: {why}"),
         )
         .with_next_step(
             "check where its DNS record points, the gateway or load balancer, \
@@ -190,7 +195,7 @@ fn check_connections(
         Reachability::Failed(why) => Finding::new(
             name,
             Level::Failure,
-            format!("a client in the Pod {pod} cannot connect to {which}: {why}"),
+            format!("a client in the Pod {pod} cannot connect to {endpoint_list}: {why}"),
         )
         .with_next_step(format!(
             "check the NetworkPolicies, kube-proxy, and the traffic policy and endpoints of the Services: \
@@ -199,7 +204,7 @@ fn check_connections(
         Reachability::OtherNode => Finding::new(
             name,
             Level::Warning,
-            format!("{which} does not route to the node that announces it"),
+            format!("{endpoint_list} does not route to the node that announces it"),
         )
         .with_next_step(format!(
             "this is normal during a failover; if it persists, check the Service selectors: kubectl get \
@@ -208,15 +213,15 @@ fn check_connections(
         Reachability::WrongId(id) => Finding::new(
             name,
             Level::Failure,
-            format!("{which} leads to the wrong server (node ID {id})"),
+            format!("{endpoint_list} leads to the wrong server (node ID {id})"),
         )
         .with_next_step(format!(
             "check kube-proxy, and look for extra endpoints: kubectl get endpointslices -n {namespace}"
         )),
-        Reachability::NotTried(why) => {
+        Reachability::Skipped(why) => {
             Finding::new(name, Level::Unchecked, format!("client connectivity: {why}"))
         }
-        Reachability::Replied => Finding::new(name, Level::Ok, format!("a client can reach {which}")),
+        Reachability::Replied => Finding::new(name, Level::Ok, format!("a client can reach {endpoint_list}")),
     }
 }
 

@@ -23,7 +23,7 @@ use super::services::check_services;
 use super::{Finding, Level};
 use crate::advice::{held_update, leftover_point_in_time, unreserved_memory};
 use crate::check_result::{EvictionResult, WriteResult};
-use crate::problems::{Problem, problems_of, remedy_for};
+use crate::problems::{Problem, cluster_problems, remedy_for};
 use crate::render::status::{cluster_arguments, describe_loss, pause_condition};
 use crate::render::text::format_count;
 
@@ -108,7 +108,7 @@ fn check_state(facts: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Findin
                 .with_next_step("fix the operator first: see the operator section of kubectl valkey check"),
         ];
     }
-    let problems = problems_of(cluster).into_iter().map(|Problem { reason, is_failure, advice }| {
+    let problems = cluster_problems(cluster).into_iter().map(|Problem { reason, is_failure, advice }| {
         let network = if NETWORK_REASONS.contains(&reason) { "network: " } else { "" };
         let level = if is_failure { Level::Failure } else { Level::Warning };
         Finding::new(&name, level, format!("{network}{} ({reason})", advice.problem))
@@ -189,8 +189,8 @@ fn check_copies_while_paused(
     status: &ValkeyClusterStatus,
 ) -> Option<Finding> {
     let in_sync = |shard: &ShardTopology| shard.replicas.iter().filter(|replica| replica.in_sync).count();
-    let short = status.topology.iter().filter(|shard| in_sync(shard) < desired.replicas.into());
-    let shards: Vec<String> = short.map(|shard| shard.shard.to_string()).collect();
+    let under_replicated = status.topology.iter().filter(|shard| in_sync(shard) < desired.replicas.into());
+    let shards: Vec<String> = under_replicated.map(|shard| shard.shard.to_string()).collect();
     if !desired.paused || shards.is_empty() {
         return None;
     }
@@ -207,7 +207,7 @@ fn check_writes(facts: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Findi
     let (name, cluster_args) = (facts.cluster.name_any(), cluster_arguments(&facts.cluster));
     let failure = |text: String| Finding::new(&name, Level::Failure, text);
     let findings = facts.primaries.iter().filter_map(|primary| {
-        let who = format!("{} of shard {}", primary.pod, primary.shard);
+        let subject = format!("{} of shard {}", primary.pod, primary.shard);
         let cli = format!("kubectl valkey cli {cluster_args} --pod {}", primary.pod);
         match &primary.write {
             WriteResult::Accepted => None,
@@ -217,22 +217,22 @@ fn check_writes(facts: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Findi
             WriteResult::Refused(reply) => {
                 let next = reason_of_error_reply(reply)
                     .and_then(|reason| remedy_for(&facts.cluster, reason.as_str()));
-                let compare = "compare the node's users and settings with the spec; an active operator \
+                let default_advice = "compare the node's users and settings with the spec; an active operator \
                      restores them unless the cluster is paused";
                 Some(
-                    failure(format!("{who} rejects writes: {reply}"))
-                        .with_next_step(next.unwrap_or_else(|| compare.to_owned())),
+                    failure(format!("{subject} rejects writes: {reply}"))
+                        .with_next_step(next.unwrap_or_else(|| default_advice.to_owned())),
                 )
             }
             WriteResult::Paused => Some(
-                failure(format!("writes hang on {who}: it is paused"))
+                failure(format!("writes hang on {subject}: it is paused"))
                     .with_next_step(format!("unpause it: {cli} -- client unpause")),
             ),
-            WriteResult::Silent(why) => Some(
-                failure(format!("cannot query {who}: {why}"))
+            WriteResult::Unresponsive(why) => Some(
+                failure(format!("cannot query {subject}: {why}"))
                     .with_next_step(format!("read its log: kubectl valkey logs {cluster_args}")),
             ),
-            WriteResult::NotTried(why) => {
+            WriteResult::Skipped(why) => {
                 Some(Finding::new(&name, Level::Unchecked, format!("writes: {why}")))
             }
         }
@@ -243,9 +243,9 @@ fn check_writes(facts: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Findi
     let is_full =
         facts.primaries.iter().any(|primary| primary.memory.is_some_and(|memory| memory.is_full(true)));
     if all.is_empty() && !facts.primaries.is_empty() && !are_all_closed(status) && !is_full {
-        let which =
+        let scope =
             if status.restore.is_some() { "the primaries of the open shards" } else { "all primaries" };
-        all.push(Finding::new(&name, Level::Ok, format!("{which} accept writes")));
+        all.push(Finding::new(&name, Level::Ok, format!("{scope} accept writes")));
     }
     all
 }
@@ -257,22 +257,22 @@ fn check_members(cluster: &ValkeyCluster, status: &ValkeyClusterStatus, pods: &[
         let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
         pod.metadata.deletion_timestamp.is_some() && phase != Some("Running") && !pod.finalizers().is_empty()
     };
-    let held = pods.iter().filter(has_ended).map(|pod| Finding::held_by_finalizers(&name, pod));
+    let stuck_pods = pods.iter().filter(has_ended).map(|pod| Finding::held_by_finalizers(&name, pod));
     let listed = status
         .topology
         .iter()
         .flat_map(|s| s.primary.iter().map(|p| &p.pod).chain(s.replicas.iter().map(|r| &r.pod)));
-    let gone: Vec<&str> =
+    let missing_pods: Vec<&str> =
         listed.filter(|name| pods.iter().all(|pod| pod.name_any() != **name)).map(String::as_str).collect();
-    let missing = (!gone.is_empty()).then(|| {
+    let missing = (!missing_pods.is_empty()).then(|| {
         Finding::new(
             &name,
             Level::Warning,
-            format!("the status lists Pods that no longer exist: {}", gone.join(", ")),
+            format!("the status lists Pods that no longer exist: {}", missing_pods.join(", ")),
         )
         .with_next_step("an active operator replaces them unless the cluster is paused")
     });
-    held.chain(missing).collect()
+    stuck_pods.chain(missing).collect()
 }
 
 fn check_eviction(cluster: &ValkeyCluster, outcome: &EvictionResult) -> Finding {
@@ -297,7 +297,7 @@ fn check_eviction(cluster: &ValkeyCluster, outcome: &EvictionResult) -> Finding 
                  policy that denies evictions",
             )
         }
-        EvictionResult::NotTried(why) => Finding::new(name, Level::Unchecked, format!("eviction: {why}")),
+        EvictionResult::Skipped(why) => Finding::new(name, Level::Unchecked, format!("eviction: {why}")),
     }
 }
 
@@ -339,8 +339,8 @@ fn check_open_access(name: &str, desired: &Desired) -> Option<Finding> {
     let needs_certificate =
         desired.template.tls.as_ref().is_some_and(|tls| tls.client_auth == ClientAuth::Required);
     let named = desired.users.iter().filter(|(_, user)| user.enabled && user.passwords == Passwords::Any);
-    let unnamed = (!desired.users.contains_key("default")).then_some("default");
-    let open: Vec<&str> = unnamed.into_iter().chain(named.map(|(name, _)| name.as_str())).collect();
+    let implicit_default = (!desired.users.contains_key("default")).then_some("default");
+    let open: Vec<&str> = implicit_default.into_iter().chain(named.map(|(name, _)| name.as_str())).collect();
     (!open.is_empty() && !needs_certificate).then(|| {
         Finding::new(name, Level::Warning, format!("no password is needed for the user {}", open.join(", ")))
             .with_next_step("list the user in spec.users, with a passwordSecret or with enabled: false")

@@ -156,14 +156,15 @@ async fn missing_permissions(connection: &Connection, operator_ns: &str) -> Know
                 .iter()
                 .flat_map(move |resource| verbs.iter().map(move |verb| (*group, *resource, *verb)))
         });
-    let ask = |(group, resource, verb): (&str, &str, &str)| {
-        let (name, below) =
-            resource.split_once('/').map_or((resource, None), |(name, below)| (name, Some(below)));
+    let review_permission = |(group, resource, verb): (&str, &str, &str)| {
+        let (name, subresource_name) = resource
+            .split_once('/')
+            .map_or((resource, None), |(name, subresource_name)| (name, Some(subresource_name)));
         let attributes = ResourceAttributes {
             namespace: Some(connection.namespace.clone()),
             group: Some(group.to_owned()),
             resource: Some(name.to_owned()),
-            subresource: below.map(str::to_owned),
+            subresource: subresource_name.map(str::to_owned),
             verb: Some(verb.to_owned()),
             ..ResourceAttributes::default()
         };
@@ -176,13 +177,14 @@ async fn missing_permissions(connection: &Connection, operator_ns: &str) -> Know
         let review = SubjectAccessReview { spec, ..SubjectAccessReview::default() };
         let (reviews, name) = (reviews.clone(), format!("{verb} {resource}"));
         async move {
-            let answer = reviews.create(&PostParams::default(), &review).await;
-            let answer = known(answer, "create subjectaccessreviews")?;
-            Ok::<_, String>((!answer.status.is_some_and(|status| status.allowed)).then_some(name))
+            let response = reviews.create(&PostParams::default(), &review).await;
+            let response = known(response, "create subjectaccessreviews")?;
+            Ok::<_, String>((!response.status.is_some_and(|status| status.allowed)).then_some(name))
         }
     };
-    let answers: Known<Vec<Option<String>>> = join_all(permissions.map(ask)).await.into_iter().collect();
-    Ok(answers?.into_iter().flatten().collect())
+    let responses: Known<Vec<Option<String>>> =
+        join_all(permissions.map(review_permission)).await.into_iter().collect();
+    Ok(responses?.into_iter().flatten().collect())
 }
 
 /// Reads the facts about a cluster. `inactive` says why no operator is active for it.
@@ -209,7 +211,7 @@ pub async fn read_cluster_facts(
         Some(true) => Some(has_deletion_policy(connection).await),
         _ => None,
     };
-    let mut found = ClusterFacts {
+    let mut facts = ClusterFacts {
         pods: connection.members(&name).await.map_err(|error| format!("{error:#}")),
         services: connection.services(&name).await.map_err(|error| format!("{error:#}")),
         endpoints: connection
@@ -221,7 +223,7 @@ pub async fn read_cluster_facts(
         certificate,
         is_protected,
         primaries: Vec::new(),
-        new_pod: CheckResult::NotTried("the spec is invalid".to_owned()),
+        new_pod: CheckResult::Skipped("the spec is invalid".to_owned()),
         member_needs: Vec::new(),
         backup_needs: Vec::new(),
         backup_secrets: BTreeMap::new(),
@@ -232,19 +234,19 @@ pub async fn read_cluster_facts(
         client_path: None,
     };
     let mut users = Vec::new();
-    let nodes = Nodes::of(connection, &found.cluster).await;
-    if let Ok(desired) = needs::spec_to_check(&found.cluster, found.services.as_deref().unwrap_or_default()) {
-        Box::pin(add_needs(cache, operator, &desired, &status, &mut found)).await;
+    let nodes = Nodes::of(connection, &facts.cluster).await;
+    if let Ok(desired) = needs::spec_to_check(&facts.cluster, facts.services.as_deref().unwrap_or_default()) {
+        Box::pin(add_needs(cache, operator, &desired, &status, &mut facts)).await;
         users = app_users(cache, &desired).await;
         // Closed shards reject clients by design.
         if status.formed && status.restore.is_none() {
             let objects =
-                (found.pods.as_deref().unwrap_or_default(), found.services.as_deref().unwrap_or_default());
-            found.client_path = test_client_path(&nodes, (&desired, &status), objects, &users).await;
+                (facts.pods.as_deref().unwrap_or_default(), facts.services.as_deref().unwrap_or_default());
+            facts.client_path = test_client_path(&nodes, (&desired, &status), objects, &users).await;
         }
     }
     let primaries = join_all(status.topology.iter().map(|shard| read_primary(&nodes, &users, shard))).await;
-    ClusterFacts { primaries: primaries.into_iter().flatten().collect(), ..found }
+    ClusterFacts { primaries: primaries.into_iter().flatten().collect(), ..facts }
 }
 
 async fn add_needs(
@@ -252,22 +254,22 @@ async fn add_needs(
     operator: &OperatorState,
     desired: &Desired,
     status: &ValkeyClusterStatus,
-    found: &mut ClusterFacts,
+    facts: &mut ClusterFacts,
 ) {
     let all = needs::read_needs(cache, operator, desired).await;
-    found.new_pod = needs::try_new_member(&cache.connection, &all).await;
-    found.member_needs = needs::try_member_references(cache, &all).await;
-    found.backup_needs = needs::try_backup(cache, desired, &all).await;
-    found.backup_secrets = needs::read_backup_secrets(cache, &all).await;
+    facts.new_pod = needs::try_new_member(&cache.connection, &all).await;
+    facts.member_needs = needs::try_member_references(cache, &all).await;
+    facts.backup_needs = needs::try_backup(cache, desired, &all).await;
+    facts.backup_secrets = needs::read_backup_secrets(cache, &all).await;
     if !status.formed || status.restore.as_ref().is_some_and(|restore| restore.reason == RestoreCause::Create)
     {
-        found.restore_needs = needs::try_restore(cache, &all).await;
+        facts.restore_needs = needs::try_restore(cache, &all).await;
     }
-    if let Ok(live) = &found.services {
-        found.missing_service = needs::try_missing_service(&cache.connection, &all, live).await;
+    if let Ok(live) = &facts.services {
+        facts.missing_service = needs::try_missing_service(&cache.connection, &all, live).await;
     }
-    found.foreign_selectors = find_foreign_selectors(cache, desired, &all).await;
-    found.policies = read_policy_facts(cache, desired, &all).await;
+    facts.foreign_selectors = find_foreign_selectors(cache, desired, &all).await;
+    facts.policies = read_policy_facts(cache, desired, &all).await;
 }
 
 /// Whether the deletion protection policy has a binding. Kubernetes 1.29 does not serve this API.

@@ -11,7 +11,7 @@ use super::{Finding, Level};
 /// Returns the findings about `spec.failoverPolicy`, the in-sync replicas and the spread of the primaries.
 pub(super) fn check_failover(name: &str, desired: &Desired, status: &ValkeyClusterStatus) -> Vec<Finding> {
     let mut all = Vec::new();
-    if let Some(worker) = worker_with_half_of_the_primaries(status).filter(|_| desired.replicas > 0) {
+    if let Some(worker) = quorum_critical_worker(status).filter(|_| desired.replicas > 0) {
         let premise = format!("at least half of the primaries are on {worker}: if it is lost");
         all.push(if desired.failover.is_unfenced {
             Finding::new(
@@ -47,7 +47,7 @@ pub(super) fn check_failover(name: &str, desired: &Desired, status: &ValkeyClust
 
 /// Returns a worker that hosts at least half of the primaries, provided that one of them has a replica
 /// on another worker.
-fn worker_with_half_of_the_primaries(status: &ValkeyClusterStatus) -> Option<&str> {
+fn quorum_critical_worker(status: &ValkeyClusterStatus) -> Option<&str> {
     let mut primaries: BTreeMap<&str, (usize, bool)> = BTreeMap::new();
     for shard in &status.topology {
         let Some(primary) = &shard.primary else { continue };

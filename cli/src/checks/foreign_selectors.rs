@@ -71,14 +71,14 @@ impl Pods<'_> {
         }
         let (cluster, text) =
             (&self.desired.key.name, format!("the {kind} {name} also selects the Valkey Pods"));
-        let harm = match kind {
+        let impact = match kind {
             "PodDisruptionBudget" if self.desired.budget => "a Pod with two budgets cannot be evicted",
             "Service" if is_accidental(selector) => "sends its clients to them",
             "NetworkPolicy" if is_accidental(selector) => "its rules apply in addition to allowedClients",
             _ => return Some(Finding::new(cluster, Level::Ok, text)),
         };
         let next = "narrow its selector or delete it; if it belongs to a Helm release, give the cluster another name";
-        Some(Finding::new(cluster, Level::Warning, format!("{text}, and {harm}")).with_next_step(next))
+        Some(Finding::new(cluster, Level::Warning, format!("{text}, and {impact}")).with_next_step(next))
     }
 
     /// Whether the selector matches the primary or a replica of any shard.

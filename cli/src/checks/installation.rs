@@ -48,7 +48,7 @@ pub fn check_installation(found: &Installation, now: Timestamp) -> Vec<Finding> 
         Ok(deployments) => check_deployments(found, deployments, &install),
         Err(why) => unchecked_finding("operator Deployment", why),
     };
-    let runs = running.level != Level::Failure;
+    let is_running = running.level != Level::Failure;
     all.push(running);
     if deployments
         .as_ref()
@@ -57,7 +57,7 @@ pub fn check_installation(found: &Installation, now: Timestamp) -> Vec<Finding> 
         return all;
     }
     let denied = found.missing_permissions.as_deref().unwrap_or_default();
-    all.extend((runs && denied.is_empty()).then(|| check_leader(found, now)));
+    all.extend((is_running && denied.is_empty()).then(|| check_leader(found, now)));
     all.push(match &found.missing_permissions {
         Ok(_) => check_permissions(denied, &install),
         Err(why) => unchecked_finding("operator permissions", why),
@@ -107,9 +107,9 @@ fn install_advice(found: &Installation) -> String {
         return "update the operator the way you installed it, with helm upgrade or kubectl apply".to_owned();
     };
     // Helm keeps the CRD when it uninstalls the operator.
-    let kept = found.definition.as_ref().ok().and_then(Option::as_ref);
-    let former = kept.map(|crd| RELEASE_ANNOTATIONS.map(|key| crd.annotations().get(key)));
-    match (operator::managing_deployments(deployments, namespace).first(), former) {
+    let installed_crd = found.definition.as_ref().ok().and_then(Option::as_ref);
+    let previous_release = installed_crd.map(|crd| RELEASE_ANNOTATIONS.map(|key| crd.annotations().get(key)));
+    match (operator::managing_deployments(deployments, namespace).first(), previous_release) {
         (Some(operator), _) if operator.labels().get(MANAGED_BY).is_some_and(|manager| manager == "Helm") => {
             let release = operator
                 .annotations()
@@ -167,15 +167,15 @@ fn check_crd(found: Option<&CustomResourceDefinition>, install: &str) -> Finding
 
 /// Returns the paths of the fields missing from the first schema, omitting their children.
 fn missing_fields(found: &JSONSchemaProps, expected: &JSONSchemaProps) -> Vec<String> {
-    let none = BTreeMap::new();
-    let existing = found.properties.as_ref().unwrap_or(&none);
-    let below = |(name, expected): (&String, &JSONSchemaProps)| match existing.get(name) {
+    let no_properties = BTreeMap::new();
+    let existing = found.properties.as_ref().unwrap_or(&no_properties);
+    let missing_paths = |(name, expected): (&String, &JSONSchemaProps)| match existing.get(name) {
         None => vec![name.clone()],
         Some(found) => {
             missing_fields(found, expected).into_iter().map(|rest| format!("{name}.{rest}")).collect()
         }
     };
-    expected.properties.iter().flatten().flat_map(below).collect()
+    expected.properties.iter().flatten().flat_map(missing_paths).collect()
 }
 
 /// Checks the operator Deployments that manage the namespace.
@@ -239,7 +239,7 @@ fn pod_obstacle(pod: &Pod, operator_ns: &str) -> Option<(String, String)> {
 
 fn container_obstacle(container: &ContainerStatus, pod: &str, operator_ns: &str) -> Option<(String, String)> {
     let mut states = container.state.iter().chain(&container.last_state);
-    let Some(ended) = states.find_map(|state| state.terminated.as_ref()) else {
+    let Some(termination) = states.find_map(|state| state.terminated.as_ref()) else {
         let waiting = container.state.as_ref()?.waiting.as_ref()?;
         let why = format!("{}: {}", waiting.reason.as_deref()?, waiting.message.as_deref()?);
         return Some((
@@ -247,15 +247,15 @@ fn container_obstacle(container: &ContainerStatus, pod: &str, operator_ns: &str)
             "fix the operator's image or pull secret, or create the object its Pod is waiting for".to_owned(),
         ));
     };
-    Some(if ended.reason.as_deref() == Some("OOMKilled") {
+    Some(if termination.reason.as_deref() == Some("OOMKilled") {
         ("it ran out of memory (OOMKilled)".to_owned(), "raise the operator's memory limit".to_owned())
-    } else if ended.exit_code == i32::from(TOKEN_REFUSED) {
+    } else if termination.exit_code == i32::from(TOKEN_REFUSED) {
         let next =
             format!("replace the Pods: kubectl delete pods -n {operator_ns} -l {}", operator::pod_selector());
         ("the API server rejects its token".to_owned(), next)
     } else {
         (
-            format!("it terminated with exit code {}", ended.exit_code),
+            format!("it terminated with exit code {}", termination.exit_code),
             format!("kubectl logs {pod} -n {operator_ns} --previous"),
         )
     })

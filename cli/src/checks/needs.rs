@@ -38,7 +38,7 @@ fn check_new_pod(name: &str, outcome: &CheckResult) -> Finding {
             "raise the quota or LimitRange, create what is missing, or make the spec comply with the policy \
              that rejects the Pod",
         ),
-        CheckResult::NotTried(why) => Finding::new(name, Level::Unchecked, format!("replacement Pod: {why}")),
+        CheckResult::Skipped(why) => Finding::new(name, Level::Unchecked, format!("replacement Pod: {why}")),
     }
 }
 
@@ -46,7 +46,7 @@ fn check_new_pod(name: &str, outcome: &CheckResult) -> Finding {
 pub(super) fn check_reference(name: &str, subject: &str, outcome: &CheckResult<Advice>) -> Option<Finding> {
     let (level, Advice { problem, next }) = match outcome {
         CheckResult::Allowed => return None,
-        CheckResult::NotTried(why) => return Some(Finding::new(name, Level::Unchecked, why.as_str())),
+        CheckResult::Skipped(why) => return Some(Finding::new(name, Level::Unchecked, why.as_str())),
         CheckResult::Refused(why) => (Level::Failure, why),
         CheckResult::Doubtful(why) => (Level::Warning, why),
     };

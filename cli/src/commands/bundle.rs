@@ -57,9 +57,9 @@ pub async fn run(connection: &Connection, name: &str, output: Option<PathBuf>) -
     archive.add("cluster.yaml", redacted_yaml(connection.object(name).await?))?;
     let events: Api<Event> = Api::namespaced(connection.client.clone(), &connection.namespace);
     let events = events.list(&ListParams::default()).await;
-    let about =
+    let is_relevant =
         |event: &Event| event.involved_object.name.as_deref().is_some_and(|other| other.contains(name));
-    let events = events.map(|list| list.items.into_iter().filter(about).collect::<Vec<_>>());
+    let events = events.map(|list| list.items.into_iter().filter(is_relevant).collect::<Vec<_>>());
     archive.add(
         "events.yaml",
         events.map_err(|error| anyhow!(describe_error(&error, "list events"))).and_then(redacted_yaml),

@@ -79,9 +79,9 @@ pub async fn check_namespace(connection: &Connection, name: Option<&str>) -> Res
         },
     };
     let cache = NamespaceCache::new(connection);
-    for one in clusters {
+    for object in clusters {
         let inactive = installed.operator.inactivity(now);
-        let found = Box::pin(facts::read_cluster_facts(&cache, &installed.operator, one, inactive)).await;
+        let found = Box::pin(facts::read_cluster_facts(&cache, &installed.operator, object, inactive)).await;
         findings.extend(cluster::check_cluster(&found, &installed.workers, now));
     }
     Ok(findings)

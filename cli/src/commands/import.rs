@@ -39,7 +39,7 @@ pub async fn cut_over(connection: &Connection, args: &RequestArguments, force: b
     refuse_if_paused(&cluster)?;
     let lag = cluster.status.as_ref().and_then(|status| status.restore.as_ref()?.lag_bytes);
     if !force {
-        let Some(import) = import_of(&cluster) else { return Err(cannot_check(lag.is_some())) };
+        let Some(import) = current_import(&cluster) else { return Err(cannot_check(lag.is_some())) };
         if let Some(problem) = &import.source_problem {
             return Err(refusal(problem, &import.readiness));
         }
@@ -73,12 +73,12 @@ fn follow_patch(follow: bool, force: bool) -> Value {
     json!({ "spec": { "restore": { "server": { "follow": follow, "forceCutOver": force.then_some(true) } } } })
 }
 
-fn import_of(cluster: &ValkeyCluster) -> Option<&ImportStatus> {
+fn current_import(cluster: &ValkeyCluster) -> Option<&ImportStatus> {
     cluster.status.as_ref()?.restore.as_ref()?.import.as_ref()
 }
 
 fn refused_import(cluster: &ValkeyCluster) -> Option<&ImportStatus> {
-    import_of(cluster).filter(|import| import.cut_over_refused.is_some())
+    current_import(cluster).filter(|import| import.cut_over_refused.is_some())
 }
 
 /// Waits for the cutover's outcome, or returns `None` on timeout. If the cutover is blocked, turns
@@ -89,10 +89,10 @@ async fn wait_for_cutover(
     force: bool,
 ) -> Result<Option<CutoverOutcome>> {
     let (name, limit) = (&args.name, Some(args.wait.timeout));
-    let mut end = None;
+    let mut outcome = None;
     let has_ended = |cluster: &ValkeyCluster| {
         let status = cluster.status.as_ref()?;
-        end = Some(match refused_import(cluster).filter(|_| !force && is_current(cluster)) {
+        outcome = Some(match refused_import(cluster).filter(|_| !force && is_current(cluster)) {
             Some(import) => CutoverOutcome::Refused(import.clone()),
             None if status.restore.is_none() && has_condition(cluster, "Ready") => {
                 CutoverOutcome::Opened(Box::new(status.last_restore.clone()?))
@@ -104,8 +104,8 @@ async fn wait_for_cutover(
     if !follow_until(connection, name, "the cluster to become Ready", limit, has_ended).await? {
         return Ok(None);
     }
-    if !matches!(end, Some(CutoverOutcome::Refused(_))) {
-        return Ok(end);
+    if !matches!(outcome, Some(CutoverOutcome::Refused(_))) {
+        return Ok(outcome);
     }
     patch_cluster(connection, name, follow_patch(true, false)).await?;
     let is_cancelled =
@@ -114,7 +114,7 @@ async fn wait_for_cutover(
     // The cutover checks may have passed just before the patch.
     match connection.cluster(name).await?.status.filter(|status| status.restore.is_none()) {
         Some(status) => Ok(status.last_restore.map(|last| CutoverOutcome::Opened(Box::new(last)))),
-        None => Ok(end),
+        None => Ok(outcome),
     }
 }
 

@@ -47,19 +47,20 @@ struct LogOpenError {
 /// If the cluster or its Pods cannot be read.
 pub async fn run(connection: &Connection, name: &str, selection: Selection) -> Result<bool> {
     connection.cluster(name).await?;
-    let (mut known, mut noted, mut readers) = (BTreeSet::new(), BTreeSet::new(), JoinSet::new());
+    let (mut seen_pods, mut reported_errors, mut readers) =
+        (BTreeSet::new(), BTreeSet::new(), JoinSet::new());
     if selection.operator {
         match operator::list_pods(connection).await {
             Ok((pods, found)) => {
-                let about = (name.to_owned(), connection.namespace.clone());
-                print_operator_tail(&pods, &found, &about, selection.tail).await;
+                let cluster_filter = (name.to_owned(), connection.namespace.clone());
+                print_operator_tail(&pods, &found, &cluster_filter, selection.tail).await;
                 for pod in found.into_iter().filter(|_| selection.follow) {
                     readers.spawn(print_pod_log(
                         pods.clone(),
                         pod,
                         None,
                         Selection { tail: 0, ..selection },
-                        Some(about.clone()),
+                        Some(cluster_filter.clone()),
                     ));
                 }
             }
@@ -70,7 +71,7 @@ pub async fn run(connection: &Connection, name: &str, selection: Selection) -> R
         for pod in connection.members(name).await? {
             let is_selected = labels::shard_and_index(&pod.name_any())
                 .is_none_or(|(shard, _)| selection.shard.is_none_or(|only| only == shard.0));
-            if is_selected && known.insert(pod.uid()) {
+            if is_selected && seen_pods.insert(pod.uid()) {
                 readers.spawn(print_pod_log(connection.pods(), pod.name_any(), pod.uid(), selection, None));
             }
         }
@@ -83,8 +84,8 @@ pub async fn run(connection: &Connection, name: &str, selection: Selection) -> R
         // retries it.
         while let Some(ended) = readers.try_join_next() {
             let Ok(Some(LogOpenError { uid, why })) = ended else { continue };
-            known.remove(&uid);
-            if noted.insert(why.clone()) {
+            seen_pods.remove(&uid);
+            if reported_errors.insert(why.clone()) {
                 print_note(why);
             }
         }
@@ -113,14 +114,14 @@ async fn print_operator_tail(
     lines.iter().skip(skipped).for_each(|(line, pod)| print_line(&format!("{pod}  {line}")));
 }
 
-/// Prints a Pod's log. For an operator Pod, `about` is the cluster name and namespace to filter by.
+/// Prints a Pod's log. For an operator Pod, `cluster_filter` is the cluster name and namespace to filter by.
 /// Returns the failure if the log cannot be opened.
 async fn print_pod_log(
     pods: Api<Pod>,
     pod: String,
     uid: Option<String>,
     selection: Selection,
-    about: Option<(String, String)>,
+    cluster_filter: Option<(String, String)>,
 ) -> Option<LogOpenError> {
     let params =
         LogParams { follow: selection.follow, tail_lines: Some(selection.tail), ..LogParams::default() };
@@ -136,11 +137,11 @@ async fn print_pod_log(
     loop {
         match lines.try_next().await {
             Ok(Some(line)) => {
-                let shown = match &about {
+                let filtered = match &cluster_filter {
                     Some((cluster, namespace)) => line_about_cluster(&line, cluster, namespace),
                     None => Some(line),
                 };
-                if let Some(line) = shown {
+                if let Some(line) = filtered {
                     print_line(&format!("{pod}  {line}"));
                 }
             }

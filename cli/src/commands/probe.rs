@@ -94,7 +94,7 @@ pub fn result_line(report: &WriteReport) -> String {
     let all = &report.judged;
     let longest = report.plain().flat_map(|lane| lane.gaps.iter().map(move |gap| (gap, lane.slot)));
     let longest = longest.max_by(|(a, _), (b, _)| a.length_ms.total_cmp(&b.length_ms));
-    let place = longest.map(|(gap, slot)| format!(" (slot {slot}, after {:.1} s)", gap.start_ms / 1000.0));
+    let location = longest.map(|(gap, slot)| format!(" (slot {slot}, after {:.1} s)", gap.start_ms / 1000.0));
     let unread = if all.unread > 0 { format!("  {} not read back", all.unread) } else { String::new() };
     format!(
         "{} writes acknowledged in {:.1} s  {} lost{unread}  longest gap {:.0} ms{}",
@@ -102,7 +102,7 @@ pub fn result_line(report: &WriteReport) -> String {
         report.duration_ms / 1000.0,
         all.lost,
         all.longest_gap_ms,
-        place.unwrap_or_default()
+        location.unwrap_or_default()
     )
 }
 

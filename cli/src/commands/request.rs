@@ -167,7 +167,7 @@ fn requested_hand_over(cluster: &ValkeyCluster) -> Option<&HandOver> {
 
 /// Whether the annotation or the status still holds an earlier request for this target. The operator
 /// ignores an identical request until the earlier one is cleared.
-pub fn is_repeated(cluster: &ValkeyCluster, target: &str) -> bool {
+pub fn is_repeated_request(cluster: &ValkeyCluster, target: &str) -> bool {
     let annotated = cluster.annotations().get(HAND_OVER).is_some_and(|value| value == target);
     annotated || requested_hand_over(cluster).is_some_and(|found| found.request == target)
 }
@@ -190,10 +190,10 @@ pub async fn request_failover(
              too",
         );
     }
-    if is_repeated(&cluster, target) {
+    if is_repeated_request(&cluster, target) {
         patch_cluster(connection, name, annotation_patch(HAND_OVER, None)).await?;
-        let forgotten = |cluster: &ValkeyCluster| requested_hand_over(cluster).is_none().then_some(true);
-        if !follow_until(connection, name, "the previous request to clear", Some(wait.timeout), forgotten)
+        let is_cleared = |cluster: &ValkeyCluster| requested_hand_over(cluster).is_none().then_some(true);
+        if !follow_until(connection, name, "the previous request to clear", Some(wait.timeout), is_cleared)
             .await?
         {
             return Ok(false);

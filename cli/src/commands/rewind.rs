@@ -49,19 +49,21 @@ pub async fn run(connection: &Connection, arguments: &RewindArguments) -> Result
     if wait.no_wait {
         return Ok(true);
     }
-    let mut ended = None;
+    let mut final_status = None;
     let reached = |cluster: &ValkeyCluster| {
-        ended = outcome(cluster, &request).cloned();
-        ended.as_ref().map(|_| true)
+        final_status = outcome(cluster, &request).cloned();
+        final_status.as_ref().map(|_| true)
     };
     follow_until(connection, name, "the rewind, which continues", Some(wait.timeout), reached).await?;
-    let Some(ended) = ended else { return Ok(false) };
-    if ended.number != request.number || ended.to != request.to.rfc_3339() {
-        return Err(Failure::Refused(format!("someone else requested a rewind to {}", ended.to)).into());
+    let Some(final_status) = final_status else { return Ok(false) };
+    if final_status.number != request.number || final_status.to != request.to.rfc_3339() {
+        return Err(
+            Failure::Refused(format!("someone else requested a rewind to {}", final_status.to)).into()
+        );
     }
     patch_cluster(connection, name, annotation_patch(REWIND, None)).await?;
-    if ended.phase == RewindState::Refused {
-        return Err(Failure::Refused(format!("no data was changed: {}", ended.message)).into());
+    if final_status.phase == RewindState::Refused {
+        return Err(Failure::Refused(format!("no data was changed: {}", final_status.message)).into());
     }
     Ok(true)
 }

@@ -80,12 +80,12 @@ async fn start_valkey_cli(
     words: &[String],
     tty: bool,
 ) -> Result<(AttachedProcess, bool)> {
-    let (agreed, protocol) = watch::channel(None);
+    let (protocol_sender, protocol) = watch::channel(None);
     let client = with_middleware(connection.client.clone(), move |client, request| {
-        let agreed = agreed.clone();
+        let protocol_sender = protocol_sender.clone();
         async move {
             let reply = client.send(request).await?;
-            agreed.send_replace(reply.headers().get(SEC_WEBSOCKET_PROTOCOL).cloned());
+            protocol_sender.send_replace(reply.headers().get(SEC_WEBSOCKET_PROTOCOL).cloned());
             Ok(reply)
         }
     });
@@ -204,20 +204,20 @@ async fn report_terminal_size(mut sizes: futures::channel::mpsc::Sender<kube::ap
 /// Disables terminal echo and line editing, which `valkey-cli` handles itself. Restores the terminal on
 /// drop.
 struct RawTerminal {
-    before: String,
+    saved_settings: String,
 }
 
 impl RawTerminal {
     fn new() -> Result<Self> {
-        let before = run_stty(&["-g"])?;
+        let saved_settings = run_stty(&["-g"])?;
         run_stty(&["raw", "-echo"])?;
-        Ok(Self { before: before.trim().to_owned() })
+        Ok(Self { saved_settings: saved_settings.trim().to_owned() })
     }
 }
 
 impl Drop for RawTerminal {
     fn drop(&mut self) {
-        if run_stty(&[&self.before]).is_err() {
+        if run_stty(&[&self.saved_settings]).is_err() {
             eprintln!("the terminal could not be restored: run stty sane");
         }
     }

@@ -51,9 +51,9 @@ async fn inactive_namespaces(
 ) -> BTreeMap<String, String> {
     let namespaces: BTreeSet<String> = clusters.iter().filter_map(kube::ResourceExt::namespace).collect();
     let lookups = namespaces.into_iter().map(|namespace| async move {
-        let presence =
+        let operator_state =
             OperatorState::read(&Connection { namespace: namespace.clone(), ..connection.clone() }).await;
-        Some((namespace, presence.inactivity(Timestamp::now())?))
+        Some((namespace, operator_state.inactivity(Timestamp::now())?))
     });
     join_all(lookups).await.into_iter().flatten().collect()
 }
@@ -65,17 +65,18 @@ async fn show_all_clusters(connection: &Connection, arguments: &StatusArguments)
     loop {
         let clusters = connection.clusters(all_namespaces).await?;
         let inactive = inactive_namespaces(connection, &clusters).await;
-        let why = |cluster: &ValkeyCluster| inactive.get(&cluster.namespace()?).map(String::as_str);
+        let inactive_reason =
+            |cluster: &ValkeyCluster| inactive.get(&cluster.namespace()?).map(String::as_str);
         if arguments.output != Output::Text {
             let all: Vec<Value> =
-                clusters.iter().map(|cluster| status_document(cluster, why(cluster))).collect();
+                clusters.iter().map(|cluster| status_document(cluster, inactive_reason(cluster))).collect();
             return print_document(&Value::from(all), arguments.output);
         }
         let style = screen.style();
         let lines = match clusters.as_slice() {
             [] if all_namespaces => vec!["no ValkeyCluster in any namespace".to_owned()],
             [] => vec![format!("no ValkeyCluster in namespace {} (-A shows all)", connection.namespace)],
-            [only] => render_status(only, why(only), &style),
+            [only] => render_status(only, inactive_reason(only), &style),
             several => render_overview(several, all_namespaces, &inactive, &style),
         };
         if !arguments.watch {

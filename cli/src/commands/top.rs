@@ -13,7 +13,7 @@ use valkey_cluster_core::resources::labels;
 
 use crate::connection::Connection;
 use crate::in_pod::Nodes;
-use crate::load::{read_load, why_not_measured};
+use crate::load::{read_load, unmeasured_reason};
 use crate::render::Tone;
 use crate::render::load::{render_load, render_moving_slots};
 use crate::render::slot_sample::render_sample;
@@ -69,7 +69,7 @@ pub async fn show_slots(connection: &Connection, name: &str) -> Result<bool> {
     if let Some(lines) = render_moving_slots(&cluster, &style) {
         print_line(&lines.join("\n"));
     }
-    if why_not_measured(&cluster).is_some() {
+    if unmeasured_reason(&cluster).is_some() {
         bail!("the load on {name} is unknown: {why}");
     }
     match sample_slots(connection, &cluster).await {

@@ -12,13 +12,13 @@ pub(super) fn for_creation(new: &Desired) -> Option<String> {
 /// Returns notes on changes to the addresses or the number of Services.
 pub(super) fn for_change(old: &ValkeyCluster, before: &Desired, after: &Desired) -> Vec<String> {
     let recorded = old.status.as_ref().and_then(|status| status.addresses).map(Addresses::from);
-    let was = before.access.addresses.or(recorded).unwrap_or(Addresses::Pod);
-    let is = after.access.addresses.unwrap_or(was);
+    let old_mode = before.access.addresses.or(recorded).unwrap_or(Addresses::Pod);
+    let new_mode = after.access.addresses.unwrap_or(old_mode);
     let grows = count_services(after) > count_services(before);
     let loses_primary = before.access.has_primary_service && !after.access.has_primary_service;
     let all = [
-        (is == Addresses::Service && (was != is || grows)).then(|| needed_services(after)),
-        (was != is).then(|| {
+        (new_mode == Addresses::Service && (old_mode != new_mode || grows)).then(|| needed_services(after)),
+        (old_mode != new_mode).then(|| {
             "all addresses change once: afterwards, restart applications that never refresh the topology"
                 .to_owned()
         }),

@@ -41,9 +41,9 @@ impl std::str::FromStr for Assignments {
         };
         let mut parts: Vec<String> = Vec::new();
         for piece in text.split(',') {
-            let begins = piece.split_once('=').is_some_and(|(path, _)| is_path(path));
+            let starts_assignment = piece.split_once('=').is_some_and(|(path, _)| is_path(path));
             match parts.last_mut() {
-                Some(last) if !begins || !is_complete(last) => last.extend([",", piece]),
+                Some(last) if !starts_assignment || !is_complete(last) => last.extend([",", piece]),
                 _ => parts.push(piece.to_owned()),
             }
         }
@@ -66,8 +66,9 @@ pub fn kubectl_apply_patch(manifest: &Value, applied_before: Option<&Value>) -> 
     };
     let removed =
         before.keys().filter(|key| !fields.contains_key(*key)).map(|key| (key.clone(), Value::Null));
-    let kept = fields.iter().map(|(key, value)| (key.clone(), kubectl_apply_patch(value, before.get(key))));
-    kept.chain(removed).collect()
+    let retained =
+        fields.iter().map(|(key, value)| (key.clone(), kubectl_apply_patch(value, before.get(key))));
+    retained.chain(removed).collect()
 }
 
 /// Replaces the patch's values with their counterparts in `typed`, so that numbers and strings have the
@@ -111,23 +112,23 @@ pub fn set_value_at(target: &mut Value, path: &[String], value: Option<Value>) {
 /// empty one.
 pub fn differing_paths(old: &Value, new: &Value) -> Vec<Vec<String>> {
     let empty = Map::new();
-    let (was, is) = match (old, new) {
-        (Value::Object(was), Value::Object(is)) => (was, is),
-        (Value::Null, Value::Object(is)) => (&empty, is),
-        (Value::Object(was), Value::Null) => (was, &empty),
+    let (previous, current) = match (old, new) {
+        (Value::Object(previous), Value::Object(current)) => (previous, current),
+        (Value::Null, Value::Object(current)) => (&empty, current),
+        (Value::Object(previous), Value::Null) => (previous, &empty),
         _ => return if old == new { Vec::new() } else { vec![Vec::new()] },
     };
-    let mut keys: Vec<&String> = was.keys().chain(is.keys()).collect();
+    let mut keys: Vec<&String> = previous.keys().chain(current.keys()).collect();
     keys.sort();
     keys.dedup();
     let none = Value::Null;
-    let below = |key: &&String| {
-        let (was, is) = (was.get(*key).unwrap_or(&none), is.get(*key).unwrap_or(&none));
+    let nested_paths = |key: &&String| {
+        let (previous, current) = (previous.get(*key).unwrap_or(&none), current.get(*key).unwrap_or(&none));
         let key = (*key).clone();
-        differing_paths(was, is)
+        differing_paths(previous, current)
             .into_iter()
             .map(move |rest| [vec![key.clone()], rest].concat())
             .collect::<Vec<_>>()
     };
-    keys.iter().flat_map(below).collect()
+    keys.iter().flat_map(nested_paths).collect()
 }

@@ -4,9 +4,10 @@ use valkey_cluster_core::model::Desired;
 
 /// Returns the notes about `spec.failoverPolicy`. `before` is `None` for a new cluster.
 pub(super) fn notes(before: Option<&Desired>, after: &Desired) -> Vec<String> {
-    let (was, is) = (before.map(|desired| desired.failover).unwrap_or_default(), after.failover);
+    let (old_policy, new_policy) =
+        (before.map(|desired| desired.failover).unwrap_or_default(), after.failover);
     let mut notes = Vec::new();
-    if is.is_safe && !was.is_safe {
+    if new_policy.is_safe && !old_policy.is_safe {
         notes.push("if a worker is lost, failover waits until its primaries are fenced".to_owned());
         notes.push(
             "if one worker or zone has most primaries, they reject writes after a replica's failure until \
@@ -14,14 +15,16 @@ pub(super) fn notes(before: Option<&Desired>, after: &Desired) -> Vec<String> {
                 .to_owned(),
         );
     }
-    if is.is_unfenced && !was.is_unfenced {
+    if new_policy.is_unfenced && !old_policy.is_unfenced {
         notes.push("if a lost worker has at least half of the primaries, their shards stay down until you declare it dead".to_owned());
-    } else if was.is_safe && !is.is_safe {
+    } else if old_policy.is_safe && !new_policy.is_safe {
         notes.push(
             "in a network partition, two nodes can accept writes for one slot for up to 3 s".to_owned(),
         );
     }
-    if let Some(ms) = is.give_up_after_ms.filter(|_| is.give_up_after_ms != was.give_up_after_ms) {
+    if let Some(ms) =
+        new_policy.give_up_after_ms.filter(|_| new_policy.give_up_after_ms != old_policy.give_up_after_ms)
+    {
         notes.push(format!(
             "a shard loses its keys when none of its copies can be reached for {} s",
             ms / 1000

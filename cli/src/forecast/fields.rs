@@ -12,16 +12,16 @@ use crate::connection::nearest_names;
 pub fn unknown_fields(spec: &Value) -> Vec<String> {
     let version = crd().spec.versions.into_iter().next();
     let schema = version.and_then(|version| version.schema?.open_api_v3_schema?.properties?.remove("spec"));
-    schema.map(|schema| unknown_fields_below("spec", spec, &schema)).unwrap_or_default()
+    schema.map(|schema| unknown_fields_at("spec", spec, &schema)).unwrap_or_default()
 }
 
-fn unknown_fields_below(path: &str, value: &Value, schema: &JSONSchemaProps) -> Vec<String> {
+fn unknown_fields_at(path: &str, value: &Value, schema: &JSONSchemaProps) -> Vec<String> {
     match (value, &schema.properties, &schema.items) {
         (Value::Object(fields), Some(known), _)
             if schema.x_kubernetes_preserve_unknown_fields != Some(true) =>
         {
             let field = |(name, value): (&String, &Value)| match known.get(name) {
-                Some(schema) => unknown_fields_below(&format!("{path}.{name}"), value, schema),
+                Some(schema) => unknown_fields_at(&format!("{path}.{name}"), value, schema),
                 None => vec![unknown_field_message(path, name, &known.keys().cloned().collect::<Vec<_>>())],
             };
             fields.iter().flat_map(field).collect()
@@ -29,7 +29,7 @@ fn unknown_fields_below(path: &str, value: &Value, schema: &JSONSchemaProps) -> 
         (Value::Array(items), _, Some(JSONSchemaPropsOrArray::Schema(schema))) => items
             .iter()
             .enumerate()
-            .flat_map(|(at, item)| unknown_fields_below(&format!("{path}[{at}]"), item, schema))
+            .flat_map(|(at, item)| unknown_fields_at(&format!("{path}[{at}]"), item, schema))
             .collect(),
         _ => Vec::new(),
     }

@@ -8,45 +8,47 @@ use valkey_cluster_core::resources::valkey_conf::memory_limit;
 /// 30 days in seconds.
 const MONTH_S: u32 = 2_592_000;
 
-fn journal_of(desired: &Desired) -> Option<(&BackupSettings, u32)> {
+fn journal_settings(desired: &Desired) -> Option<(&BackupSettings, u32)> {
     let backup = desired.backup.as_ref()?;
     Some((backup, backup.journal_interval_ms? / 1000))
 }
 
 /// Returns the notes about `spec.backup.continuous`. `before` is `None` for a new cluster.
 pub(super) fn notes(before: Option<&Desired>, after: &Desired) -> Vec<String> {
-    let was = before.and_then(journal_of);
-    let Some((backup, interval_s)) = journal_of(after) else {
+    let old_journal = before.and_then(journal_settings);
+    let Some((backup, interval_s)) = journal_settings(after) else {
         let off = "writes are no longer stored between backups, and WAITAOF times out";
-        return was.map(|_| off.to_owned()).into_iter().collect();
+        return old_journal.map(|_| off.to_owned()).into_iter().collect();
     };
     let mut notes = Vec::new();
-    if was.is_none_or(|(_, former)| former != interval_s) {
+    if old_journal.is_none_or(|(_, previous)| previous != interval_s) {
         notes.push(format!(
             "a Pod backs up writes every {interval_s} s: about {} storage requests per month of continuous \
              writes, and more with WAITAOF",
             MONTH_S / interval_s.max(1)
         ));
     }
-    if was.is_none_or(|(former, _)| former.storage != backup.storage) {
+    if old_journal.is_none_or(|(previous, _)| previous.storage != backup.storage) {
         notes.push(
             "writes can be restored, and WAITAOF confirms them, once the next backup is complete".to_owned(),
         );
     }
-    if let Some((former, _)) = was.filter(|(former, _)| former.storage != backup.storage && backup.refills) {
+    if let Some((previous, _)) =
+        old_journal.filter(|(previous, _)| previous.storage != backup.storage && backup.refills)
+    {
         notes.push(format!(
             "until then, a lost shard is refilled from {}, so keep it and its Secrets",
-            former.storage
+            previous.storage
         ));
     }
     let limit = |desired: &Desired| memory_limit(desired).unwrap_or(u64::MAX);
-    if was.is_some() && before.is_some_and(|before| limit(after) < limit(before)) {
+    if old_journal.is_some() && before.is_some_and(|before| limit(after) < limit(before)) {
         notes.push(
             "after a shard gets less memory, WAITAOF times out there until the next backup is complete"
                 .to_owned(),
         );
     }
-    if !backup.refills && was.is_none_or(|(former, _)| former.refills) {
+    if !backup.refills && old_journal.is_none_or(|(previous, _)| previous.refills) {
         notes.push(
             "a lost shard starts empty even though its writes are backed up, because onShardLoss is \
              StartEmpty"
@@ -58,7 +60,7 @@ pub(super) fn notes(before: Option<&Desired>, after: &Desired) -> Vec<String> {
 
 /// Returns why the journal would not work.
 pub(super) fn obstacle(after: &Desired) -> Option<String> {
-    let version = journal_of(after).and(known_faults::version_of_image(&after.template.image))?;
+    let version = journal_settings(after).and(known_faults::version_of_image(&after.template.image))?;
     (version < REPLAY_SINCE)
         .then(|| "backup.continuous needs Valkey 8.1 or newer; choose a newer image".to_owned())
 }

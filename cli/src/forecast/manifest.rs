@@ -38,8 +38,8 @@ fn normalize_integers(value: &mut Value) {
         Value::Array(items) => items.iter_mut().for_each(normalize_integers),
         Value::Object(fields) => fields.values_mut().for_each(normalize_integers),
         Value::Number(number) => {
-            if let Some(Ok(whole)) = number.to_string().strip_suffix(".0").map(str::parse::<i64>) {
-                *number = whole.into();
+            if let Some(Ok(integer)) = number.to_string().strip_suffix(".0").map(str::parse::<i64>) {
+                *number = integer.into();
             }
         }
         Value::Null | Value::Bool(_) | Value::String(_) => {}
@@ -83,12 +83,13 @@ pub fn kubectl_errors(manifest: &Value) -> Vec<String> {
     all
 }
 
-fn unknown_metadata(given: &Value) -> Vec<String> {
-    let Ok(known) = serde_json::from_value::<ObjectMeta>(given.clone()).and_then(serde_json::to_value) else {
+fn unknown_metadata(provided: &Value) -> Vec<String> {
+    let Ok(known) = serde_json::from_value::<ObjectMeta>(provided.clone()).and_then(serde_json::to_value)
+    else {
         return Vec::new();
     };
     let mut all = Vec::new();
-    for (field, value) in given.as_object().into_iter().flatten() {
+    for (field, value) in provided.as_object().into_iter().flatten() {
         if !value.is_null() && known.get(field).is_none() {
             all.push(format!("unknown field metadata.{field}; check its spelling and indentation"));
         }
@@ -105,18 +106,18 @@ fn unknown_metadata(given: &Value) -> Vec<String> {
 pub fn select_cluster(documents: &[Value], name: Option<&str>, namespace: Option<&str>) -> Result<Value> {
     let objects: Vec<&Value> = documents.iter().flat_map(contained_objects).collect();
     let is_match = |object: &&&Value| {
-        let own = text_at(object, "/metadata/name");
+        let declared = text_at(object, "/metadata/name");
         text_at(object, "/kind") == Some("ValkeyCluster")
-            && own.is_some()
-            && name.is_none_or(|name| own == Some(name))
+            && declared.is_some()
+            && name.is_none_or(|name| declared == Some(name))
     };
     let only = match objects.iter().filter(is_match).collect::<Vec<_>>().as_slice() {
         [only] => **only,
         [] => bail!("there is no such ValkeyCluster; the file has {}", describe_objects(&objects)),
         _ => bail!("there are several ValkeyClusters: specify one by name"),
     };
-    if let (Some(own), Some(given)) = (text_at(only, "/metadata/namespace"), namespace) {
-        ensure!(own == given, "the ValkeyCluster is for namespace {own}, not {given}");
+    if let (Some(declared), Some(provided)) = (text_at(only, "/metadata/namespace"), namespace) {
+        ensure!(declared == provided, "the ValkeyCluster is for namespace {declared}, not {provided}");
     }
     ensure!(
         documents.iter().all(|document| document.is_null() || text_at(document, "/kind").is_some()),

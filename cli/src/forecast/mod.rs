@@ -124,8 +124,10 @@ pub fn forecast_change(
     let (live, replacing) = changed_fields(old, new, |desired| {
         // Always count an image change, even if it only replaces Pods in combination with a higher
         // canary limit.
-        let alone = pod_changes(old, &before, desired, measured, running);
-        outdated && (alone.replaced + alone.resized > 0 || desired.template.image != before.template.image)
+        let single_change = pod_changes(old, &before, desired, measured, running);
+        outdated
+            && (single_change.replaced + single_change.resized > 0
+                || desired.template.image != before.template.image)
     });
     let common = |a: usize, b: usize| a.min(b);
     let kept = common(before.shards.into(), after.shards.into()) * common(before.copies(), after.copies());
@@ -218,16 +220,16 @@ fn changed_fields(
     replaces_pods: impl Fn(&Desired) -> bool,
 ) -> (Vec<String>, Vec<String>) {
     let json = |cluster: &ValkeyCluster| serde_json::to_value(&cluster.spec).unwrap_or_default();
-    let (was, is) = (json(old), json(new));
+    let (old_spec, new_spec) = (json(old), json(new));
     let replaces = |path: &[String]| {
-        let mut only = was.clone();
-        change::set_value_at(&mut only, path, change::value_at(&is, path).cloned());
-        let spec = serde_json::from_value::<ValkeyClusterSpec>(only);
-        let alone = spec.map(|spec| ValkeyCluster { spec, ..old.clone() });
-        alone.ok().and_then(|cluster| desired(&cluster).ok()).is_some_and(|d| replaces_pods(&d))
+        let mut partial_spec = old_spec.clone();
+        change::set_value_at(&mut partial_spec, path, change::value_at(&new_spec, path).cloned());
+        let spec = serde_json::from_value::<ValkeyClusterSpec>(partial_spec);
+        let single_change = spec.map(|spec| ValkeyCluster { spec, ..old.clone() });
+        single_change.ok().and_then(|cluster| desired(&cluster).ok()).is_some_and(|d| replaces_pods(&d))
     };
     let (replacing, live): (Vec<_>, Vec<_>) =
-        change::differing_paths(&was, &is).into_iter().partition(|path| replaces(path));
+        change::differing_paths(&old_spec, &new_spec).into_iter().partition(|path| replaces(path));
     let names = |paths: Vec<Vec<String>>| paths.iter().map(|path| path.join(".")).collect();
     (names(live), names(replacing))
 }

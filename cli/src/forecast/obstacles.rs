@@ -50,9 +50,9 @@ fn maxmemory_obstacle(desired: &Desired) -> Option<String> {
     let (value, limit) =
         (setting_values::without_quotes(desired.config.get(MAXMEMORY)?), valkey_conf::memory_limit(desired));
     let Some(bytes) = setting_values::parse_bytes(value) else {
-        let better = corrected_spelling(value, "0", "memory", limit)
+        let suggestion = corrected_spelling(value, "0", "memory", limit)
             .unwrap_or_else(|| "a size such as 512mb".to_owned());
-        return Some(format!("config.maxmemory {value} is not a valid Valkey size; use {better}"));
+        return Some(format!("config.maxmemory {value} is not a valid Valkey size; use {suggestion}"));
     };
     let limit = limit.filter(|limit| bytes > *limit)?;
     Some(format!(
@@ -83,16 +83,17 @@ pub fn worker_obstacle(desired: &Desired, nodes: &[Node]) -> Option<String> {
             workers.first()?.excluded_by.as_ref()?
         ));
     }
-    let fitting: Vec<&Worker> = allowed.into_iter().filter(|worker| worker.capacity != Some(0)).collect();
-    if fitting.is_empty() {
+    let large_enough: Vec<&Worker> =
+        allowed.into_iter().filter(|worker| worker.capacity != Some(0)).collect();
+    if large_enough.is_empty() {
         return Some(
             "no worker is large enough for spec.resources; lower them, or add a larger worker".to_owned(),
         );
     }
-    let zones: BTreeSet<_> = fitting.iter().filter_map(|worker| worker.zone.as_ref()).collect();
+    let zones: BTreeSet<_> = large_enough.iter().filter_map(|worker| worker.zone.as_ref()).collect();
     let scheduling = &desired.template.scheduling;
     let spreads = [
-        ("node", scheduling.node, fitting.len(), "workers"),
+        ("node", scheduling.node, large_enough.len(), "workers"),
         ("zone", scheduling.zone, zones.len(), "zones"),
     ];
     spreads.into_iter().find_map(|(field, spread, available, unit)| {

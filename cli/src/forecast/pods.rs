@@ -28,9 +28,9 @@ pub(super) fn pod_changes(
     let stable = old.status.as_ref().and_then(|status| status.image.as_deref());
     // The spec does not show which shards were updated before `canaryShards` was lowered.
     let observed = measured.images.iter().map(|(shard, image)| (*shard, image.as_str())).collect();
-    let was_held = held_images(before, &observed, stable);
-    let stable = if was_held.is_empty() { Some(before.template.image.as_str()) } else { stable };
-    let image_of = |shard| was_held.get(&shard).copied().unwrap_or(&before.template.image);
+    let previously_held = held_images(before, &observed, stable);
+    let stable = if previously_held.is_empty() { Some(before.template.image.as_str()) } else { stable };
+    let image_of = |shard| previously_held.get(&shard).copied().unwrap_or(&before.template.image);
     let images: ShardImages<'_> = before.shards().map(|shard| (shard, image_of(shard))).collect();
     let mut held = held_images(after, &images, stable);
     held.retain(|shard, _| after.wants(*shard));
@@ -38,14 +38,14 @@ pub(super) fn pod_changes(
     let (mut changes, copies) = (PodChanges::default(), before.copies().min(after.copies()));
     let mut replaces_held = false;
     for (shard, image) in images.iter().filter(|(shard, _)| after.wants(**shard)) {
-        let mut was = with_image(before, image, running);
-        let is = with_image(after, held.get(shard).copied().unwrap_or(&after.template.image), running);
-        if pod_revision(&was) == pod_revision(&is) {
+        let mut old_spec = with_image(before, image, running);
+        let new_spec = with_image(after, held.get(shard).copied().unwrap_or(&after.template.image), running);
+        if pod_revision(&old_spec) == pod_revision(&new_spec) {
             continue;
         }
-        let obstacle = resize_obstacle(&(&was.template.resources).into(), &is);
-        was.template.resources.clone_from(&is.template.resources);
-        if pod_revision(&was) != pod_revision(&is) {
+        let obstacle = resize_obstacle(&(&old_spec.template.resources).into(), &new_spec);
+        old_spec.template.resources.clone_from(&new_spec.template.resources);
+        if pod_revision(&old_spec) != pod_revision(&new_spec) {
             changes.replaced += copies;
             replaces_held |= held.contains_key(shard);
         } else if let Some(why) = obstacle {

@@ -67,7 +67,7 @@ pub(super) fn forecast_slots(
     let (owners, sizes) = (slots_by_shard(old), &measured.sizes);
     let recorded = after.balance.and_then(|_| recorded_layout(old)).filter(|_| !drops_keys);
     let is_recorded = |layout: &&Layout| layout.len() == usize::from(after.shards);
-    let first = match recorded.as_ref().filter(is_recorded) {
+    let default_moves = match recorded.as_ref().filter(is_recorded) {
         _ if before.shards == after.shards && !ends_balance => Vec::new(),
         Some(layout) => moves_between(&owners, layout),
         None => balancing_moves(&owners, after.shards),
@@ -89,14 +89,15 @@ pub(super) fn forecast_slots(
     let room = room_after(old, (before, after), sizes);
     let shortage_of = |moves: &[SlotMove]| room.shortage(moves, bytes_of).filter(|_| !drops_keys);
     // The operator uses the first layout that fits: balanced by load, by slot count, or by data size.
-    let weighted = by_load.map(|facts| moves_between(&facts.owners, &scaled_layout(facts, after.shards)));
-    let weighted = weighted.filter(|moves| shortage_of(moves).is_none());
-    let fitted = slot_bytes.filter(|_| makes_layout && shortage_of(&first).is_some());
-    let fitted =
-        fitted.map(|bytes| moves_between(&owners, &fitted_layout(&owners, &room, |slot| bytes.of(slot))));
-    let moves = weighted.as_ref().or(fitted.as_ref()).unwrap_or(&first);
+    let load_based_moves =
+        by_load.map(|facts| moves_between(&facts.owners, &scaled_layout(facts, after.shards)));
+    let load_based_moves = load_based_moves.filter(|moves| shortage_of(moves).is_none());
+    let size_based_moves = slot_bytes.filter(|_| makes_layout && shortage_of(&default_moves).is_some());
+    let size_based_moves = size_based_moves
+        .map(|bytes| moves_between(&owners, &fitted_layout(&owners, &room, |slot| bytes.of(slot))));
+    let moves = load_based_moves.as_ref().or(size_based_moves.as_ref()).unwrap_or(&default_moves);
     let shortage = shortage_of(moves);
-    let note = match by_load.filter(|_| weighted.is_some()) {
+    let note = match by_load.filter(|_| load_based_moves.is_some()) {
         Some(facts) => {
             Some(format!("slots are chosen by their {}, which may change before they move", facts.load.by))
         }
@@ -105,9 +106,9 @@ pub(super) fn forecast_slots(
     };
     let evicts = room.may_evict() && shortage.is_none() && !moves.is_empty() && !drops_keys;
     let eviction = evicts.then(|| "with this many shards, the cache will be full and evict keys".to_owned());
-    let whole_source = |m: &SlotMove| sizes.get(&m.from).map_or(0, |source| source.data);
+    let source_shard_bytes = |m: &SlotMove| sizes.get(&m.from).map_or(0, |source| source.data);
     let depends_on_sizes =
-        slot_bytes.is_none() && !drops_keys && room.shortage(moves, whole_source).is_some();
+        slot_bytes.is_none() && !drops_keys && room.shortage(moves, source_shard_bytes).is_some();
     let unknown_load = facts.err().filter(|_| makes_layout);
     SlotForecast {
         count: moves.iter().map(|m| m.slots.len()).sum(),

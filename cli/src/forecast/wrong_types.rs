@@ -47,7 +47,7 @@ fn spec_schema() -> Option<Value> {
 
 /// Recursively finds the values that do not match their schema.
 fn mismatches(path: &str, value: &Value, schema: &Value) -> Vec<Mismatch> {
-    if !is_of_type(value, schema) {
+    if !matches_type(value, schema) {
         return vec![Mismatch {
             path: path.to_owned(),
             found: Some(value.clone()),
@@ -70,7 +70,7 @@ fn mismatches(path: &str, value: &Value, schema: &Value) -> Vec<Mismatch> {
     found
 }
 
-fn is_of_type(value: &Value, schema: &Value) -> bool {
+fn matches_type(value: &Value, schema: &Value) -> bool {
     if value.is_null() {
         return true;
     }
@@ -88,7 +88,7 @@ fn is_of_type(value: &Value, schema: &Value) -> bool {
         _ if schema["x-kubernetes-int-or-string"] == true => value.is_string() || value.is_i64(),
         _ if schema["x-kubernetes-preserve-unknown-fields"] == true && schema["properties"].is_null() => true,
         // An object with a `mode` field can be abbreviated to just the mode string.
-        _ => value.is_object() || schema.is_null() || is_of_type(value, field_schema(schema, "mode")),
+        _ => value.is_object() || schema.is_null() || matches_type(value, field_schema(schema, "mode")),
     }
 }
 

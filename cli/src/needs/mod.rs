@@ -88,7 +88,7 @@ pub async fn try_new_member(connection: &Connection, needs: &Needs) -> CheckResu
     let Some(needed) = pods_for(needs, &[Purpose::Member]).next() else { return CheckResult::Allowed };
     // Strip the placeholder Pod name from the error message.
     let name_prefix = format!("pods {:?} is forbidden: ", needed.pod.name_any());
-    match try_to_create(connection, needed.pod.clone()).await {
+    match dry_run_create(connection, needed.pod.clone()).await {
         CheckResult::Refused(why) => CheckResult::Refused(why.replace(&name_prefix, "")),
         other => other,
     }
@@ -163,7 +163,7 @@ async fn try_egress(cache: &NamespaceCache, needs: &Needs, needed: &NeededPod) -
         Ok(policies) => policies.clone(),
         Err(_) if egress_obstacle(&needs.policies, needed).is_none() => return CheckResult::Allowed,
         Err(why) => {
-            return CheckResult::NotTried(format!(
+            return CheckResult::Skipped(format!(
                 "whether a NetworkPolicy allows egress to the storage: {why}"
             ));
         }
@@ -184,7 +184,7 @@ async fn try_transfer_pod(connection: &Connection, needed: &NeededPod) -> CheckR
         Purpose::Journal => ("journal", "spec.backup"),
         Purpose::Backup | Purpose::Member => ("backup", "spec.backup"),
     };
-    match try_to_create(connection, with_generated_name(needed.pod.clone())).await {
+    match dry_run_create(connection, with_generated_name(needed.pod.clone())).await {
         CheckResult::Allowed => CheckResult::Allowed,
         CheckResult::Refused(why) | CheckResult::Doubtful(why) => CheckResult::Refused(Advice::new(
             format!("the {what} Pod cannot be created: {why}"),
@@ -193,8 +193,8 @@ async fn try_transfer_pod(connection: &Connection, needed: &NeededPod) -> CheckR
                  {field}.serviceAccountName"
             ),
         )),
-        CheckResult::NotTried(why) => {
-            CheckResult::NotTried(format!("whether the {what} Pod can be created: {why}"))
+        CheckResult::Skipped(why) => {
+            CheckResult::Skipped(format!("whether the {what} Pod can be created: {why}"))
         }
     }
 }
@@ -206,11 +206,11 @@ pub async fn try_network_objects(connection: &Connection, needs: &Needs) -> Vec<
     services.dedup_by_key(|service| service.spec.as_ref().and_then(|spec| spec.type_.clone()));
     let mut all = Vec::new();
     for service in services {
-        let outcome = try_to_create(connection, with_generated_name(service.clone())).await;
+        let outcome = dry_run_create(connection, with_generated_name(service.clone())).await;
         add_once(&mut all, ignore_quota_errors(outcome, "a Service"));
     }
     for policy in &needs.policies {
-        let outcome = try_to_create(connection, with_generated_name(policy.clone())).await;
+        let outcome = dry_run_create(connection, with_generated_name(policy.clone())).await;
         add_once(&mut all, ignore_quota_errors(outcome, "the NetworkPolicy for spec.networking"));
     }
     all
@@ -220,7 +220,7 @@ fn ignore_quota_errors(outcome: CheckResult, what: &str) -> CheckResult {
     match outcome {
         CheckResult::Refused(why) if why.contains(EXCEEDED_QUOTA) => CheckResult::Allowed,
         CheckResult::Refused(why) => CheckResult::Refused(format!("{what} cannot be created: {why}")),
-        CheckResult::NotTried(why) => CheckResult::NotTried(format!("whether {what} can be created: {why}")),
+        CheckResult::Skipped(why) => CheckResult::Skipped(format!("whether {what} can be created: {why}")),
         other => other,
     }
 }
@@ -234,13 +234,13 @@ pub async fn try_missing_service(
     let missing = needs
         .services
         .iter()
-        .find(|wanted| live.iter().all(|other| other.name_any() != wanted.name_any()))?;
+        .find(|required| live.iter().all(|other| other.name_any() != required.name_any()))?;
     // The status already reports a name conflict with someone else's Service.
     let api: Api<Service> = Api::namespaced(connection.client.clone(), &connection.namespace);
     if matches!(api.get_metadata_opt(&missing.name_any()).await, Ok(Some(_))) {
         return None;
     }
-    Some((missing.name_any(), try_to_create(connection, missing.clone()).await))
+    Some((missing.name_any(), dry_run_create(connection, missing.clone()).await))
 }
 
 fn add_once<Why: PartialEq>(all: &mut Vec<CheckResult<Why>>, outcome: CheckResult<Why>) {
@@ -256,7 +256,7 @@ fn with_generated_name<K: Resource>(mut object: K) -> K {
     object
 }
 
-async fn try_to_create<K>(connection: &Connection, mut object: K) -> CheckResult
+async fn dry_run_create<K>(connection: &Connection, mut object: K) -> CheckResult
 where
     K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>
         + Clone

@@ -9,7 +9,7 @@ use valkey_cluster_core::resources::quantity::{format_binary, parse_thousandths}
 /// A cluster's quota usage. The default is zero, for a cluster that does not exist yet.
 #[derive(Default)]
 pub struct Footprint {
-    at_rest: Usage,
+    steady_state: Usage,
     member: Usage,
 }
 
@@ -20,7 +20,7 @@ impl Footprint {
         for needed in needs.pods.iter().filter(|needed| needed.purpose == Purpose::Member) {
             member.add_pods(&needed.pod, 1);
         }
-        Self { at_rest: needs.steady_state_usage(desired), member }
+        Self { steady_state: needs.steady_state_usage(desired), member }
     }
 }
 
@@ -47,7 +47,7 @@ pub fn check_quotas(
     for quota in quotas.iter().filter(|quota| !has_scopes(quota)) {
         let name = quota.name_any();
         for (resource, free) in free_amounts(quota) {
-            let growth = after.at_rest.of(resource) - before.at_rest.of(resource);
+            let growth = after.steady_state.of(resource) - before.steady_state.of(resource);
             let member = after.member.of(resource);
             let peak = if replaces { member.max(growth + before.member.of(resource)) } else { growth };
             if peak > free {

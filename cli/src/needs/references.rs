@@ -57,7 +57,7 @@ fn failed_read(reference: &Reference, error: &kube::Error, permission: &str) -> 
         return CheckResult::Refused(reference.absence.clone());
     }
     let why = describe_error(error, permission);
-    CheckResult::NotTried(format!("the {} {}: {why}", reference.kind, reference.name))
+    CheckResult::Skipped(format!("the {} {}: {why}", reference.kind, reference.name))
 }
 
 /// Returns when a Secret was created, or last updated by a field manager that owns its data.
@@ -85,9 +85,9 @@ fn config_map_keys(map: ConfigMap) -> BTreeSet<String> {
 
 fn has_keys(
     Reference { kind, name, keys, .. }: &Reference,
-    present: &BTreeSet<String>,
+    existing_keys: &BTreeSet<String>,
 ) -> CheckResult<Advice> {
-    match keys.iter().find(|alternatives| !alternatives.iter().any(|key| present.contains(key))) {
+    match keys.iter().find(|alternatives| !alternatives.iter().any(|key| existing_keys.contains(key))) {
         Some(missing) => CheckResult::Refused(Advice::new(
             format!("the {kind} {name} has no key {}", missing.join(" or ")),
             "add it",

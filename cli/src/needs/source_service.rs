@@ -17,18 +17,18 @@ pub(super) async fn try_source_service(connection: &Connection, needed: &NeededP
         return CheckResult::Allowed;
     };
     let namespace = namespace.unwrap_or(&connection.namespace);
-    let which = format!("the Service {name} in the namespace {namespace}");
+    let subject = format!("the Service {name} in the namespace {namespace}");
     let services: Api<Service> = Api::namespaced(connection.client.clone(), namespace);
     let spec = match known(services.get_opt(name).await, "get services") {
         Ok(Some(service)) => service.spec.unwrap_or_default(),
         _ if may_be_public => return CheckResult::Allowed,
         Ok(None) => {
             return CheckResult::Doubtful(Advice::new(
-                format!("{which} does not exist"),
+                format!("{subject} does not exist"),
                 "create it, or correct its name in the spec",
             ));
         }
-        Err(why) => return CheckResult::NotTried(format!("{which}: {why}")),
+        Err(why) => return CheckResult::Skipped(format!("{subject}: {why}")),
     };
     if spec.external_name.is_some() {
         return CheckResult::Allowed;
@@ -36,22 +36,22 @@ pub(super) async fn try_source_service(connection: &Connection, needed: &NeededP
     let port = destination.port;
     if !has_port(&spec, port) {
         return CheckResult::Refused(Advice::new(
-            format!("{which} has no port {port}"),
+            format!("{subject} has no port {port}"),
             format!("use a port listed by kubectl get service {name} -n {namespace}"),
         ));
     }
     match connection.count_ready_endpoints(namespace, name, None).await {
         Ok(0) => CheckResult::Refused(Advice::new(
-            format!("{which} has no ready endpoint"),
+            format!("{subject} has no ready endpoint"),
             "start its Pods, or correct its selector",
         )),
         Ok(_) => CheckResult::Allowed,
-        Err(why) => CheckResult::NotTried(format!("the endpoints of {which}: {why}")),
+        Err(why) => CheckResult::Skipped(format!("the endpoints of {subject}: {why}")),
     }
 }
 
 /// Whether the Service exposes `port`. A headless Service resolves to Pod IPs, so any port works.
 fn has_port(spec: &ServiceSpec, port: u16) -> bool {
     spec.cluster_ip.as_deref() == Some("None")
-        || spec.ports.iter().flatten().any(|own| own.port == i32::from(port))
+        || spec.ports.iter().flatten().any(|service_port| service_port.port == i32::from(port))
 }

@@ -25,7 +25,7 @@ pub fn listed_backups(status: &BackupStatus) -> Vec<RecentBackup> {
 /// Returns the table that `kubectl valkey backup list` prints.
 pub fn render_backups(cluster: &ValkeyCluster, status: &BackupStatus, style: &Style) -> Vec<String> {
     let pinned = cluster.spec.backup.as_ref().map(|backup| backup.keep.pinned.as_slice()).unwrap_or_default();
-    let kept = |name: &String| {
+    let retention_label = |name: &String| {
         let held =
             status.held.iter().find(|held| held.name == *name).map(|held| format!("held ({})", held.reason));
         pinned
@@ -48,13 +48,13 @@ pub fn render_backups(cluster: &ValkeyCluster, status: &BackupStatus, style: &St
             size_of(backup),
             finished.to_string(),
             source_cluster(backup, cluster),
-            kept(&backup.name),
+            retention_label(&backup.name),
         ]);
     }
     // The status has no details about older pinned backups.
     for name in pinned.iter().filter(|name| listed.iter().all(|backup| backup.name != **name)) {
         let none = || "-".to_owned();
-        rows.push([name.clone(), none(), none(), none(), none(), none(), kept(name)]);
+        rows.push([name.clone(), none(), none(), none(), none(), none(), retention_label(name)]);
     }
     render_table(
         style,

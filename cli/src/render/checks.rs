@@ -12,12 +12,12 @@ const INDENT: usize = 13;
 /// Returns the lines that `kubectl valkey check` prints, worst first. Checks that passed are only counted, unless
 /// `is_verbose` is set.
 pub fn render_findings(findings: &[Finding], is_verbose: bool, style: &Style) -> Vec<String> {
-    let mut shown: Vec<&Finding> =
+    let mut visible: Vec<&Finding> =
         findings.iter().filter(|finding| is_verbose || finding.level != Level::Ok).collect();
-    shown.sort_by_key(|finding| Reverse(finding.level));
+    visible.sort_by_key(|finding| Reverse(finding.level));
     let mut lines = Vec::new();
     let mut about = "";
-    for finding in shown {
+    for finding in visible {
         if finding.about != about {
             about = &finding.about;
             lines.push(about.to_owned());

@@ -15,18 +15,18 @@ pub fn render_forecast(forecast: &Forecast, style: &Style) -> Vec<String> {
         return render_entries(style, &[pods].into_iter().chain(refused).chain(remarks).collect::<Vec<_>>());
     }
     if forecast.live.is_empty() && forecast.replacing.is_empty() {
-        let same = forecast
+        let no_change = forecast
             .refused
             .is_empty()
             .then(|| Entry::new(Tone::Good, "Live", "nothing: the spec stays the same"));
-        return render_entries(style, &refused.chain(same).collect::<Vec<_>>());
+        return render_entries(style, &refused.chain(no_change).collect::<Vec<_>>());
     }
-    let costs = |costs: bool| if costs { Tone::Busy } else { Tone::Good };
+    let impact = |impact: bool| if impact { Tone::Busy } else { Tone::Good };
     let live = if forecast.live.is_empty() { "nothing".to_owned() } else { forecast.live.join(", ") };
     let mut all = vec![
         Entry::new(Tone::Good, "Live", live),
-        Entry::new(costs(forecast.replaced > 0), "Pods", describe_pods(forecast)),
-        Entry::new(costs(forecast.slots > 0), "Slots", describe_slots(forecast)),
+        Entry::new(impact(forecast.replaced > 0), "Pods", describe_pods(forecast)),
+        Entry::new(impact(forecast.slots > 0), "Slots", describe_slots(forecast)),
         if forecast.drops_keys {
             Entry::new(Tone::Bad, "Keys", "all deleted (spec.purgeKeysOnRebalance is true)")
         } else {

@@ -61,7 +61,7 @@ pub(super) fn import_entries(restore: &RestoreStatus) -> Vec<Entry> {
 pub(super) fn import_action(cluster: &ValkeyCluster) -> Option<Entry> {
     let (server, restore) =
         (cluster.spec.restore.as_ref()?.server.as_ref()?, cluster.status.as_ref()?.restore.as_ref()?);
-    let cut = format!(
+    let cutover_command = format!(
         "kubectl valkey import cut {} -n {}",
         cluster.name_any(),
         cluster.namespace().unwrap_or_default()
@@ -71,10 +71,12 @@ pub(super) fn import_action(cluster: &ValkeyCluster) -> Option<Entry> {
         .as_ref()
         .is_some_and(|import| import.source_problem.is_some() || import.cut_over_refused.is_some())
     {
-        let action =
-            format!("fix this on the source; only if the source is permanently lost, run: {cut} --force");
+        let action = format!(
+            "fix this on the source; only if the source is permanently lost, run: {cutover_command} --force"
+        );
         return Some(Entry::new(Tone::Bad, "Action", action));
     }
-    (server.follow && import_lag(restore).is_some())
-        .then(|| Entry::new(Tone::Busy, "Action", format!("stop writing to the source, then run: {cut}")))
+    (server.follow && import_lag(restore).is_some()).then(|| {
+        Entry::new(Tone::Busy, "Action", format!("stop writing to the source, then run: {cutover_command}"))
+    })
 }

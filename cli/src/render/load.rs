@@ -42,12 +42,12 @@ pub fn render_load(cluster: &ValkeyCluster, facts: &LoadFacts, style: &Style) ->
 pub fn render_moving_slots(cluster: &ValkeyCluster, style: &Style) -> Option<Vec<String>> {
     let record = cluster.status.as_ref()?.balance.as_ref().filter(|record| record.reached_at.is_none())?;
     let moves = moves_between(&slots_by_shard(cluster), &recorded_layout(cluster)?);
-    let what = match record.planned_for {
+    let activity = match record.planned_for {
         PlannedFor::Load => "rebalancing",
         PlannedFor::Scaling => "scaling",
     };
     let sentence = format!(
-        "{what} has been under way for {}, with {} left to move",
+        "{activity} has been under way for {}, with {} left to move",
         format_age(record.planned_at.0, style.now),
         format_count(moves.iter().map(|m| usize::from(m.slots.len())).sum(), "slot")
     );
@@ -159,11 +159,11 @@ fn tolerated_entries(facts: &LoadFacts) -> Vec<Entry> {
         let floor = format_load(facts, facts.floor);
         return verdict(Tone::Good, format!("low load: {excess}, but rebalancing only starts at {floor}"));
     }
-    let looks = facts.load.samples_above(shard, facts.settings.tolerance_percent);
+    let sample_count = facts.load.samples_above(shard, facts.settings.tolerance_percent);
     let mut entries = verdict(
         Tone::Busy,
         format!(
-            "watching: {excess}; it exceeded the tolerance in {looks} of the {SAMPLES_PER_WINDOW} samples required to \
+            "watching: {excess}; it exceeded the tolerance in {sample_count} of the {SAMPLES_PER_WINDOW} samples required to \
              rebalance"
         ),
     );
@@ -210,11 +210,11 @@ fn move_entries(moves: &[SlotMove], describe: impl Fn(&SlotMove) -> String) -> V
 }
 
 fn describe_move(SlotMove { from, to, slots }: &SlotMove) -> String {
-    let which = match slots.len() {
+    let slot_text = match slots.len() {
         1 => format!("slot {slots}"),
         count => format!("{count} slots"),
     };
-    format!("{which} from shard {from} to {to}")
+    format!("{slot_text} from shard {from} to {to}")
 }
 
 fn describe_excess(facts: &LoadFacts, shard: Shard) -> String {

@@ -30,7 +30,7 @@ use super::{Style, Tone};
 use crate::advice::{held_update, leftover_point_in_time, spec_advice};
 use crate::layouts::is_rebalancing;
 use crate::network_policies::spec_allowed_clients;
-use crate::problems::{problem_conditions, problems_of, remedy_for};
+use crate::problems::{cluster_problems, problem_conditions, remedy_for};
 
 /// Maximum number of shards to list in full. Larger clusters only list shards with a missing or
 /// out-of-sync member.
@@ -71,12 +71,12 @@ fn addresses_line(cluster: &ValkeyCluster) -> Option<String> {
     let access = &desired.access;
     let primary = (access.has_primary_service && !access.has_standalone_clients)
         .then(|| service_name(&cluster.name_any(), ServiceTarget::Primary));
-    let more =
+    let standalone_hint =
         primary.map(|name| format!("; without cluster mode they connect to {name}")).unwrap_or_default();
     let failovers =
         if access.has_standalone_clients { ", and planned failovers disconnect them" } else { "" };
     Some(format!(
-        "Clients connect to {}:{CLIENT_PORT} and are given {kind}{more}{failovers}",
+        "Clients connect to {}:{CLIENT_PORT} and are given {kind}{standalone_hint}{failovers}",
         client_host(&desired)
     ))
 }
@@ -94,9 +94,9 @@ fn failover_lines(cluster: &ValkeyCluster) -> Vec<String> {
         .flat_map(ValkeyClusterStatus::shards_without_promotable_replica)
         .map(|shard| shard.to_string())
         .collect();
-    let alone =
+    let no_replica =
         (!shards.is_empty()).then(|| format!("No replica may be promoted in shard {}", shards.join(", ")));
-    safe.into_iter().chain(unfenced).chain(give_up).chain(alone).collect()
+    safe.into_iter().chain(unfenced).chain(give_up).chain(no_replica).collect()
 }
 
 /// Returns the lines about problems, operation, waiting and refused steps, and the next action.
@@ -107,10 +107,13 @@ pub fn render_summary(cluster: &ValkeyCluster, inactive: Option<&str>, style: &S
     let loss = cluster.status.as_ref().and_then(|status| status.last_loss.as_ref());
     let loss = loss.map(|loss| Entry::new(Tone::Bad, "Last loss", describe_loss(loss, style.now)));
     if let Some(why) = inactive {
-        let old =
+        let stale_message =
             format!("no operator is active, so this status is stale and nothing is being repaired: {why}");
-        let all =
-            [Some(Entry::new(Tone::Bad, "Problem", old)), loss, Some(Entry::new(Tone::Bad, "Action", check))];
+        let all = [
+            Some(Entry::new(Tone::Bad, "Problem", stale_message)),
+            loss,
+            Some(Entry::new(Tone::Bad, "Action", check)),
+        ];
         return render_entries(style, &all.into_iter().flatten().collect::<Vec<_>>());
     }
     let Some(status) = &cluster.status else {
@@ -120,7 +123,7 @@ pub fn render_summary(cluster: &ValkeyCluster, inactive: Option<&str>, style: &S
         );
     };
     let mut problems: Vec<_> =
-        problems_of(cluster).into_iter().map(|found| (found.is_failure, found.advice)).collect();
+        cluster_problems(cluster).into_iter().map(|found| (found.is_failure, found.advice)).collect();
     let advice = desired(&in_effect(cluster))
         .map(|spec| spec_advice(&spec, spec_allowed_clients(&spec)))
         .unwrap_or_default();
@@ -135,9 +138,10 @@ pub fn render_summary(cluster: &ValkeyCluster, inactive: Option<&str>, style: &S
             .map(|operation| busy("Operation", describe_operation(operation, status, style))),
     );
     all.extend(is_rebalancing(cluster).then(|| busy("Balance", describe_rebalancing(cluster))));
-    let newer = cluster.metadata.generation > status.observed_generation;
-    let unread = || format!("the operator has not read the latest spec yet; if this persists, run: {check}");
-    all.extend(newer.then(|| busy("Waiting", unread())));
+    let has_newer_spec = cluster.metadata.generation > status.observed_generation;
+    let pending_message =
+        || format!("the operator has not read the latest spec yet; if this persists, run: {check}");
+    all.extend(has_newer_spec.then(|| busy("Waiting", pending_message())));
     all.extend(status.waiting.iter().map(|step| busy("Waiting", message_with_shard(step))));
     all.extend(
         other_refusals(status).into_iter().map(|step| busy(refusal_label(step), message_with_shard(step))),
@@ -151,7 +155,7 @@ pub fn render_summary(cluster: &ValkeyCluster, inactive: Option<&str>, style: &S
     if actions.is_empty() && problems.iter().all(|(_, advice)| advice.next.is_empty()) {
         let is_idle = status.state == Some(State::Ready)
             && status.operation.is_none()
-            && !newer
+            && !has_newer_spec
             && !is_rebalancing(cluster);
         let sentence = if is_idle { "none" } else { "none, the operator continues automatically" };
         all.push(Entry::new(Tone::Good, "Action", sentence));
@@ -331,10 +335,10 @@ fn request_entries(status: &ValkeyClusterStatus) -> impl Iterator<Item = Entry> 
 
 /// Returns what the user has to do about a pause, an import, or a refusal that has no next step yet.
 fn remaining_actions(cluster: &ValkeyCluster, status: &ValkeyClusterStatus) -> Vec<Entry> {
-    let advised: Vec<_> =
-        problems_of(cluster).into_iter().filter(|found| !found.advice.next.is_empty()).collect();
+    let with_advice: Vec<_> =
+        cluster_problems(cluster).into_iter().filter(|found| !found.advice.next.is_empty()).collect();
     let refusals = status.refused.iter().filter(|step| {
-        !advised
+        !with_advice
             .iter()
             .any(|found| found.reason.as_str() == step.reason || step.message.ends_with(&found.advice.next))
     });
@@ -362,9 +366,9 @@ fn render_members(cluster: &ValkeyCluster, status: &ValkeyClusterStatus, style: 
         shard.primary.is_some() && in_sync >= replicas && in_sync == shard.replicas.len()
     };
     let all = status.topology.len() <= MAX_LISTED_SHARDS;
-    let (shown, complete): (Vec<_>, Vec<_>) =
+    let (visible, complete): (Vec<_>, Vec<_>) =
         status.topology.iter().partition(|shard| all || !is_complete(shard));
-    let rows: Vec<Vec<Cell>> = shown.into_iter().flat_map(shard_rows).collect();
+    let rows: Vec<Vec<Cell>> = visible.into_iter().flat_map(shard_rows).collect();
     let mut lines = if rows.is_empty() { Vec::new() } else { render_table(style, &MEMBER_COLUMNS, &rows) };
     if !complete.is_empty() {
         lines.push(format!(

@@ -32,12 +32,13 @@ impl Entry {
 /// Renders each entry as a label followed by its text. Consecutive identical labels are printed once,
 /// and continuation lines are indented.
 pub fn render_entries(style: &Style, entries: &[Entry]) -> Vec<String> {
-    let (mut lines, mut before) = (Vec::new(), "");
+    let (mut lines, mut previous_label) = (Vec::new(), "");
     for Entry { tone, label, sentence } in entries {
-        let shown = if *label == before { "" } else { *label };
-        before = label;
-        let mut start = if shown.is_empty() { String::new() } else { style.paint(*tone, shown) };
-        start.push_str(&" ".repeat(LABEL_WIDTH.saturating_sub(shown.len())));
+        let visible_label = if *label == previous_label { "" } else { *label };
+        previous_label = label;
+        let mut start =
+            if visible_label.is_empty() { String::new() } else { style.paint(*tone, visible_label) };
+        start.push_str(&" ".repeat(LABEL_WIDTH.saturating_sub(visible_label.len())));
         lines.extend(wrap_line(style, &start, sentence, LABEL_WIDTH + HANGING_INDENT));
     }
     lines
@@ -45,12 +46,12 @@ pub fn render_entries(style: &Style, entries: &[Entry]) -> Vec<String> {
 
 /// Wraps a line to the terminal width, indenting continuation lines by `indent` spaces.
 pub fn wrap_line(style: &Style, start: &str, sentence: &str, indent: usize) -> Vec<String> {
-    let room = style.width.and_then(|width| width.checked_sub(indent.max(measure_text_width(start))));
-    let Some(room) = room.filter(|room| *room >= MIN_WRAP_WIDTH) else {
+    let text_width = style.width.and_then(|width| width.checked_sub(indent.max(measure_text_width(start))));
+    let Some(text_width) = text_width.filter(|text_width| *text_width >= MIN_WRAP_WIDTH) else {
         return vec![format!("{start}{sentence}")];
     };
     let starts = std::iter::once(start.to_owned()).chain(std::iter::repeat(" ".repeat(indent)));
-    starts.zip(wrap_lines(sentence, room)).map(|(start, line)| start + line.trim_end()).collect()
+    starts.zip(wrap_lines(sentence, text_width)).map(|(start, line)| start + line.trim_end()).collect()
 }
 
 /// Wraps unlabelled text to the terminal width.

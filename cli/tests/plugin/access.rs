@@ -33,16 +33,16 @@ fn set_user(env: &TestEnv, user: Value) {
 fn honours_https_proxy_and_no_proxy() {
     let env = TestEnv::new();
     let (proxy, proxied) = http_proxy(env.port);
-    let ask = |exceptions: &str| {
+    let proxied_request = |exceptions: &str| {
         let variables = [("HTTPS_PROXY", &*format!("http://me:p%40ss@{proxy}")), ("NO_PROXY", exceptions)];
         env.first_request(env.command(STATUS).envs(variables));
         proxied.take().pop()
     };
     // This `NO_PROXY` list contains the proxy's address and an empty entry. Neither matches the server.
-    let head = ask("localhost,127.0.0.1,").unwrap();
+    let head = proxied_request("localhost,127.0.0.1,").unwrap();
     assert!(head.starts_with(&format!("CONNECT 0.0.0.0:{} ", env.port)), "{head}");
     assert_eq!(header(&head, "proxy-authorization"), Some("Basic bWU6cEBzcw=="));
-    assert_eq!(ask("example.com,0.0.0.0/8"), None);
+    assert_eq!(proxied_request("example.com,0.0.0.0/8"), None);
 }
 
 #[test]
@@ -189,11 +189,11 @@ fn runs(env: &TestEnv) -> Vec<String> {
 #[test]
 fn credential_plugin_runs_once() {
     let env = TestEnv::new();
-    let mine = certificate(&env.ca);
+    let client_cert = certificate(&env.ca);
     for (status, expected) in [
         (json!({ "token": "RUN", "expirationTimestamp": "2100-01-01T00:00:00Z" }), "Bearer 1"),
         (json!({ "token": "RUN", "expirationTimestamp": null }), "Bearer 1"),
-        (json!({ "clientCertificateData": mine.pem, "clientKeyData": mine.key }), "certified"),
+        (json!({ "clientCertificateData": client_cert.pem, "clientKeyData": client_cert.key }), "certified"),
     ] {
         use_credential_plugin(&env, &status);
         env.command("check demo").output().unwrap();
@@ -246,8 +246,11 @@ fn renews_expired_oidc_token() {
         assert_eq!(code, Some(0), "{text}");
         env.requests.take()
     };
-    let alone = requests();
-    assert!(alone[1].starts_with("POST /token ") && alone[2].contains(VALID_ID_TOKEN), "{alone:?}");
+    let without_kubectl = requests();
+    assert!(
+        without_kubectl[1].starts_with("POST /token ") && without_kubectl[2].contains(VALID_ID_TOKEN),
+        "{without_kubectl:?}"
+    );
     env.install("kubectl", &format!("sed -i.old s/{EXPIRED_ID_TOKEN}/{VALID_ID_TOKEN}/ config"));
     let with_kubectl = requests();
     assert!(with_kubectl.iter().all(|head| head.contains(VALID_ID_TOKEN)), "{with_kubectl:?}");

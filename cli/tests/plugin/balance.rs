@@ -4,7 +4,7 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kubectl_valkey::forecast::slots::{Measured, may_move_slots, needs_load};
 use kubectl_valkey::layouts::slots_by_shard;
-use kubectl_valkey::load::{LoadError, best_answer, fetch_load, why_not_measured};
+use kubectl_valkey::load::{LoadError, best_response, fetch_load, unmeasured_reason};
 use kubectl_valkey::render::load::render_load;
 use kubectl_valkey::render::status::render_summary;
 use serde_json::{Value, json};
@@ -13,7 +13,7 @@ use valkey_cluster_core::api::{ValkeyCluster, desired};
 use valkey_cluster_core::model::SLOTS;
 use valkey_cluster_core::model::balance::{Load, LoadFacts, PerSlot, SAMPLES_PER_WINDOW};
 
-use super::{expect, healthy, planned, sizes, style, titled};
+use super::{expect, healthy, plan_output, sizes, style, titled};
 
 /// One millicore, in CPU nanoseconds per second.
 const MILLICORE: u64 = 1_000_000;
@@ -135,7 +135,7 @@ fn forecast_uses_operator_layout() {
     let cases: [(&str, &ValkeyCluster, &[&str], _); 11] = [
         ("by the load", &automatic, &["shards=4"], load(&automatic)),
         ("too much data", &automatic, &["shards=1"], load(&automatic)),
-        ("unread load", &automatic, &["shards=4"], Some(best_answer(vec![Err(LoadError::Denied)]))),
+        ("unread load", &automatic, &["shards=4"], Some(best_response(vec![Err(LoadError::Denied)]))),
         ("another measure", &automatic, &["shards=4", "balance.by=Memory"], load(&automatic)),
         ("without keys", &automatic, &["shards=4", "purgeKeysOnRebalance=true"], load(&automatic)),
         ("Report without a layout", &report, &["shards=4"], load(&report)),
@@ -146,7 +146,7 @@ fn forecast_uses_operator_layout() {
         ("switched on", &healthy(), &["shards=4", "balance.by=CPU"], None),
     ];
     let forecasts = cases.into_iter().flat_map(|(title, cluster, change, load)| {
-        titled(title, planned(cluster, change, &Measured { sizes: sizes(), load, ..Measured::default() }))
+        titled(title, plan_output(cluster, change, &Measured { sizes: sizes(), load, ..Measured::default() }))
     });
     expect("plan-balance", &forecasts.collect::<Vec<_>>());
 }
@@ -181,15 +181,16 @@ fn status_shows_imbalance_and_rebalancing() {
 #[test]
 fn explains_unknown_load() {
     let measured = balanced_by("CPU", "Report");
-    assert_eq!(why_not_measured(&with_condition(measured.clone(), "HotSlot", "")), None);
+    assert_eq!(unmeasured_reason(&with_condition(measured.clone(), "HotSlot", "")), None);
     let crashing =
         with_condition(measured.clone(), "NoStatistics", "Slot statistics would crash Valkey 8.0.1");
-    let mut lines: Vec<String> = [healthy(), crashing].iter().map(|c| why_not_measured(c).unwrap()).collect();
-    let silent = LoadError::Failed("cannot query the operator Pod a: it is not responding".to_owned());
-    for error in [LoadError::Denied, LoadError::OlderOperator, silent, LoadError::NotMeasured] {
+    let mut lines: Vec<String> =
+        [healthy(), crashing].iter().map(|c| unmeasured_reason(c).unwrap()).collect();
+    let unresponsive = LoadError::Failed("cannot query the operator Pod a: it is not responding".to_owned());
+    for error in [LoadError::Denied, LoadError::OlderOperator, unresponsive, LoadError::NotMeasured] {
         let facts = facts(&measured, &[]);
-        assert_eq!(best_answer(vec![Err(error.clone()), Ok(facts.clone())]), Ok(facts));
-        lines.push(best_answer(vec![Err(LoadError::NotMeasured), Err(error)]).unwrap_err());
+        assert_eq!(best_response(vec![Err(error.clone()), Ok(facts.clone())]), Ok(facts));
+        lines.push(best_response(vec![Err(LoadError::NotMeasured), Err(error)]).unwrap_err());
     }
     expect("load-unknown", &lines);
 }

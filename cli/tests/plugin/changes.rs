@@ -53,7 +53,7 @@ fn commas_separate_assignments_outside_of_values() {
 #[test]
 fn unknown_fields_suggest_nearest_name() {
     assert_eq!(unknown_fields(&set(&["shard=4"])), ["unknown field spec.shard; did you mean shards?"]);
-    let below =
+    let nested =
         unknown_fields(&json!({ "users": [{ "name": "a", "enable": true }], "config": { "any": "1" } }));
-    assert_eq!(below, ["unknown field spec.users[0].enable; did you mean enabled?"]);
+    assert_eq!(nested, ["unknown field spec.users[0].enable; did you mean enabled?"]);
 }

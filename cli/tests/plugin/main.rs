@@ -52,8 +52,11 @@ fn expect(name: &str, lines: &[String]) {
     if std::env::var_os("UPDATE_EXPECTED").is_some() {
         fs::write(&path, &text).unwrap();
     }
-    let kept = fs::read_to_string(&path).unwrap_or_default();
-    assert!(kept == text, "{name} differs from its golden file; accept with UPDATE_EXPECTED=1\n{text}");
+    let golden_text = fs::read_to_string(&path).unwrap_or_default();
+    assert!(
+        golden_text == text,
+        "{name} differs from its golden file; accept with UPDATE_EXPECTED=1\n{text}"
+    );
 }
 
 /// Builds a cluster from a golden status, inferring the shard and replica counts from its topology.
@@ -65,8 +68,8 @@ fn cluster(path: &Path) -> ValkeyCluster {
         json!({ "name": "c", "namespace": "ns", "uid": "u", "generation": status["observedGeneration"] });
     let spec = json!({ "shards": topology.len().max(3), "replicas": replicas.unwrap_or(1) });
     let object = json!({ "spec": spec, "status": status });
-    let (cluster, unread) = ValkeyCluster::salvage(serde_json::from_value(metadata).unwrap(), &object);
-    assert_eq!(unread, None, "{}", path.display());
+    let (cluster, parse_error) = ValkeyCluster::salvage(serde_json::from_value(metadata).unwrap(), &object);
+    assert_eq!(parse_error, None, "{}", path.display());
     cluster
 }
 
@@ -116,16 +119,16 @@ fn sizes() -> Sizes {
 }
 
 /// Returns the `plan` output for these assignments, headed by the `--set` options.
-fn planned(old: &ValkeyCluster, change: &[&str], measured: &Measured) -> Vec<String> {
+fn plan_output(old: &ValkeyCluster, change: &[&str], measured: &Measured) -> Vec<String> {
     let mut patch = json!({});
     change::add_assignments(&mut patch, &change.iter().map(|text| text.parse().unwrap()).collect::<Vec<_>>());
     let mut spec = serde_json::to_value(&old.spec).unwrap();
     json_patch::merge(&mut spec, &patch);
-    let cost = match with_spec(old, &spec) {
+    let impact = match with_spec(old, &spec) {
         Ok(new) => forecast_change(old, &new, measured, Some(Version::new(9, 1, 4))),
         Err(why) => kubectl_valkey::forecast::Forecast { refused: vec![why], ..Default::default() },
     };
-    titled(&format!("--set {}", change.join(" --set ")), render::forecast::render_forecast(&cost, &style()))
+    titled(&format!("--set {}", change.join(" --set ")), render::forecast::render_forecast(&impact, &style()))
 }
 
 /// Returns a title with these lines indented below it.
@@ -172,7 +175,7 @@ fn change_forecasts_match_golden_file() {
         &["config.maxclients=5"],
         &["image=valkey/valkey:7.2"],
     ] {
-        lines.extend(planned(&old, change, &Measured { sizes: sizes(), ..Measured::default() }));
+        lines.extend(plan_output(&old, change, &Measured { sizes: sizes(), ..Measured::default() }));
     }
     expect("plan", &lines);
 }
@@ -182,8 +185,8 @@ fn forecast_compares_against_last_working_spec() {
     let (fixed, mut invalid) = (healthy(), healthy());
     invalid.spec.shards = 0;
     invalid.status.as_mut().unwrap().last_working_spec = serde_json::to_string(&fixed.spec).ok();
-    let cost = forecast_change(&invalid, &fixed, &Measured { sizes: sizes(), ..Measured::default() }, None);
-    assert_eq!((cost.refused, cost.kept, cost.added), (vec![], 6, 0));
+    let impact = forecast_change(&invalid, &fixed, &Measured { sizes: sizes(), ..Measured::default() }, None);
+    assert_eq!((impact.refused, impact.kept, impact.added), (vec![], 6, 0));
 }
 
 #[test]

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use serde_json::{Value, json};
 
 /// Maps a request's method, path and body to a status code and response body.
-type Answer = dyn Fn(&str, &str, &str) -> (u16, String) + Send + Sync;
+type Handler = dyn Fn(&str, &str, &str) -> (u16, String) + Send + Sync;
 
 /// A mock API server, with a kubeconfig that selects the namespace `shop`.
 pub(crate) struct Server {
@@ -18,12 +18,12 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    fn new(answer: impl Fn(&str, &str) -> (u16, String) + Send + Sync + 'static) -> Self {
-        Self::with_bodies(move |method, path, _| answer(method, path))
+    fn new(handler: impl Fn(&str, &str) -> (u16, String) + Send + Sync + 'static) -> Self {
+        Self::with_bodies(move |method, path, _| handler(method, path))
     }
 
     pub(crate) fn with_bodies(
-        answer: impl Fn(&str, &str, &str) -> (u16, String) + Send + Sync + 'static,
+        handler: impl Fn(&str, &str, &str) -> (u16, String) + Send + Sync + 'static,
     ) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
@@ -36,11 +36,11 @@ impl Server {
         let name = format!("kubectl-valkey-{}-{}.json", std::process::id(), address.port());
         let kubeconfig = std::env::temp_dir().join(name);
         std::fs::write(&kubeconfig, config.to_string()).unwrap();
-        let answer: Arc<Answer> = Arc::new(answer);
+        let handler: Arc<Handler> = Arc::new(handler);
         std::thread::spawn(move || {
             for stream in listener.incoming() {
-                let answer = answer.clone();
-                std::thread::spawn(move || serve(&stream.unwrap(), &*answer));
+                let handler = handler.clone();
+                std::thread::spawn(move || serve(&stream.unwrap(), &*handler));
             }
         });
         Self { kubeconfig }
@@ -66,7 +66,7 @@ impl Drop for Server {
 }
 
 /// Answers one request, and closes the connection.
-fn serve(mut stream: &TcpStream, answer: &Answer) {
+fn serve(mut stream: &TcpStream, handler: &Handler) {
     let mut reader = BufReader::new(stream);
     let (mut first, mut length) = (String::new(), 0);
     reader.read_line(&mut first).unwrap();
@@ -82,7 +82,7 @@ fn serve(mut stream: &TcpStream, answer: &Answer) {
     let mut sent = vec![0; length];
     reader.read_exact(&mut sent).unwrap();
     let mut words = first.split([' ', '?']);
-    let (code, body) = answer(words.next().unwrap(), words.next().unwrap(), str::from_utf8(&sent).unwrap());
+    let (code, body) = handler(words.next().unwrap(), words.next().unwrap(), str::from_utf8(&sent).unwrap());
     let head = format!("HTTP/1.1 {code} -\r\nconnection: close\r\ncontent-length: {}\r\n\r\n", body.len());
     stream.write_all((head + &body).as_bytes()).unwrap();
 }
@@ -113,8 +113,8 @@ fn exit_codes_distinguish_usage_and_access_errors() {
         (&["rights", "status"], 0, "namespace: shop"),
         (&["rights", "status", "-n", "other"], 0, "namespace: other"),
     ] {
-        let (found, text) = server.run(words);
-        assert!(found == Some(code) && text.contains(expected), "{words:?}: {found:?} {text}");
+        let (exit_code, text) = server.run(words);
+        assert!(exit_code == Some(code) && text.contains(expected), "{words:?}: {exit_code:?} {text}");
     }
 }
 
@@ -150,10 +150,10 @@ fn rejected_change_exits_1_with_reason() {
 
 #[test]
 fn logs_retry_until_container_starts() {
-    let asked = AtomicUsize::new(0);
+    let log_requests = AtomicUsize::new(0);
     let server = Server::new(move |_, path| match path.rsplit('/').next() {
         Some("demo") => (200, demo().to_string()),
-        Some("log") if asked.fetch_add(1, Ordering::Relaxed) == 0 => refusal(400, "ContainerCreating"),
+        Some("log") if log_requests.fetch_add(1, Ordering::Relaxed) == 0 => refusal(400, "ContainerCreating"),
         Some("log") => (200, "ready\n".to_owned()),
         _ => {
             let pod = json!({ "metadata": { "name": "valkey-demo-0-0", "uid": "1" } });

@@ -1,7 +1,7 @@
 //! Tests for repeated requests, request patches, API error classification and manifest selection.
 
 use kube::core::Status;
-use kubectl_valkey::commands::request::{is_repeated, pause_patch};
+use kubectl_valkey::commands::request::{is_repeated_request, pause_patch};
 use kubectl_valkey::connection::{lacks_permission, parse_cluster};
 use kubectl_valkey::forecast::manifest::{self, parse_documents};
 use serde_json::{Value, json};
@@ -14,10 +14,10 @@ fn detects_repeated_failover_request() {
         parse_cluster(serde_json::from_value(object).unwrap()).unwrap()
     };
     let done = json!({ "handOver": { "request": "0", "state": "Done", "message": "" } });
-    assert!(is_repeated(&cluster(json!({}), done.clone()), "0"));
-    assert!(is_repeated(&cluster(json!({ "valkey.io/hand-over": "0" }), json!({})), "0"));
-    assert!(!is_repeated(&cluster(json!({}), done), "1"));
-    assert!(!is_repeated(&cluster(json!({}), json!({})), "0"));
+    assert!(is_repeated_request(&cluster(json!({}), done.clone()), "0"));
+    assert!(is_repeated_request(&cluster(json!({ "valkey.io/hand-over": "0" }), json!({})), "0"));
+    assert!(!is_repeated_request(&cluster(json!({}), done), "1"));
+    assert!(!is_repeated_request(&cluster(json!({}), json!({})), "0"));
 }
 
 #[test]
@@ -46,19 +46,20 @@ fn selects_manifest_by_name_and_namespace() {
     let select_cluster = |text: &str, name, namespace| {
         manifest::select_cluster(&parse_documents(text.as_bytes()).unwrap(), name, namespace)
     };
-    let one = |name: &str| format!("kind: ValkeyCluster\nmetadata: {{name: {name}, namespace: shop}}\n---\n");
-    let both = format!("kind: Secret\n---\n{}{}", one("a"), one("b"));
+    let cluster_yaml =
+        |name: &str| format!("kind: ValkeyCluster\nmetadata: {{name: {name}, namespace: shop}}\n---\n");
+    let both = format!("kind: Secret\n---\n{}{}", cluster_yaml("a"), cluster_yaml("b"));
     let name = |found: anyhow::Result<Value>| found.unwrap()["metadata"]["name"].clone();
     assert_eq!(name(select_cluster(&both, Some("b"), None)), "b");
-    assert_eq!(name(select_cluster(&one("a"), None, Some("shop"))), "a");
+    assert_eq!(name(select_cluster(&cluster_yaml("a"), None, Some("shop"))), "a");
     let list = "kind: List\nitems: [{kind: ValkeyCluster, metadata: {name: a}}]";
     assert_eq!(name(select_cluster(list, Some("a"), None)), "a");
-    for (text, wanted, namespace, expected) in [
+    for (text, requested, namespace, expected) in [
         (&both, None, None, "several"),
         (&both, Some("c"), None, "the file has Secret without a name, ValkeyCluster a, ValkeyCluster b"),
-        (&one("a"), None, Some("other"), "for namespace shop"),
+        (&cluster_yaml("a"), None, Some("other"), "for namespace shop"),
     ] {
-        let error = select_cluster(text, wanted, namespace).unwrap_err().to_string();
+        let error = select_cluster(text, requested, namespace).unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
     }
 }

@@ -50,15 +50,15 @@ impl TestEnv {
         Self::with(|head, mut stream| default_reply(head, &mut stream))
     }
 
-    /// Starts an API server that passes each request head and its connection to `answer`.
-    pub(crate) fn with(answer: impl Fn(&str, Tls) + Send + Sync + 'static) -> Self {
+    /// Starts an API server that passes each request head and its connection to `handler`.
+    pub(crate) fn with(handler: impl Fn(&str, Tls) + Send + Sync + 'static) -> Self {
         let (ca, requests) = (Ca::new("kubernetes").unwrap(), RequestLog::default());
         let (tls, heads) = (server_config(&ca), requests.clone());
         let port = listen(move |socket| {
             let mut stream = StreamOwned::new(ServerConnection::new(tls.clone()).unwrap(), socket);
             let Some(head) = read_head(&mut stream) else { return };
             heads.add(head.clone() + stream.conn.peer_certificates().map_or("", |_| "certified"));
-            answer(&head, stream);
+            handler(&head, stream);
         });
         let folder = std::env::temp_dir().join(format!("kubectl-valkey-{}-{port}", std::process::id()));
         std::fs::create_dir_all(&folder).unwrap();

@@ -21,12 +21,12 @@ fn wraps_text_only_on_terminals() {
     let style = Style::plain(Timestamp::UNIX_EPOCH);
     let sentence = "one two three four five six seven eight nine ten";
     let entries = [sentence, "eleven"].map(|text| Entry::new(Tone::Plain, "Waiting", text));
-    let whole = [format!("Waiting    {sentence}"), "           eleven".to_owned()];
-    assert_eq!(render_entries(&style, &entries), whole);
+    let full_width = [format!("Waiting    {sentence}"), "           eleven".to_owned()];
+    assert_eq!(render_entries(&style, &entries), full_width);
     let narrow = Style { width: Some(47), ..style };
     let lines = render_entries(&narrow, &entries);
-    let broken = "Waiting    one two three four five six seven";
-    assert_eq!(lines, [broken, "             eight nine ten", "           eleven"]);
+    let first_line = "Waiting    one two three four five six seven";
+    assert_eq!(lines, [first_line, "             eight nine ten", "           eleven"]);
 }
 
 #[test]
@@ -35,9 +35,9 @@ fn drops_columns_that_do_not_fit() {
         [vec!["0".into(), "valkey-c-0-0".into(), "w1".into()], vec!["".into(), "b".into()]];
     let style = Style::plain(Timestamp::UNIX_EPOCH);
     let head = ["SHARD", "MEMBER", "WORKER"];
-    let whole = ["SHARD  MEMBER        WORKER", "0      valkey-c-0-0  w1", "       b"];
-    assert_eq!(render_table(&style, &head, &rows), whole);
-    let cut = render_table(&Style { width: Some(26), ..style }, &head, &rows);
-    assert_eq!(cut, ["SHARD  MEMBER", "0      valkey-c-0-0", "       b"]);
+    let full_width = ["SHARD  MEMBER        WORKER", "0      valkey-c-0-0  w1", "       b"];
+    assert_eq!(render_table(&style, &head, &rows), full_width);
+    let truncated = render_table(&Style { width: Some(26), ..style }, &head, &rows);
+    assert_eq!(truncated, ["SHARD  MEMBER", "0      valkey-c-0-0", "       b"]);
     assert_eq!(render_table(&Style { width: Some(1), ..style }, &head, &rows), ["SHARD", "0", ""]);
 }

@@ -50,8 +50,8 @@ fn serve(object: Value, operator: impl Fn(&Value) -> Value + Send + Sync + 'stat
 
 #[track_caller]
 fn expect(server: &Server, line: &str, code: i32, expected: &str) {
-    let (found, text) = server.run(&line.split(' ').collect::<Vec<_>>());
-    assert!(found == Some(code) && text.contains(expected), "{line}: {found:?} {text}");
+    let (exit_code, text) = server.run(&line.split(' ').collect::<Vec<_>>());
+    assert!(exit_code == Some(code) && text.contains(expected), "{line}: {exit_code:?} {text}");
 }
 
 fn condition(type_: &str, status: &str, reason: &str, message: &str) -> Value {
@@ -122,17 +122,17 @@ fn importing(follow: bool) -> Value {
 
 #[test]
 fn backup_prints_name_or_error() {
-    let answer = |result: Value| {
+    let server_with_result = |result: Value| {
         serve(backed_up(), move |object| {
             let request = json!({ "request": object["metadata"]["annotations"]["valkey.io/backup"] });
             json!({ "backup": merged(request, &result) })
         })
     };
-    let server = answer(json!({ "recent": backups("new") }));
+    let server = server_with_result(json!({ "recent": backups("new") }));
     expect(&server, "backup now demo", 0, "backup new has 1200 keys (1.5 KiB)\n");
     expect(&server, "backup list demo", 0, "\nnew ");
     expect(&server, "backup list demo -o json", 0, r#""name": "new""#);
-    let server = answer(json!({ "lastError": "no such bucket" }));
+    let server = server_with_result(json!({ "lastError": "no such bucket" }));
     expect(&server, "backup now demo", 1, "error: the backup failed: no such bucket");
     expect(&server, "backup list demo", 0, "the last backup failed: no such bucket");
     expect(&serve(backed_up(), |_| json!({})), "backup now demo --timeout 1", 1, "timed out waiting");
@@ -233,7 +233,7 @@ fn restart_does_not_wait_for_backup() {
 
 #[test]
 fn cutover_prints_duration_and_requires_active_import() {
-    let opening = |warning: Option<&'static str>| {
+    let cutover_server = |warning: Option<&'static str>| {
         serve(importing(true), move |object| {
             assert_eq!(object["spec"], importing(false)["spec"]);
             let last = json!({ "finishedAt": TIME, "source": "old:6379", "keys": 5, "warning": warning });
@@ -242,10 +242,15 @@ fn cutover_prints_duration_and_requires_active_import() {
             status
         })
     };
-    let server = opening(None);
+    let server = cutover_server(None);
     expect(&server, "import cut demo", 0, "the cutover from old:6379 took ");
     expect(&server, "import cut demo", 1, "demo has no import to cut over: it is already open to clients");
-    expect(&opening(Some("3 were evicted")), "import cut demo", 1, "keys may be missing: 3 were evicted");
+    expect(
+        &cutover_server(Some("3 were evicted")),
+        "import cut demo",
+        1,
+        "keys may be missing: 3 were evicted",
+    );
     expect(&serve(demo(), |_| panic!("no patch expected")), "import cut demo", 1, "no spec.restore.server");
     expect(
         &serve(importing(false), |_| panic!("no patch expected")),
@@ -285,9 +290,9 @@ fn blocked_cutover_is_cancelled_unless_forced() {
     );
     expect(&server, "import cut demo --force", 0, "compared with the source: 5 keys at the source");
     expect(&serve(importing(false), operator), "import cut demo --force", 0, "  LMOVE \"queue:default\"");
-    let silent = serve(with_unresponsive_source(), |_| panic!("no patch expected"));
+    let unresponsive = serve(with_unresponsive_source(), |_| panic!("no patch expected"));
     expect(
-        &silent,
+        &unresponsive,
         "import cut demo",
         1,
         "the import keeps following the source: the source is not responding",
@@ -345,8 +350,8 @@ fn status_shows_backups_and_imports() {
     crate::expect("transfers", &lines);
 }
 
-fn remarks(cost: &Forecast) -> String {
-    [cost.notes.as_slice(), &cost.unchecked].concat().join("\n")
+fn remarks(impact: &Forecast) -> String {
+    [impact.notes.as_slice(), &impact.unchecked].concat().join("\n")
 }
 
 /// Forecasts a spec change for a cluster with one nearly empty shard.
@@ -384,6 +389,6 @@ fn plan_ignores_sizes_of_closed_shards() {
 #[test]
 fn plan_warns_about_ignored_restore() {
     let formed = merged(backed_up(), &json!({ "status": { "formed": true } }));
-    let cost = forecast(formed, &json!({ "restore": { "backup": {} } }));
-    assert!(remarks(&cost).contains("spec.restore has no effect"), "{cost:?}");
+    let impact = forecast(formed, &json!({ "restore": { "backup": {} } }));
+    assert!(remarks(&impact).contains("spec.restore has no effect"), "{impact:?}");
 }

@@ -168,11 +168,11 @@ mod tests {
         for line in MEASURED.lines().filter(|l| !l.starts_with('#')) {
             let mut words = line.split_whitespace();
             let key = words.next().unwrap();
-            let fixed = words.any(|answer| answer == "immutable" || answer == "protected");
-            immutable += usize::from(fixed);
+            let is_immutable = words.any(|answer| answer == "immutable" || answer == "protected");
+            immutable += usize::from(is_immutable);
             match owner(key) {
-                Owner::Live => assert!(!fixed, "{key} cannot be changed live"),
-                Owner::AtStart => assert!(fixed, "{key} can be changed live everywhere"),
+                Owner::Live => assert!(!is_immutable, "{key} cannot be changed live"),
+                Owner::AtStart => assert!(is_immutable, "{key} can be changed live everywhere"),
                 Owner::Managed(_) => {}
             }
         }
@@ -194,8 +194,8 @@ mod tests {
         }
         for class in MANAGED {
             for key in class.keys {
-                let holders = MANAGED.iter().filter(|c| c.holds(key)).count();
-                assert_eq!(holders, 1, "{key}");
+                let group_count = MANAGED.iter().filter(|c| c.holds(key)).count();
+                assert_eq!(group_count, 1, "{key}");
             }
         }
     }

@@ -98,8 +98,8 @@ fn printer_columns() -> Vec<CustomResourceColumnDefinition> {
 /// Declares the unsupported fields, so that validation rules can reject them.
 fn declare_unsupported_fields(schema: &mut JSONSchemaProps) {
     for field in unsupported_fields::FIELDS {
-        if let Some(holder) = schema_at(schema, field.within) {
-            holder.properties.get_or_insert_default().insert(field.field.to_owned(), field.schema());
+        if let Some(parent) = schema_at(schema, field.within) {
+            parent.properties.get_or_insert_default().insert(field.field.to_owned(), field.schema());
         }
     }
 }

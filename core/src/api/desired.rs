@@ -52,8 +52,8 @@ pub fn desired(cr: &ValkeyCluster) -> Result<Desired, String> {
     let certificates = networking.tls.as_ref();
     let paused_by_annotation = valkey_io::is_paused(cr.annotations());
     let replicas = in_range("replicas", valkey_io::replicas(spec.replicas, spec.replicas_per_shard)?, 0, 5)?;
-    let backup = spec.backup.as_ref().map(|given| backup::desired_backup(given, &key)).transpose()?;
-    let restore = spec.restore.as_ref().map(|given| restore::desired_restore(given, backup.as_ref(), &key));
+    let backup = spec.backup.as_ref().map(|input| backup::desired_backup(input, &key)).transpose()?;
+    let restore = spec.restore.as_ref().map(|input| restore::desired_restore(input, backup.as_ref(), &key));
     let restore = restore.transpose()?;
     let pod_metadata = pod_template::desired_metadata(spec.pod_metadata.as_ref());
     let desired = Desired {
@@ -108,48 +108,48 @@ pub fn desired(cr: &ValkeyCluster) -> Result<Desired, String> {
     Ok(desired)
 }
 
-fn tls_settings(given: &TlsSpec) -> TlsSettings {
+fn tls_settings(input: &TlsSpec) -> TlsSettings {
     TlsSettings {
-        secret: Some(given.certificates.server.secret_name.clone()),
-        client_auth: valkey_io::client_auth(given.client_auth),
+        secret: Some(input.certificates.server.secret_name.clone()),
+        client_auth: valkey_io::client_auth(input.client_auth),
     }
 }
 
 /// Returns the Kubernetes DNS domain if clients connect by hostname.
-fn host_names(given: &NetworkingSpec) -> Option<String> {
-    let by_name = given.discovery.unwrap_or_default().preferred_endpoint_type == EndpointTypeSpec::Hostname;
-    by_name.then(|| cluster_domain(given))
+fn host_names(input: &NetworkingSpec) -> Option<String> {
+    let by_name = input.discovery.unwrap_or_default().preferred_endpoint_type == EndpointTypeSpec::Hostname;
+    by_name.then(|| cluster_domain(input))
 }
 
-fn cluster_domain(given: &NetworkingSpec) -> String {
-    given.cluster_domain.clone().unwrap_or_else(|| super::DEFAULT_CLUSTER_DOMAIN.to_owned())
+fn cluster_domain(input: &NetworkingSpec) -> String {
+    input.cluster_domain.clone().unwrap_or_else(|| super::DEFAULT_CLUSTER_DOMAIN.to_owned())
 }
 
-fn desired_access(given: &NetworkingSpec, shards: i32) -> Result<Access, String> {
-    let convert = |external| desired_external(external, given.tls.is_some(), host_names(given).is_some());
-    let seconds = given.min_reachable_seconds.unwrap_or(1);
+fn desired_access(input: &NetworkingSpec, shards: i32) -> Result<Access, String> {
+    let convert = |external| desired_external(external, input.tls.is_some(), host_names(input).is_some());
+    let seconds = input.min_reachable_seconds.unwrap_or(1);
     let seconds = in_range("networking.minReachableSeconds", seconds, 0, MIN_REACHABLE_SECONDS_LIMIT)?;
-    let has_primary_service = shards == 1 && given.addresses != Some(AddressesSpec::Pod);
-    let has_standalone_clients = given.client_mode == Some(ClientModeSpec::Standalone);
+    let has_primary_service = shards == 1 && input.addresses != Some(AddressesSpec::Pod);
+    let has_standalone_clients = input.client_mode == Some(ClientModeSpec::Standalone);
     if has_standalone_clients && !has_primary_service {
         return Err(format!("spec.{}", STANDALONE_CLIENTS.1));
     }
     Ok(Access {
-        addresses: given.addresses.map(Into::into),
+        addresses: input.addresses.map(Into::into),
         has_primary_service,
         has_standalone_clients,
         min_reachable_ms: i64::from(seconds) * 1000,
-        external: given.external.as_ref().map(convert).transpose()?,
-        has_node_services: given.per_node_services.is_some(),
-        cluster_domain: cluster_domain(given),
+        external: input.external.as_ref().map(convert).transpose()?,
+        has_node_services: input.per_node_services.is_some(),
+        cluster_domain: cluster_domain(input),
     })
 }
 
-fn in_range(field: &str, value: i32, min: u16, most: u16) -> Result<u16, String> {
+fn in_range(field: &str, value: i32, min: u16, maximum: u16) -> Result<u16, String> {
     u16::try_from(value)
         .ok()
-        .filter(|v| (min..=most).contains(v))
-        .ok_or_else(|| format!("spec.{field} is {value}: set it to a number from {min} to {most}"))
+        .filter(|v| (min..=maximum).contains(v))
+        .ok_or_else(|| format!("spec.{field} is {value}: set it to a number from {min} to {maximum}"))
 }
 
 fn canary_shards(spec: &ValkeyClusterSpec) -> Result<Option<u16>, String> {
@@ -161,9 +161,9 @@ fn canary_shards(spec: &ValkeyClusterSpec) -> Result<Option<u16>, String> {
 }
 
 /// Converts a number of shards, or a percentage of them (rounded down), to a count of at least 1.
-fn max_disrupted(given: &IntOrString, shards: i32) -> Result<u16, String> {
+fn max_disrupted(input: &IntOrString, shards: i32) -> Result<u16, String> {
     let percent = |text: &str| text.strip_suffix('%')?.parse::<i32>().ok().filter(|p| (1..=100).contains(p));
-    let count = match given {
+    let count = match input {
         IntOrString::Int(n) => Some(*n).filter(|n| *n >= 1),
         IntOrString::String(text) => percent(text)
             .map(|p| (shards * p / 100).max(1))
@@ -258,7 +258,7 @@ mod tests {
         ] {
             assert!(error.contains(expected), "{error}");
         }
-        let unread = desired(&ValkeyCluster::new("c", ValkeyClusterSpec::default())).unwrap_err();
-        assert!(unread.contains("not read from an API server"), "{unread}");
+        let unstored_error = desired(&ValkeyCluster::new("c", ValkeyClusterSpec::default())).unwrap_err();
+        assert!(unstored_error.contains("not read from an API server"), "{unstored_error}");
     }
 }

@@ -152,12 +152,12 @@ pub const OPEN: &str = "networking.external: the cluster would be exposed withou
 /// # Errors
 /// Returns a user-facing message for invalid values that were not caught at admission.
 pub(super) fn desired_external(
-    given: &ExternalSpec,
+    spec: &ExternalSpec,
     has_tls: bool,
     uses_hostnames: bool,
 ) -> Result<External, String> {
-    let port = given.port.map_or(Some(CLIENT_PORT), |port| u16::try_from(port).ok().filter(|port| *port > 0));
-    let mode = match given.mode {
+    let port = spec.port.map_or(Some(CLIENT_PORT), |port| u16::try_from(port).ok().filter(|port| *port > 0));
+    let mode = match spec.mode {
         ExternalModeSpec::Sni => ExternalMode::Sni(port.ok_or(
             "spec.networking.external.port is not a valid port: set it to a number from 1 to \
                 65535",
@@ -165,28 +165,25 @@ pub(super) fn desired_external(
         ExternalModeSpec::NodePort => ExternalMode::NodePort,
         ExternalModeSpec::LoadBalancer => ExternalMode::LoadBalancer,
     };
-    let is_sni = given.mode == ExternalModeSpec::Sni;
-    let mistakes = [
+    let is_sni = spec.mode == ExternalModeSpec::Sni;
+    let violations = [
         (!uses_hostnames, REQUIRES_HOSTNAMES.1),
         (is_sni && !has_tls, SNI_NEEDS_TLS.1),
-        (!is_domain(&given.domain), DOMAIN),
-        (!is_sni && given.port.is_some(), PORT.1),
-        (is_sni && !given.service_annotations.is_empty(), ANNOTATIONS.1),
-        (
-            mode != ExternalMode::LoadBalancer && !given.load_balancer_source_ranges.is_empty(),
-            SOURCE_RANGES.1,
-        ),
-        (mode != ExternalMode::LoadBalancer && given.load_balancer_class.is_some(), CLASS.1),
+        (!is_domain(&spec.domain), DOMAIN),
+        (!is_sni && spec.port.is_some(), PORT.1),
+        (is_sni && !spec.service_annotations.is_empty(), ANNOTATIONS.1),
+        (mode != ExternalMode::LoadBalancer && !spec.load_balancer_source_ranges.is_empty(), SOURCE_RANGES.1),
+        (mode != ExternalMode::LoadBalancer && spec.load_balancer_class.is_some(), CLASS.1),
     ];
-    if let Some((_, message)) = mistakes.into_iter().find(|(is_violated, _)| *is_violated) {
+    if let Some((_, message)) = violations.into_iter().find(|(is_violated, _)| *is_violated) {
         return Err(format!("spec.{message}"));
     }
     Ok(External {
         mode,
-        domain: given.domain.clone(),
-        service_annotations: given.service_annotations.clone(),
-        source_ranges: given.load_balancer_source_ranges.clone(),
-        load_balancer_class: given.load_balancer_class.clone(),
+        domain: spec.domain.clone(),
+        service_annotations: spec.service_annotations.clone(),
+        source_ranges: spec.load_balancer_source_ranges.clone(),
+        load_balancer_class: spec.load_balancer_class.clone(),
     })
 }
 
@@ -207,16 +204,16 @@ mod tests {
 
     #[test]
     fn conversion_mirrors_admission_rules() {
-        let convert = |more: Value, has_tls, uses_hostnames| {
-            let mut given = json!({"mode": "SNI", "domain": "valkey.example.com"});
-            given.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
-            desired_external(&serde_json::from_value(given).unwrap(), has_tls, uses_hostnames)
+        let convert = |overrides: Value, has_tls, uses_hostnames| {
+            let mut spec = json!({"mode": "SNI", "domain": "valkey.example.com"});
+            spec.as_object_mut().unwrap().extend(overrides.as_object().unwrap().clone());
+            desired_external(&serde_json::from_value(spec).unwrap(), has_tls, uses_hostnames)
         };
         assert_eq!(convert(json!({}), true, true).unwrap().mode, ExternalMode::Sni(6379));
         assert_eq!(convert(json!({"port": 443}), true, true).unwrap().mode, ExternalMode::Sni(443));
         assert!(convert(json!({}), false, true).unwrap_err().contains("mode SNI requires networking.tls"));
         assert!(convert(json!({}), true, false).unwrap_err().contains("preferredEndpointType: Hostname"));
-        for (more, message) in [
+        for (overrides, message) in [
             (json!({"domain": "*.example.com"}), "without *"),
             (json!({"domain": "example.com."}), "or a trailing dot"),
             (json!({"port": 70000}), "from 1 to 65535"),
@@ -225,7 +222,7 @@ mod tests {
             (json!({"loadBalancerSourceRanges": ["10.0.0.0/8"]}), "would not restrict access"),
             (json!({"loadBalancerClass": "example.com/a"}), "loadBalancerClass applies only"),
         ] {
-            let error = convert(more, true, true).unwrap_err();
+            let error = convert(overrides, true, true).unwrap_err();
             assert!(error.contains(message), "{error}");
         }
     }

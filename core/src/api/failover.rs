@@ -65,20 +65,20 @@ pub enum FailoverMode {
 /// # Errors
 /// Returns a user-facing message if `giveUpShardAfterSeconds` is out of range, or fencing is disabled
 /// in `Safe` mode.
-pub(super) fn desired_failover(given: FailoverSpec) -> Result<FailoverSettings, String> {
-    if let Some(seconds) = given.give_up_shard_after_seconds.filter(|s| !(1..=86_400).contains(s)) {
+pub(super) fn desired_failover(spec: FailoverSpec) -> Result<FailoverSettings, String> {
+    if let Some(seconds) = spec.give_up_shard_after_seconds.filter(|s| !(1..=86_400).contains(s)) {
         return Err(format!(
             "spec.failoverPolicy.giveUpShardAfterSeconds is {seconds}: set it to a number from 1 to 86400, \
              or omit it"
         ));
     }
-    let (is_safe, is_unfenced) = (given.mode == FailoverMode::Safe, given.fencing == Some(false));
+    let (is_safe, is_unfenced) = (spec.mode == FailoverMode::Safe, spec.fencing == Some(false));
     if is_safe && is_unfenced {
         return Err(format!("spec.{}", SAFE_FENCING.1));
     }
     Ok(FailoverSettings {
         is_safe,
         is_unfenced,
-        give_up_after_ms: given.give_up_shard_after_seconds.map(|seconds| i64::from(seconds) * 1000),
+        give_up_after_ms: spec.give_up_shard_after_seconds.map(|seconds| i64::from(seconds) * 1000),
     })
 }

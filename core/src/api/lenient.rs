@@ -80,7 +80,7 @@ impl<'de> Lenient<'de> {
 }
 
 /// Returns the number as an integer. `3.0` counts as 3, as in the API server.
-fn whole_number(number: &Number) -> Option<i64> {
+fn as_integer(number: &Number) -> Option<i64> {
     number.as_i64().or_else(|| {
         let exact = number.as_f64().filter(|f| number.is_f64() && f.fract() == 0.0 && f.abs() < 9e15)?;
         format!("{exact:.0}").parse().ok()
@@ -93,16 +93,16 @@ impl<'de> Deserializer<'de> for Lenient<'de> {
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Unread> {
         match self.0 {
             Value::Null => visitor.visit_unit(),
-            Value::Bool(yes) => visitor.visit_bool(*yes),
-            Value::Number(number) => match (whole_number(number), number.as_u64()) {
+            Value::Bool(flag) => visitor.visit_bool(*flag),
+            Value::Number(number) => match (as_integer(number), number.as_u64()) {
                 (Some(number), _) => visitor.visit_i64(number),
                 (None, Some(number)) => visitor.visit_u64(number),
                 (None, None) => visitor.visit_f64(number.as_f64().unwrap_or(f64::MAX)),
             },
             Value::String(text) => visitor.visit_borrowed_str(text),
-            Value::Array(items) => visitor.visit_seq(Items { left: items.iter(), at: 0 }),
+            Value::Array(items) => visitor.visit_seq(Items { remaining: items.iter(), index: 0 }),
             Value::Object(fields) => {
-                visitor.visit_map(Fields { left: fields.iter(), next: None, keeps_nulls: false })
+                visitor.visit_map(Fields { remaining: fields.iter(), next: None, keeps_nulls: false })
             }
         }
     }
@@ -130,7 +130,7 @@ impl<'de> Deserializer<'de> for Lenient<'de> {
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Unread> {
         match self.0 {
             Value::Object(fields) => {
-                visitor.visit_map(Fields { left: fields.iter(), next: None, keeps_nulls: true })
+                visitor.visit_map(Fields { remaining: fields.iter(), next: None, keeps_nulls: true })
             }
             _ => self.deserialize_any(visitor),
         }
@@ -160,7 +160,7 @@ impl<'de> Deserializer<'de> for Lenient<'de> {
 fn unexpected_type(value: &Value) -> Unexpected<'_> {
     match value {
         Value::Null => Unexpected::Unit,
-        Value::Bool(yes) => Unexpected::Bool(*yes),
+        Value::Bool(flag) => Unexpected::Bool(*flag),
         Value::Number(_) => Unexpected::Other("a number"),
         Value::String(text) => Unexpected::Str(text),
         Value::Array(_) => Unexpected::Seq,
@@ -169,18 +169,18 @@ fn unexpected_type(value: &Value) -> Unexpected<'_> {
 }
 
 struct Items<'de> {
-    left: std::slice::Iter<'de, Value>,
-    at: usize,
+    remaining: std::slice::Iter<'de, Value>,
+    index: usize,
 }
 
 impl<'de> SeqAccess<'de> for Items<'de> {
     type Error = Unread;
 
     fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, Unread> {
-        let Some(item) = self.left.next() else { return Ok(None) };
-        let at = self.at;
-        self.at += 1;
-        seed.deserialize(Lenient(item)).map(Some).map_err(|e| e.within(&format!("[{at}]")))
+        let Some(item) = self.remaining.next() else { return Ok(None) };
+        let index = self.index;
+        self.index += 1;
+        seed.deserialize(Lenient(item)).map(Some).map_err(|e| e.within(&format!("[{index}]")))
     }
 }
 
@@ -188,7 +188,7 @@ impl<'de> SeqAccess<'de> for Items<'de> {
 /// otherwise (structs).
 struct Fields<'de> {
     keeps_nulls: bool,
-    left: serde_json::map::Iter<'de>,
+    remaining: serde_json::map::Iter<'de>,
     next: Option<(&'de str, &'de Value)>,
 }
 
@@ -197,7 +197,7 @@ impl<'de> MapAccess<'de> for Fields<'de> {
 
     fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, Unread> {
         let nulls = self.keeps_nulls;
-        let next = self.left.by_ref().find(|(_, value)| nulls || !value.is_null());
+        let next = self.remaining.by_ref().find(|(_, value)| nulls || !value.is_null());
         self.next = next.map(|(k, v)| (k.as_str(), v));
         let Some((name, _)) = self.next else { return Ok(None) };
         seed.deserialize(BorrowedStrDeserializer::new(name)).map(Some)

@@ -53,14 +53,14 @@ pub(super) const COORDINATOR_EXCLUDES_EXTERNAL: (&str, &str) = (
 /// # Errors
 /// Returns a user-facing message for invalid values that were not caught at admission, such as a
 /// newline, which would inject a line into the server configuration.
-pub(super) fn desired_modules(given: &[ModuleSpec], is_external: bool) -> Result<Vec<Module>, String> {
+pub(super) fn desired_modules(specs: &[ModuleSpec], is_external: bool) -> Result<Vec<Module>, String> {
     let desired = |ModuleSpec { path, args }: &ModuleSpec| {
         if args.iter().chain([path]).any(|text| text.chars().any(|c| c.is_ascii_control())) {
             return Err(format!("spec.modules: {path:?} and each of its args must be one line of text"));
         }
         Ok(Module { path: path.clone(), args: args.clone() })
     };
-    let modules: Vec<Module> = given.iter().map(desired).collect::<Result<_, _>>()?;
+    let modules: Vec<Module> = specs.iter().map(desired).collect::<Result<_, _>>()?;
     if is_external && uses_coordinator(&modules) {
         return Err(format!("spec.{}", COORDINATOR_EXCLUDES_EXTERNAL.1));
     }

@@ -106,8 +106,8 @@ pub enum AddressesSpec {
 }
 
 impl From<AddressesSpec> for Addresses {
-    fn from(given: AddressesSpec) -> Self {
-        match given {
+    fn from(spec: AddressesSpec) -> Self {
+        match spec {
             AddressesSpec::Service => Self::Service,
             AddressesSpec::Pod => Self::Pod,
         }
@@ -142,8 +142,8 @@ pub struct EgressSpec {
 }
 
 /// Returns the egress rules, if they are enabled.
-pub(super) fn desired_egress(given: Option<EgressSpec>) -> Option<Egress> {
-    let EgressSpec { mut members, mut transfers, .. } = given.filter(|egress| egress.enabled)?;
+pub(super) fn desired_egress(spec: Option<EgressSpec>) -> Option<Egress> {
+    let EgressSpec { mut members, mut transfers, .. } = spec.filter(|egress| egress.enabled)?;
     // The API server adds this default, so without it the stored policy would always differ.
     for port in members.iter_mut().chain(&mut transfers).flat_map(|rule| rule.ports.iter_mut().flatten()) {
         port.protocol.get_or_insert_with(|| "TCP".to_owned());

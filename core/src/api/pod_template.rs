@@ -72,8 +72,8 @@ pub struct ExporterSpec {
 ///
 /// # Errors
 /// Returns a user-facing message if the security context cannot be parsed.
-pub(super) fn desired_exporter(given: Option<&ExporterSpec>) -> Result<Option<Exporter>, String> {
-    let Some(e) = given.filter(|e| e.enabled) else { return Ok(None) };
+pub(super) fn desired_exporter(input: Option<&ExporterSpec>) -> Result<Option<Exporter>, String> {
+    let Some(e) = input.filter(|e| e.enabled) else { return Ok(None) };
     Ok(Some(Exporter {
         image: if e.image.is_empty() { DEFAULT_EXPORTER_IMAGE } else { &e.image }.to_owned(),
         is_default_image: e.image.is_empty(),
@@ -87,28 +87,28 @@ pub(super) fn desired_exporter(given: Option<&ExporterSpec>) -> Result<Option<Ex
 ///
 /// # Errors
 /// Returns a user-facing message that names the invalid container.
-pub(super) fn read_containers(given: &[serde_json::Value]) -> Result<Vec<Container>, String> {
-    let one = |value: &serde_json::Value| {
+pub(super) fn read_containers(input: &[serde_json::Value]) -> Result<Vec<Container>, String> {
+    let parse_container = |value: &serde_json::Value| {
         let name = value.get("name").and_then(serde_json::Value::as_str).unwrap_or_default();
         parse_pod_fragment::<Container>(&format!("spec.containers[name={name}]"), Some(value))
             .map(Option::unwrap_or_default)
     };
-    given.iter().map(one).collect()
+    input.iter().map(parse_container).collect()
 }
 
 /// Parses a Pod spec fragment that the CRD schema does not validate.
 pub(super) fn parse_pod_fragment<T: serde::de::DeserializeOwned>(
     what: &str,
-    given: Option<&serde_json::Value>,
+    input: Option<&serde_json::Value>,
 ) -> Result<Option<T>, String> {
-    let read = given.map(lenient::read).transpose();
-    read.map_err(|unread: Unread| format!("{}; use the same format as in a Pod spec", unread.within(what)))
+    let read = input.map(lenient::read).transpose();
+    read.map_err(|error: Unread| format!("{}; use the same format as in a Pod spec", error.within(what)))
 }
 
 /// Returns the labels and annotations, which are empty if the field is unset.
-pub(super) fn desired_metadata(given: Option<&MetadataSpec>) -> Metadata {
-    let given = given.cloned().unwrap_or_default();
-    Metadata { labels: given.labels, annotations: given.annotations }
+pub(super) fn desired_metadata(input: Option<&MetadataSpec>) -> Metadata {
+    let input = input.cloned().unwrap_or_default();
+    Metadata { labels: input.labels, annotations: input.annotations }
 }
 
 fn labels_schema(_: &mut SchemaGenerator) -> Schema {

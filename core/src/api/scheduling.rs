@@ -35,7 +35,7 @@ pub struct SchedulingSpec {
     /// Merged with the operator's terms. To separate a shard's copies, use `node.spread.shard`:
     /// required anti-affinity can leave no worker for a replacement Pod. Triggers a rolling update.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(schema_with = "as_in_a_pod")]
+    #[schemars(schema_with = "affinity_schema")]
     pub affinity: Option<serde_json::Value>,
 
     /// Pod spread constraints. Triggers a rolling update.
@@ -136,36 +136,36 @@ pub enum SpreadMode {
 /// # Errors
 /// Returns a user-facing message if the affinity or a spread constraint cannot be parsed. The CRD
 /// schema does not validate them.
-pub(super) fn desired_scheduling(given: SchedulingSpec) -> Result<Scheduling, String> {
-    let zone = given.zone.unwrap_or_default();
+pub(super) fn desired_scheduling(input: SchedulingSpec) -> Result<Scheduling, String> {
+    let zone = input.zone.unwrap_or_default();
     let constraint = |value: &serde_json::Value| {
         let what = "spec.scheduling.topologySpreadConstraints";
         parse_pod_fragment::<TopologySpreadConstraint>(what, Some(value)).map(Option::unwrap_or_default)
     };
     Ok(Scheduling {
-        node_selector: given.node_selector,
-        tolerations: given.tolerations,
-        affinity: parse_pod_fragment("spec.scheduling.affinity", given.affinity.as_ref())?,
-        topology_spread_constraints: given
+        node_selector: input.node_selector,
+        tolerations: input.tolerations,
+        affinity: parse_pod_fragment("spec.scheduling.affinity", input.affinity.as_ref())?,
+        topology_spread_constraints: input
             .topology_spread_constraints
             .iter()
             .map(constraint)
             .collect::<Result<_, _>>()?,
-        priority_class_name: given.priority_class_name,
-        node: desired_spread(given.node.and_then(|n| n.spread)),
+        priority_class_name: input.priority_class_name,
+        node: desired_spread(input.node.and_then(|n| n.spread)),
         zone: desired_spread(zone.spread),
         pinned: zone.pinning.map(|p| p.zones.iter().map(Zone::new).collect()).unwrap_or_default(),
     })
 }
 
-fn desired_spread(given: Option<SpreadSpec>) -> model::Spread {
-    let given = given.unwrap_or_default();
+fn desired_spread(input: Option<SpreadSpec>) -> model::Spread {
+    let input = input.unwrap_or_default();
     let mode = |rule: Option<SpreadRule>| match rule.and_then(|r| r.mode) {
         Some(SpreadMode::Disabled) => model::SpreadMode::Disabled,
         Some(SpreadMode::Preferred) | None => model::SpreadMode::Preferred,
         Some(SpreadMode::Required) => model::SpreadMode::Required,
     };
-    model::Spread { shard: mode(given.shard), primaries: mode(given.primaries), pods: mode(given.pods) }
+    model::Spread { shard: mode(input.shard), primaries: mode(input.primaries), pods: mode(input.pods) }
 }
 
 fn zones_schema(_: &mut SchemaGenerator) -> Schema {
@@ -204,7 +204,7 @@ fn tolerations_schema(_: &mut SchemaGenerator) -> Schema {
     schema::atomic_list(32, &toleration)
 }
 
-fn as_in_a_pod(_: &mut SchemaGenerator) -> Schema {
+fn affinity_schema(_: &mut SchemaGenerator) -> Schema {
     schema::open_field()
 }
 

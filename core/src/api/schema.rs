@@ -3,10 +3,10 @@
 use schemars::{Schema, json_schema};
 
 /// Returns the schema of a list that is replaced as a whole.
-pub(super) fn atomic_list(most: u32, item: &Schema) -> Schema {
+pub(super) fn atomic_list(max_items: u32, item: &Schema) -> Schema {
     json_schema!({
         "type": "array",
-        "maxItems": most,
+        "maxItems": max_items,
         "x-kubernetes-list-type": "atomic",
         "items": item
     })
@@ -14,10 +14,10 @@ pub(super) fn atomic_list(most: u32, item: &Schema) -> Schema {
 
 /// Returns the schema of a list whose entries are identified by `name`, so that several field
 /// managers can each own some of them.
-pub(super) fn named_list(most: u32, item: &Schema) -> Schema {
+pub(super) fn named_list(max_items: u32, item: &Schema) -> Schema {
     json_schema!({
         "type": "array",
-        "maxItems": most,
+        "maxItems": max_items,
         "x-kubernetes-list-type": "map",
         "x-kubernetes-list-map-keys": ["name"],
         "items": item

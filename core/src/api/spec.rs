@@ -348,8 +348,8 @@ impl ValkeyCluster {
 /// accepted in place of a string.
 impl<'de> Deserialize<'de> for ValkeyClusterSpec {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let given = Value::deserialize(from)?;
-        Self::deserialize(Lenient(&given)).map_err(|unread| D::Error::custom(unread.within("spec")))
+        let raw = Value::deserialize(from)?;
+        Self::deserialize(Lenient(&raw)).map_err(|error| D::Error::custom(error.within("spec")))
     }
 }
 
@@ -388,8 +388,8 @@ fn deserialize_settings<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeMap<S
         Value::Bool(on) => Ok((name, if on { "yes" } else { "no" }.to_owned())),
         _ => Err(D::Error::custom(format!("{name} must be a string or a number"))),
     };
-    let given = Option::<BTreeMap<String, Value>>::deserialize(from)?.unwrap_or_default();
-    given.into_iter().filter(|(_, value)| !value.is_null()).map(text).collect()
+    let raw = Option::<BTreeMap<String, Value>>::deserialize(from)?.unwrap_or_default();
+    raw.into_iter().filter(|(_, value)| !value.is_null()).map(text).collect()
 }
 
 fn default_image() -> String {

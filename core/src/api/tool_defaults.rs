@@ -38,15 +38,15 @@ const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
 const ISTIO: &str = "sidecar.istio.io/inject";
 
 /// Adds the defaults to the spec's labels and annotations. `replicas` is the replica count per shard.
-pub(super) fn with_defaults(mut given: Metadata, replicas: u16) -> Metadata {
-    let by_annotation = given.annotations.contains_key(ISTIO);
+pub(super) fn with_defaults(mut metadata: Metadata, replicas: u16) -> Metadata {
+    let by_annotation = metadata.annotations.contains_key(ISTIO);
     for (key, value) in LABELS.into_iter().filter(|(key, _)| *key != ISTIO || !by_annotation) {
-        given.labels.entry(key.to_owned()).or_insert_with(|| value.to_owned());
+        metadata.labels.entry(key.to_owned()).or_insert_with(|| value.to_owned());
     }
     for (key, value) in ANNOTATIONS.into_iter().filter(|(key, _)| *key != SAFE_TO_EVICT || replicas > 0) {
-        given.annotations.entry(key.to_owned()).or_insert_with(|| value.to_owned());
+        metadata.annotations.entry(key.to_owned()).or_insert_with(|| value.to_owned());
     }
-    given
+    metadata
 }
 
 #[cfg(test)]
@@ -56,22 +56,22 @@ mod tests {
     #[test]
     fn spec_overrides_defaults() {
         let map = |all: &[(&str, &str)]| all.iter().map(|(k, v)| ((*k).into(), (*v).into())).collect();
-        let of = |labels: &[(&str, &str)], annotations: &[(&str, &str)]| {
+        let defaulted = |labels: &[(&str, &str)], annotations: &[(&str, &str)]| {
             with_defaults(Metadata { labels: map(labels), annotations: map(annotations) }, 1)
         };
-        assert_eq!(of(&[], &[]), Metadata { labels: map(&LABELS), annotations: map(&ANNOTATIONS) });
-        let meshed = of(&[(ISTIO, "true"), ("team", "a")], &[("linkerd.io/inject", "enabled")]);
+        assert_eq!(defaulted(&[], &[]), Metadata { labels: map(&LABELS), annotations: map(&ANNOTATIONS) });
+        let meshed = defaulted(&[(ISTIO, "true"), ("team", "a")], &[("linkerd.io/inject", "enabled")]);
         assert_eq!((meshed.labels[ISTIO].as_str(), meshed.labels["team"].as_str()), ("true", "a"));
         assert_eq!(meshed.annotations["linkerd.io/inject"], "enabled");
-        let by_annotation = of(&[], &[(ISTIO, "true")]);
+        let by_annotation = defaulted(&[], &[(ISTIO, "true")]);
         assert!(!by_annotation.labels.contains_key(ISTIO), "the label would override the annotation");
     }
 
     #[test]
     fn safe_to_evict_default_requires_replicas() {
-        let given = |annotations| Metadata { annotations, ..Metadata::default() };
-        assert!(!with_defaults(given([].into()), 0).annotations.contains_key(SAFE_TO_EVICT));
-        let allowed = given([(SAFE_TO_EVICT.to_owned(), "true".to_owned())].into());
+        let metadata = |annotations| Metadata { annotations, ..Metadata::default() };
+        assert!(!with_defaults(metadata([].into()), 0).annotations.contains_key(SAFE_TO_EVICT));
+        let allowed = metadata([(SAFE_TO_EVICT.to_owned(), "true".to_owned())].into());
         assert_eq!(with_defaults(allowed, 0).annotations[SAFE_TO_EVICT], "true");
     }
 }

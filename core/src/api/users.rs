@@ -324,13 +324,13 @@ pub(super) const NO_SPEC_USER_FIELDS: (&str, &str) = (
 /// # Errors
 /// Returns a user-facing message for invalid users that were not caught at admission, for example
 /// because they predate a rule.
-pub(super) fn desired_users(cluster: &str, given: &[UserSpec]) -> Result<BTreeMap<String, User>, String> {
-    for user in given.iter().filter(|user| user.password_secret.generate) {
+pub(super) fn desired_users(cluster: &str, specs: &[UserSpec]) -> Result<BTreeMap<String, User>, String> {
+    for user in specs.iter().filter(|user| user.password_secret.generate) {
         let PasswordSecretSpec { name, keys, .. } = &user.password_secret;
         if name.is_empty() || name.starts_with("internal-") || !keys.is_empty() {
             return Err(format!("spec.{}", GENERATED.1));
         }
-        if given
+        if specs
             .iter()
             .filter(|other| other.password_secret.generate && other.password_secret.name == *name)
             .count()
@@ -341,12 +341,12 @@ pub(super) fn desired_users(cluster: &str, given: &[UserSpec]) -> Result<BTreeMa
             ));
         }
     }
-    given.iter().map(|u| Ok((u.name.clone(), desired_user(cluster, u)?))).collect()
+    specs.iter().map(|u| Ok((u.name.clone(), desired_user(cluster, u)?))).collect()
 }
 
 fn desired_user(cluster: &str, u: &UserSpec) -> Result<User, String> {
-    let fits = |c: char| c.is_ascii_alphanumeric() || ".@+:/-_".contains(c);
-    if u.name.is_empty() || u.name.starts_with('_') || !u.name.chars().all(fits) {
+    let is_valid_char = |c: char| c.is_ascii_alphanumeric() || ".@+:/-_".contains(c);
+    if u.name.is_empty() || u.name.starts_with('_') || !u.name.chars().all(is_valid_char) {
         return Err(format!("spec.users: {:?} is not a valid user name: {}", u.name, NAMES.1));
     }
     let mut rules = vec!["resetchannels".to_owned()];
@@ -423,12 +423,15 @@ mod tests {
 
     #[test]
     fn passwordless_user_needs_no_secret() {
-        let of = |v: serde_json::Value| desired_user("c", &spec(v)).unwrap().passwords;
-        assert_eq!(of(serde_json::json!({"name": "a", "enabled": false})), Passwords::None);
-        assert_eq!(of(serde_json::json!({"name": "a", "resetpass": true, "nopass": true})), Passwords::None);
-        assert_eq!(of(serde_json::json!({"name": "a", "nopass": true})), Passwords::Any);
+        let passwords_for = |v: serde_json::Value| desired_user("c", &spec(v)).unwrap().passwords;
+        assert_eq!(passwords_for(serde_json::json!({"name": "a", "enabled": false})), Passwords::None);
+        assert_eq!(
+            passwords_for(serde_json::json!({"name": "a", "resetpass": true, "nopass": true})),
+            Passwords::None
+        );
+        assert_eq!(passwords_for(serde_json::json!({"name": "a", "nopass": true})), Passwords::Any);
         let extra = Passwords::In { secret: "c-users".into(), keys: vec!["a".into()] };
-        assert_eq!(of(serde_json::json!({"name": "a"})), extra);
+        assert_eq!(passwords_for(serde_json::json!({"name": "a"})), extra);
     }
 
     #[test]

@@ -221,31 +221,31 @@ pub fn users<'a>(users: &'a [UserSpec], acl: Option<&AclSpec>) -> Result<Cow<'a,
     Ok(Cow::Owned(all))
 }
 
-fn convert_user(given: &AclUserSpec) -> Result<UserSpec, String> {
-    let kind = given.password.kind;
-    if kind != PasswordKind::Secret && given.password.secret.is_some() {
+fn convert_user(input: &AclUserSpec) -> Result<UserSpec, String> {
+    let kind = input.password.kind;
+    if kind != PasswordKind::Secret && input.password.secret.is_some() {
         return Err(format!(
             "spec.acl.users: {} sets both password.secret and password.type {kind:?}: remove one of them",
-            given.name
+            input.name
         ));
     }
     Ok(UserSpec {
-        enabled: given.state == UserState::Enabled,
+        enabled: input.state == UserState::Enabled,
         nopass: kind == PasswordKind::Any,
         resetpass: kind == PasswordKind::Disabled,
-        permissions: given.permissions.clone(),
-        commands: given.commands.clone(),
-        keys: given.keys.clone(),
-        channels: given.channels.clone(),
-        databases: given.databases.clone(),
-        password_secret: given.password.secret.clone().unwrap_or_default(),
-        ..UserSpec::named(&given.name)
+        permissions: input.permissions.clone(),
+        commands: input.commands.clone(),
+        keys: input.keys.clone(),
+        channels: input.channels.clone(),
+        databases: input.databases.clone(),
+        password_secret: input.password.secret.clone().unwrap_or_default(),
+        ..UserSpec::named(&input.name)
     })
 }
 
 /// Returns whether clients have to present a certificate.
-pub(super) fn client_auth(given: ClientAuthSpec) -> ClientAuth {
-    match given {
+pub(super) fn client_auth(input: ClientAuthSpec) -> ClientAuth {
+    match input {
         ClientAuthSpec::Optional => ClientAuth::Optional,
         ClientAuthSpec::Required => ClientAuth::Required,
         ClientAuthSpec::Disabled => ClientAuth::Disabled,
@@ -259,14 +259,14 @@ pub(super) fn client_auth(given: ClientAuthSpec) -> ClientAuth {
 /// source.
 pub(super) fn client_certificates(
     mode: ClientAuthSpec,
-    given: &ClientCertificatesSpec,
+    input: &ClientCertificatesSpec,
 ) -> Result<ClientCertificates, String> {
-    let login = match given.certificate_user {
+    let login = match input.certificate_user {
         CertificateUser::Disabled => CertificateLogin::Off,
         CertificateUser::CN => CertificateLogin::CommonName,
         CertificateUser::URI => CertificateLogin::Uri,
     };
-    let is_used = login != CertificateLogin::Off || !given.ca.is_empty();
+    let is_used = login != CertificateLogin::Off || !input.ca.is_empty();
     if mode == ClientAuthSpec::Disabled && is_used {
         return Err(
             "spec.networking.tls.clientAuth: certificateUser and ca have no effect with mode Disabled; \
@@ -274,12 +274,12 @@ pub(super) fn client_certificates(
                 .to_owned(),
         );
     }
-    let authorities = given.ca.iter().map(authority_source).collect::<Result<_, _>>()?;
+    let authorities = input.ca.iter().map(authority_source).collect::<Result<_, _>>()?;
     Ok(ClientCertificates { login, authorities })
 }
 
-fn authority_source(given: &AuthoritySpec) -> Result<AuthoritySource, String> {
-    let (name, is_config_map) = match (given.secret_name.as_str(), given.config_map_name.as_str()) {
+fn authority_source(input: &AuthoritySpec) -> Result<AuthoritySource, String> {
+    let (name, is_config_map) = match (input.secret_name.as_str(), input.config_map_name.as_str()) {
         (name, "") if !name.is_empty() => (name, false),
         ("", name) if !name.is_empty() => (name, true),
         _ => {
@@ -290,7 +290,7 @@ fn authority_source(given: &AuthoritySpec) -> Result<AuthoritySource, String> {
             );
         }
     };
-    let key = if given.key.is_empty() { "ca.crt" } else { &given.key };
+    let key = if input.key.is_empty() { "ca.crt" } else { &input.key };
     Ok(AuthoritySource { name: name.to_owned(), is_config_map, key: key.to_owned() })
 }
 

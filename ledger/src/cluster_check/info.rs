@@ -45,15 +45,15 @@ impl Replication {
     /// Parses an `INFO replication persistence` reply.
     pub fn read(text: &str) -> Self {
         let lines = info_fields(text);
-        let yes = |name: &str| lines.get(name).is_some_and(|value| *value != "0");
+        let is_set = |name: &str| lines.get(name).is_some_and(|value| *value != "0");
         let primary = lines.get("role") == Some(&"master");
         let offset = if primary { "master_repl_offset" } else { "slave_repl_offset" };
         Self {
             primary,
             primary_host: lines.get("master_host").map(|host| (*host).to_owned()),
             link_up: lines.get("master_link_status") == Some(&"up"),
-            syncing: yes("master_sync_in_progress"),
-            loading: yes("loading") || yes("async_loading"),
+            syncing: is_set("master_sync_in_progress"),
+            loading: is_set("loading") || is_set("async_loading"),
             replicas: lines.iter().filter_map(|(name, value)| listed(name, value)).collect(),
             offset: lines.get(offset).and_then(|value| value.parse().ok()).unwrap_or_default(),
         }
@@ -105,8 +105,9 @@ mod tests {
         let with = |change: &str| {
             let text = "role:slave\nmaster_link_status:up\nmaster_sync_in_progress:0\nloading:0\nslave_repl_offset:9\n";
             let (name, _) = change.split_once(':').unwrap();
-            let kept: Vec<_> = text.lines().filter(|line| !line.starts_with(name)).chain([change]).collect();
-            Replication::read(&kept.join("\n")).behind()
+            let edited: Vec<_> =
+                text.lines().filter(|line| !line.starts_with(name)).chain([change]).collect();
+            Replication::read(&edited.join("\n")).behind()
         };
         assert_eq!(with("x:0"), None);
         assert_eq!(with("master_link_status:down"), Some("has no link to its primary"));

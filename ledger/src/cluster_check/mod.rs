@@ -49,15 +49,15 @@ impl ClusterCheck {
         expected: &Expected,
         limit: Duration,
     ) -> Result<(Self, Duration)> {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         let mut prober = Prober::with_default_timeout(access.clone());
         loop {
             let check = Self { seen: prober.ask(nodes).await };
             let problems = check.problems_against(expected);
             if problems.is_empty() {
-                return Ok((check, begun.elapsed()));
+                return Ok((check, started_at.elapsed()));
             }
-            if begun.elapsed() >= limit {
+            if started_at.elapsed() >= limit {
                 let more = problems.len().saturating_sub(MAX_LISTED_PROBLEMS);
                 let named = problems.into_iter().take(MAX_LISTED_PROBLEMS).collect::<Vec<_>>().join("\n  ");
                 bail!("after {limit:?} the cluster is still not healthy:\n  {named}\n  and {more} more");

@@ -57,14 +57,14 @@ impl Prober {
 
     /// Queries all nodes concurrently.
     pub async fn ask(&mut self, nodes: &[SocketAddr]) -> BTreeMap<SocketAddr, Answer> {
-        let mut kept = std::mem::take(&mut self.connections);
+        let mut cached = std::mem::take(&mut self.connections);
         let (access, limit) = (&self.access, self.limit);
-        let asked = nodes.iter().map(|addr| {
-            let connection = kept.remove(addr);
+        let queries = nodes.iter().map(|addr| {
+            let connection = cached.remove(addr);
             async move { (*addr, query_node(access, *addr, connection, limit).await) }
         });
         let mut seen = BTreeMap::new();
-        for (addr, answer) in join_all(asked).await {
+        for (addr, answer) in join_all(queries).await {
             let answer = match answer {
                 Ok((facts, connection)) => {
                     self.connections.insert(addr, connection);
@@ -81,10 +81,10 @@ impl Prober {
 async fn query_node(
     access: &Access,
     addr: SocketAddr,
-    kept: Option<Connection>,
+    cached: Option<Connection>,
     limit: Duration,
 ) -> Result<(NodeFacts, Connection), String> {
-    if let Some(mut connection) = kept {
+    if let Some(mut connection) = cached {
         match connection.pipeline(&COMMANDS, limit).await {
             Ok(replies) => return Ok((facts(&replies)?, connection)),
             Err(timeout @ Fault::Timeout(_)) => return Err(timeout.to_string()),
@@ -125,6 +125,6 @@ fn facts(replies: &[Reply]) -> Result<NodeFacts, String> {
 }
 
 fn text(reply: &Reply) -> Result<&str, String> {
-    let otherwise = || reply.error().map_or_else(|| format!("unexpected reply {reply:?}"), str::to_owned);
-    reply.text().ok_or_else(otherwise)
+    let error_message = || reply.error().map_or_else(|| format!("unexpected reply {reply:?}"), str::to_owned);
+    reply.text().ok_or_else(error_message)
 }

@@ -87,7 +87,7 @@ impl Sampler {
         access: Access,
         nodes: Vec<SocketAddr>,
         follow: Option<AddressMap>,
-        every: Duration,
+        period: Duration,
     ) -> SamplerHandle {
         let limit = REPLY_TIMEOUT + access.slack;
         let (nodes, seeds) = watch::channel(nodes);
@@ -103,7 +103,7 @@ impl Sampler {
             samples: Arc::clone(&samples),
             start_time,
         });
-        let task = tokio::spawn(work.run(every, stop.clone()));
+        let task = tokio::spawn(work.run(period, stop.clone()));
         SamplerHandle { nodes, latest, samples, start_time, task, stop }
     }
 
@@ -126,8 +126,8 @@ struct SamplerTask {
 }
 
 impl SamplerTask {
-    async fn run(self: Arc<Self>, every: Duration, stop: CancellationToken) {
-        let mut due = interval(every);
+    async fn run(self: Arc<Self>, period: Duration, stop: CancellationToken) {
+        let mut due = interval(period);
         due.set_missed_tick_behavior(MissedTickBehavior::Skip);
         let mut checks = JoinSet::new();
         loop {
@@ -223,7 +223,7 @@ impl Sample {
     }
 
     /// Returns whether the check found no problem at all.
-    pub fn whole(&self) -> bool {
+    pub fn is_healthy(&self) -> bool {
         self.problems.0 == 0
     }
 }
@@ -238,9 +238,9 @@ impl History {
     /// that always had enough. Each sample is assumed to hold until the next.
     pub fn below(&self, desired: usize) -> BTreeMap<String, Duration> {
         let mut below = BTreeMap::new();
-        for (sample, lasted) in self.with_durations() {
+        for (sample, duration) in self.with_durations() {
             for (shard, _) in sample.copies.iter().filter(|(_, copies)| **copies < desired) {
-                *below.entry(shard.clone()).or_default() += lasted;
+                *below.entry(shard.clone()).or_default() += duration;
             }
         }
         below
@@ -251,13 +251,13 @@ impl History {
     pub fn longest_below(&self, desired: usize) -> BTreeMap<String, Duration> {
         let mut now: BTreeMap<&String, Duration> = BTreeMap::new();
         let mut longest: BTreeMap<String, Duration> = BTreeMap::new();
-        for (sample, lasted) in self.with_durations() {
+        for (sample, duration) in self.with_durations() {
             now.retain(|shard, _| sample.copies.get(*shard).is_some_and(|copies| *copies < desired));
             for (shard, _) in sample.copies.iter().filter(|(_, copies)| **copies < desired) {
-                let stretch = now.entry(shard).or_default();
-                *stretch += lasted;
-                let most = longest.entry(shard.clone()).or_default();
-                *most = (*most).max(*stretch);
+                let streak = now.entry(shard).or_default();
+                *streak += duration;
+                let longest_streak = longest.entry(shard.clone()).or_default();
+                *longest_streak = (*longest_streak).max(*streak);
             }
         }
         longest
@@ -267,10 +267,10 @@ impl History {
     /// responsive owner.
     pub fn uncovered(&self) -> Duration {
         let since = self.first_formed().unwrap_or(self.end);
-        let holes = self
+        let uncovered_samples = self
             .with_durations()
             .filter(|(sample, _)| sample.at >= since && sample.covered < usize::from(SLOTS));
-        holes.map(|(_, lasted)| lasted).sum()
+        uncovered_samples.map(|(_, duration)| duration).sum()
     }
 
     /// Aggregates the history per second, omitting seconds without a sample.
@@ -338,10 +338,10 @@ mod tests {
         let history = History { samples, end: Duration::from_millis(1200) };
         assert_eq!(history.first_formed(), Some(Duration::from_millis(300)));
         assert_eq!(history.below(2), BTreeMap::from([("s1".to_owned(), Duration::from_secs(1))]));
-        let stretch = Duration::from_millis(700);
+        let streak = Duration::from_millis(700);
         assert_eq!(
             history.longest_below(2),
-            BTreeMap::from([("s1".to_owned(), stretch)]),
+            BTreeMap::from([("s1".to_owned(), streak)]),
             "separate periods should not be added up"
         );
         assert_eq!(history.uncovered(), Duration::from_millis(450));

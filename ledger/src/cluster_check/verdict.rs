@@ -80,9 +80,9 @@ impl ClusterCheck {
         for (addr, facts, me) in self.answered().filter(|(_, _, me)| me.primary && !me.slots.is_empty()) {
             shards.insert(&me.id, self.shard(me, facts.shard.clone(), Some(addr)));
         }
-        let answering: BTreeSet<_> = self.answered().map(|(_, _, me)| me.id.as_str()).collect();
+        let responsive: BTreeSet<_> = self.answered().map(|(_, _, me)| me.id.as_str()).collect();
         for line in self.answered().flat_map(|(_, facts, _)| &facts.view.lines) {
-            if line.primary && !line.slots.is_empty() && !answering.contains(line.id.as_str()) {
+            if line.primary && !line.slots.is_empty() && !responsive.contains(line.id.as_str()) {
                 let follower =
                     self.answered().find(|(_, _, me)| me.replica_of.as_deref() == Some(line.id.as_str()));
                 let id = follower.map_or_else(|| line.id.clone(), |(_, facts, _)| facts.shard.clone());
@@ -104,13 +104,13 @@ impl ClusterCheck {
         let replicas = followers.map(|(addr, facts, me)| {
             // A node that announces a Service address still replicates from its Pod address, which is
             // where we queried it.
-            let asked = Endpoint { host: addr.ip().to_string(), port: addr.port() };
-            let endpoints = [me.endpoint.as_ref(), Some(&asked)];
+            let queried = Endpoint { host: addr.ip().to_string(), port: addr.port() };
+            let endpoints = [me.endpoint.as_ref(), Some(&queried)];
             let online = listed.is_some_and(|primary| {
                 endpoints.iter().any(|endpoint| is_online(*endpoint, &primary.replicas))
             });
-            let own = facts.replication.behind();
-            let behind = own.or((!online).then_some("is not listed online by its primary"));
+            let self_reported = facts.replication.behind();
+            let behind = self_reported.or((!online).then_some("is not listed online by its primary"));
             Replica { id: me.id.clone(), addr, behind: behind.map(str::to_owned) }
         });
         let replicas = replicas.collect();
@@ -148,10 +148,10 @@ impl ClusterCheck {
         let parts = [
             self.unreachable(),
             self.disagreements(),
-            self.coverage(),
-            self.lag(),
-            self.epochs(),
-            self.states(),
+            self.coverage_problems(),
+            self.replication_problems(),
+            self.epoch_collisions(),
+            self.state_problems(),
         ];
         parts.concat()
     }
@@ -212,7 +212,7 @@ impl ClusterCheck {
         problems
     }
 
-    fn coverage(&self) -> Vec<String> {
+    fn coverage_problems(&self) -> Vec<String> {
         let counts = self.owner_counts();
         let mut problems = Vec::new();
         let unowned = counts.iter().filter(|count| **count == 0).count();
@@ -223,8 +223,9 @@ impl ClusterCheck {
             let count = counts.iter().filter(|count| **count > 1).count();
             let is_owner =
                 |me: &ViewLine| me.slots.iter().any(|(first, last)| (*first..=*last).contains(&slot));
-            let twice: Vec<_> = self.owners().filter(|(_, me)| is_owner(me)).map(|(addr, _)| addr).collect();
-            problems.push(format!("{count} slots have several owners, e.g. {slot}: {twice:?}"));
+            let claimants: Vec<_> =
+                self.owners().filter(|(_, me)| is_owner(me)).map(|(addr, _)| addr).collect();
+            problems.push(format!("{count} slots have several owners, e.g. {slot}: {claimants:?}"));
         }
         for (addr, _, me) in self.answered().filter(|(_, _, me)| !me.open.is_empty()) {
             problems.push(format!("{addr} has migrating slots: {}", me.open.join(" ")));
@@ -232,7 +233,7 @@ impl ClusterCheck {
         problems
     }
 
-    fn lag(&self) -> Vec<String> {
+    fn replication_problems(&self) -> Vec<String> {
         let shards = self.shards();
         let mut problems = Vec::new();
         for shard in &shards {
@@ -249,7 +250,7 @@ impl ClusterCheck {
         problems
     }
 
-    fn epochs(&self) -> Vec<String> {
+    fn epoch_collisions(&self) -> Vec<String> {
         let mut by_epoch: BTreeMap<u64, Vec<SocketAddr>> = BTreeMap::new();
         for (addr, _, me) in self.answered().filter(|(_, _, me)| me.primary && !me.slots.is_empty()) {
             by_epoch.entry(me.epoch).or_default().push(addr);
@@ -260,7 +261,7 @@ impl ClusterCheck {
             .collect()
     }
 
-    fn states(&self) -> Vec<String> {
+    fn state_problems(&self) -> Vec<String> {
         let bad = self.answered().filter(|(_, facts, _)| !facts.state_ok);
         bad.map(|(addr, _, _)| format!("{addr} reports that the cluster state is not ok")).collect()
     }
@@ -297,8 +298,8 @@ fn differences(viewer: SocketAddr, addr: SocketAddr, line: &ViewLine, me: &ViewL
 /// querying connection uses TLS.
 fn is_online(endpoint: Option<&Endpoint>, listed: &[ListedReplica]) -> bool {
     let Some(endpoint) = endpoint else { return false };
-    let here: Vec<_> = listed.iter().filter(|l| l.ip == endpoint.host).collect();
-    here.iter().any(|l| l.state == "online" && (here.len() == 1 || l.port == endpoint.port))
+    let same_ip: Vec<_> = listed.iter().filter(|l| l.ip == endpoint.host).collect();
+    same_ip.iter().any(|l| l.state == "online" && (same_ip.len() == 1 || l.port == endpoint.port))
 }
 
 /// Returns the first eight characters of an id, which is enough for messages.

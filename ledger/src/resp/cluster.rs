@@ -91,7 +91,7 @@ impl SlotMap {
         let mut ranges = BTreeMap::new();
         for row in rows {
             let (first, last, endpoints) =
-                read_row(row, sender_host).ok_or_else(|| format!("CLUSTER SLOTS row {row:?}"))?;
+                parse_row(row, sender_host).ok_or_else(|| format!("CLUSTER SLOTS row {row:?}"))?;
             let mut endpoints = endpoints.into_iter();
             if let Some(Some(primary)) = endpoints.next() {
                 ranges.insert(
@@ -115,13 +115,13 @@ impl SlotMap {
     }
 }
 
-fn read_row(row: &Reply, sender_host: &str) -> Option<(u16, u16, Vec<Option<Endpoint>>)> {
+fn parse_row(row: &Reply, sender_host: &str) -> Option<(u16, u16, Vec<Option<Endpoint>>)> {
     let [first, last, nodes @ ..] = row.items()? else { return None };
     let (first, last) = (u16::try_from(first.number()?).ok()?, u16::try_from(last.number()?).ok()?);
-    Some((first, last, nodes.iter().map(|node| read_node(node, sender_host)).collect()))
+    Some((first, last, nodes.iter().map(|node| parse_node(node, sender_host)).collect()))
 }
 
-fn read_node(node: &Reply, sender_host: &str) -> Option<Endpoint> {
+fn parse_node(node: &Reply, sender_host: &str) -> Option<Endpoint> {
     let [host, port, ..] = node.items()? else { return None };
     // A nil or "?" host means that the preferred endpoint is unknown. Only an empty host means the
     // node itself.
@@ -141,8 +141,8 @@ pub fn key_slot(key: &str) -> u16 {
 /// Returns the smallest decimal number that hashes to this slot. The search takes about 16,000
 /// attempts, or a few milliseconds.
 pub fn tag_for(slot: u16) -> String {
-    let wanted = slot % SLOTS;
-    (0..=u32::MAX).map(|n| n.to_string()).find(|tag| key_slot(tag) == wanted).unwrap_or_default()
+    let target = slot % SLOTS;
+    (0..=u32::MAX).map(|n| n.to_string()).find(|tag| key_slot(tag) == target).unwrap_or_default()
 }
 
 #[cfg(test)]

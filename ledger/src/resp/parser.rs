@@ -168,7 +168,7 @@ fn length(text: &str, limit: usize) -> Result<Option<usize>, String> {
 mod tests {
     use super::*;
 
-    fn whole(text: &str) -> Reply {
+    fn parse_complete(text: &str) -> Reply {
         let (reply, used) = parse_reply(text.as_bytes()).unwrap().unwrap();
         assert_eq!(used, text.len());
         reply
@@ -176,22 +176,22 @@ mod tests {
 
     #[test]
     fn parses_every_reply_type() {
-        assert_eq!(whole("+OK\r\n"), Reply::Simple("OK".into()));
-        assert_eq!(whole("-MOVED 1 a:1\r\n").error(), Some("MOVED 1 a:1"));
-        assert_eq!(whole(":-7\r\n"), Reply::Integer(-7));
-        assert_eq!(whole("$3\r\na\r\n\r\n"), Reply::Bulk(b"a\r\n".to_vec()));
-        assert_eq!(whole("$-1\r\n"), Reply::Nil);
-        assert_eq!(whole("*-1\r\n"), Reply::Nil);
+        assert_eq!(parse_complete("+OK\r\n"), Reply::Simple("OK".into()));
+        assert_eq!(parse_complete("-MOVED 1 a:1\r\n").error(), Some("MOVED 1 a:1"));
+        assert_eq!(parse_complete(":-7\r\n"), Reply::Integer(-7));
+        assert_eq!(parse_complete("$3\r\na\r\n\r\n"), Reply::Bulk(b"a\r\n".to_vec()));
+        assert_eq!(parse_complete("$-1\r\n"), Reply::Nil);
+        assert_eq!(parse_complete("*-1\r\n"), Reply::Nil);
         let nested = Reply::Array(vec![Reply::Integer(1), Reply::Array(vec![]), Reply::Bulk(vec![])]);
-        assert_eq!(whole("*3\r\n:1\r\n*0\r\n$0\r\n\r\n"), nested);
+        assert_eq!(parse_complete("*3\r\n:1\r\n*0\r\n$0\r\n\r\n"), nested);
     }
 
     #[test]
     fn handles_partial_and_trailing_input() {
         let text = b"*2\r\n$5\r\nhello\r\n:12\r\n+next\r\n";
         let reply_end = text.len() - "+next\r\n".len();
-        for cut in 0..reply_end {
-            assert_eq!(parse_reply(&text[..cut]).unwrap(), None, "truncated at {cut}");
+        for prefix_len in 0..reply_end {
+            assert_eq!(parse_reply(&text[..prefix_len]).unwrap(), None, "truncated at {prefix_len}");
         }
         assert_eq!(parse_reply(text).unwrap().unwrap().1, reply_end);
     }

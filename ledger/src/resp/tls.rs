@@ -11,13 +11,17 @@ use tokio_rustls::TlsConnector;
 
 use super::connection::{Connector, Socket};
 
-/// Returns a connector that adds TLS to `over`. The node's certificate must be valid for `name`.
-pub fn tls_connector(over: Connector, config: Arc<ClientConfig>, name: ServerName<'static>) -> Connector {
+/// Returns a connector that adds TLS to `transport`. The node's certificate must be valid for `name`.
+pub fn tls_connector(
+    transport: Connector,
+    config: Arc<ClientConfig>,
+    name: ServerName<'static>,
+) -> Connector {
     let tls = TlsConnector::from(config);
     Arc::new(move |addr| {
-        let (over, tls, name) = (Arc::clone(&over), tls.clone(), name.clone());
+        let (transport, tls, name) = (Arc::clone(&transport), tls.clone(), name.clone());
         Box::pin(async move {
-            let stream = tls.connect(name, over(addr).await?).await?;
+            let stream = tls.connect(name, transport(addr).await?).await?;
             Ok(Box::new(stream) as Socket)
         })
     })
@@ -30,7 +34,7 @@ pub fn plain_or_tls_connector(plain: Connector, tls: Connector) -> Connector {
         let (plain, tls) = (Arc::clone(&plain), Arc::clone(&tls));
         Box::pin(async move {
             let mut stream = plain(addr).await?;
-            match answers(&mut stream).await {
+            match responds_in_plaintext(&mut stream).await {
                 Ok(true) => Ok(stream),
                 Ok(false) | Err(_) => tls(addr).await,
             }
@@ -39,7 +43,7 @@ pub fn plain_or_tls_connector(plain: Connector, tls: Connector) -> Connector {
 }
 
 /// Returns whether the other side replies to a command, even with an error.
-async fn answers(stream: &mut Socket) -> io::Result<bool> {
+async fn responds_in_plaintext(stream: &mut Socket) -> io::Result<bool> {
     stream.write_all(b"PING\r\n").await?;
     if !matches!(stream.read_u8().await?, b'+' | b'-') {
         return Ok(false);
@@ -53,12 +57,12 @@ async fn answers(stream: &mut Socket) -> io::Result<bool> {
 /// # Errors
 /// If the connection fails, or the certificate is not accepted.
 pub async fn presented_certificate(
-    over: &Connector,
+    transport: &Connector,
     config: Arc<ClientConfig>,
     name: ServerName<'static>,
     addr: SocketAddr,
 ) -> io::Result<CertificateDer<'static>> {
-    let stream = TlsConnector::from(config).connect(name, over(addr).await?).await?;
+    let stream = TlsConnector::from(config).connect(name, transport(addr).await?).await?;
     let (_, session) = stream.get_ref();
     let first = session.peer_certificates().and_then(|chain| chain.first());
     first.map(|c| c.clone().into_owned()).ok_or_else(|| io::Error::other("it presented no certificate"))

@@ -64,13 +64,13 @@ impl ClientLane {
     pub(crate) async fn run(mut self, mut due: Instant, stop: CancellationToken) -> Self {
         // Switch to a new counter field after each write with an unknown outcome. Plain lanes use one
         // field per connection, but the library hides its connections.
-        let (mut field, mut connection, mut begun) = (1_u32, None, None);
+        let (mut field, mut connection, mut started_at) = (1_u32, None, None);
         while !stop.is_cancelled() {
             tokio::select! {
                 () = sleep_until(due) => {}
                 () = stop.cancelled() => break,
             }
-            let first_attempt = *begun.get_or_insert_with(Instant::now);
+            let first_attempt = *started_at.get_or_insert_with(Instant::now);
             let result = tokio::select! {
                 result = self.attempt(&mut connection, field) => result,
                 () = grace_period_expired(&stop) => {
@@ -81,7 +81,7 @@ impl ClientLane {
             match result {
                 Ok(value) => {
                     self.recorder.acknowledged(field, value, first_attempt.elapsed());
-                    begun = None;
+                    started_at = None;
                     due = (due + self.interval).max(Instant::now());
                 }
                 Err(Attempt { kind, message, sent }) => {
@@ -138,7 +138,7 @@ impl Attempt {
             _ if error.is_timeout() => ErrorKind::Timeout,
             _ if error.is_connection_refusal() => ErrorKind::Refused,
             LibraryKind::Server(_) | LibraryKind::Extension => {
-                ErrorKind::of_reply(error.code().unwrap_or_default())
+                ErrorKind::from_reply(error.code().unwrap_or_default())
             }
             _ if error.is_connection_dropped() => ErrorKind::Reset,
             _ => ErrorKind::Other,

@@ -31,17 +31,17 @@ pub(crate) struct PlainLane {
 impl PlainLane {
     /// Writes until `stop` is cancelled. The first write is due at `due`.
     pub(crate) async fn run(mut self, mut due: Instant, stop: CancellationToken) -> Self {
-        let (mut begun, mut field) = (None, None);
+        let (mut started_at, mut field) = (None, None);
         while !stop.is_cancelled() {
             tokio::select! {
                 () = sleep_until(due) => {}
                 () = stop.cancelled() => break,
             }
-            let first_attempt = *begun.get_or_insert_with(Instant::now);
+            let first_attempt = *started_at.get_or_insert_with(Instant::now);
             match self.increment().await {
                 Ok((number, value)) => {
                     self.recorder.acknowledged(number, value, first_attempt.elapsed());
-                    begun = None;
+                    started_at = None;
                     due = (due + self.interval).max(Instant::now());
                     if let Some(before) = field.replace(number).filter(|before| *before != number) {
                         self.check_earlier_field(before).await;

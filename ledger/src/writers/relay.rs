@@ -24,15 +24,21 @@ struct Inner {
     connector: Connector,
     resolver: Resolver,
     ports: Mutex<BTreeMap<SocketAddr, SocketAddr>>,
-    ended: CancellationToken,
-    _end: DropGuard,
+    shutdown: CancellationToken,
+    _shutdown_guard: DropGuard,
 }
 
 impl Relays {
     pub(crate) fn new(connector: Connector, resolver: Resolver) -> Self {
-        let ended = CancellationToken::new();
-        let end = ended.clone().drop_guard();
-        Self(Arc::new(Inner { connector, resolver, ports: Mutex::default(), ended, _end: end }))
+        let shutdown = CancellationToken::new();
+        let guard = shutdown.clone().drop_guard();
+        Self(Arc::new(Inner {
+            connector,
+            resolver,
+            ports: Mutex::default(),
+            shutdown,
+            _shutdown_guard: guard,
+        }))
     }
 
     async fn port_for(&self, host: &str, port: u16) -> io::Result<SocketAddr> {
@@ -41,14 +47,14 @@ impl Relays {
         let node = node
             .ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, format!("no address for {endpoint}")))?;
         let mut ports = self.0.ports.lock().await;
-        if let Some(near) = ports.get(&node) {
-            return Ok(*near);
+        if let Some(local) = ports.get(&node) {
+            return Ok(*local);
         }
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
-        let near = listener.local_addr()?;
-        ports.insert(node, near);
-        tokio::spawn(serve(listener, node, Arc::clone(&self.0.connector), self.0.ended.clone()));
-        Ok(near)
+        let local = listener.local_addr()?;
+        ports.insert(node, local);
+        tokio::spawn(serve(listener, node, Arc::clone(&self.0.connector), self.0.shutdown.clone()));
+        Ok(local)
     }
 }
 
@@ -59,37 +65,37 @@ impl AsyncDNSResolver for Relays {
         port: u16,
     ) -> RedisFuture<'a, Box<dyn Iterator<Item = SocketAddr> + Send + 'a>> {
         Box::pin(async move {
-            let near = self.port_for(host, port).await?;
-            Ok(Box::new(std::iter::once(near)) as Box<dyn Iterator<Item = SocketAddr> + Send>)
+            let local = self.port_for(host, port).await?;
+            Ok(Box::new(std::iter::once(local)) as Box<dyn Iterator<Item = SocketAddr> + Send>)
         })
     }
 }
 
-async fn serve(listener: TcpListener, node: SocketAddr, connector: Connector, ended: CancellationToken) {
+async fn serve(listener: TcpListener, node: SocketAddr, connector: Connector, shutdown: CancellationToken) {
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
-            () = ended.cancelled() => return,
+            () = shutdown.cancelled() => return,
         };
-        if let Ok((near, _)) = accepted {
-            let far = connector(node);
-            let ended = ended.clone();
+        if let Ok((local, _)) = accepted {
+            let remote = connector(node);
+            let shutdown = shutdown.clone();
             tokio::spawn(async move {
                 tokio::select! {
-                    () = pass(near, far) => {}
-                    () = ended.cancelled() => {}
+                    () = forward(local, remote) => {}
+                    () = shutdown.cancelled() => {}
                 }
             });
         }
     }
 }
 
-async fn pass(mut near: TcpStream, far: impl Future<Output = io::Result<Socket>>) {
+async fn forward(mut local: TcpStream, remote: impl Future<Output = io::Result<Socket>>) {
     // If the node is unreachable, close the library's connection.
-    let Ok(mut far) = far.await else { return };
-    let _ = near.set_nodelay(true);
+    let Ok(mut remote) = remote.await else { return };
+    let _ = local.set_nodelay(true);
     // If one side closes, close the other. The library reports the error.
-    let _ = tokio::io::copy_bidirectional(&mut near, &mut far).await;
+    let _ = tokio::io::copy_bidirectional(&mut local, &mut remote).await;
 }
 
 #[cfg(test)]
@@ -109,9 +115,9 @@ mod tests {
             socket.write_all(b"pong").await.unwrap();
         });
         let relays = Relays::new(direct_connector(), Resolver::default());
-        let near = relays.port_for("127.0.0.1", addr.port()).await.unwrap();
-        assert_eq!(relays.port_for("127.0.0.1", addr.port()).await.unwrap(), near);
-        let mut socket = TcpStream::connect(near).await.unwrap();
+        let local = relays.port_for("127.0.0.1", addr.port()).await.unwrap();
+        assert_eq!(relays.port_for("127.0.0.1", addr.port()).await.unwrap(), local);
+        let mut socket = TcpStream::connect(local).await.unwrap();
         socket.write_all(b"ping").await.unwrap();
         let mut word = [0; 4];
         socket.read_exact(&mut word).await.unwrap();

@@ -45,7 +45,7 @@ pub(crate) struct FailedAttempt {
 impl FailedAttempt {
     /// Records the connection number if too few replicas confirmed the write, since the primary did
     /// execute it.
-    fn on(self, number: u32) -> Self {
+    fn sent_on(self, number: u32) -> Self {
         let sent = if self.kind == ErrorKind::Unconfirmed { Some(number) } else { self.sent };
         Self { sent, ..self }
     }
@@ -65,13 +65,13 @@ pub(crate) struct Router {
     /// The slot owner's address, if known.
     owner: Option<SocketAddr>,
     /// The connection to the owner.
-    main: Option<NumberedConnection>,
+    owner_connection: Option<NumberedConnection>,
     /// The connection to the target of the last ASK redirect.
-    asked: Option<NumberedConnection>,
+    ask_connection: Option<NumberedConnection>,
     /// The target of an ASK redirect for the next attempt.
-    ask: Option<SocketAddr>,
+    ask_target: Option<SocketAddr>,
     /// Failed attempts and redirects since the last reply.
-    hops: u32,
+    failed_attempts: u32,
     /// How many connections have been opened.
     opened: u32,
     /// Held while this lane is stalled.
@@ -86,10 +86,10 @@ impl Router {
             slot,
             routes,
             owner: None,
-            main: None,
-            asked: None,
-            ask: None,
-            hops: 0,
+            owner_connection: None,
+            ask_connection: None,
+            ask_target: None,
+            failed_attempts: 0,
             opened: 0,
             guard: None,
             copies: 0,
@@ -110,23 +110,23 @@ impl Router {
 
     /// Attempts a command once.
     pub(crate) async fn call(&mut self, command: Command<'_>) -> Result<(u32, Reply), FailedAttempt> {
-        let result = match self.ask.take() {
+        let result = match self.ask_target.take() {
             Some(addr) => self.call_asking(addr, command).await,
             None => self.call_owner(command).await,
         };
         match result {
             Ok(answer) => {
                 self.guard = None;
-                self.hops = 0;
+                self.failed_attempts = 0;
                 Ok(answer)
             }
             Err(failure) => {
                 if !failure.kind.is_redirect() && self.guard.is_none() {
                     self.guard = Some(self.routes.hints.stalled.enter());
                 }
-                self.hops += 1;
+                self.failed_attempts += 1;
                 Err(FailedAttempt {
-                    retry_immediately: failure.retry_immediately && self.hops <= MAX_REDIRECTS,
+                    retry_immediately: failure.retry_immediately && self.failed_attempts <= MAX_REDIRECTS,
                     ..failure
                 })
             }
@@ -134,7 +134,7 @@ impl Router {
     }
 
     async fn call_owner(&mut self, command: Command<'_>) -> Result<(u32, Reply), FailedAttempt> {
-        let mut conn = match self.main.take() {
+        let mut conn = match self.owner_connection.take() {
             Some(conn) => conn,
             None => self.open_owner().await?,
         };
@@ -150,20 +150,20 @@ impl Router {
             if self.guard.is_some() { self.unless_owner_changes(addr, work).await } else { work.await };
         match answer {
             Ok(Reply::Error(text)) => {
-                let failure = self.redirected(addr, text).await;
+                let failure = self.handle_error_reply(addr, text).await;
                 if failure.kind != ErrorKind::Moved && !self.adopt_new_owner(addr) {
-                    self.main = Some(conn);
+                    self.owner_connection = Some(conn);
                 }
-                Err(failure.on(number))
+                Err(failure.sent_on(number))
             }
             Ok(reply) => {
-                self.main = Some(conn);
-                self.asked = None;
+                self.owner_connection = Some(conn);
+                self.ask_connection = None;
                 Ok((number, reply))
             }
             Err(fault) => {
                 self.owner = None;
-                Err(FailedAttempt { sent: Some(number), ..unanswered(addr, &fault) })
+                Err(FailedAttempt { sent: Some(number), ..connection_failure(addr, &fault) })
             }
         }
     }
@@ -173,7 +173,7 @@ impl Router {
         addr: SocketAddr,
         command: Command<'_>,
     ) -> Result<(u32, Reply), FailedAttempt> {
-        let mut conn = match self.asked.take().filter(|conn| conn.addr == addr) {
+        let mut conn = match self.ask_connection.take().filter(|conn| conn.addr == addr) {
             Some(conn) => conn,
             None => self.open(addr).await?,
         };
@@ -182,15 +182,15 @@ impl Router {
         let (number, limit) = (conn.number, self.routes.limit);
         match exchange(&mut conn.connection, &[&["ASKING"], &args], self.copies, limit).await {
             Ok(Reply::Error(text)) => {
-                let failure = self.redirected(addr, text).await;
-                self.asked = Some(conn);
-                Err(failure.on(number))
+                let failure = self.handle_error_reply(addr, text).await;
+                self.ask_connection = Some(conn);
+                Err(failure.sent_on(number))
             }
             Ok(reply) => {
-                self.asked = Some(conn);
+                self.ask_connection = Some(conn);
                 Ok((number, reply))
             }
-            Err(fault) => Err(FailedAttempt { sent: Some(number), ..unanswered(addr, &fault) }),
+            Err(fault) => Err(FailedAttempt { sent: Some(number), ..connection_failure(addr, &fault) }),
         }
     }
 
@@ -217,8 +217,10 @@ impl Router {
         let (access, limit) = (self.routes.access.clone(), self.routes.limit);
         let connection = self.unless_owner_changes(addr, Connection::open(&access, addr, limit)).await;
         // The command has not been sent. Wait briefly before retrying a failed connect.
-        let connection = connection
-            .map_err(|fault| FailedAttempt { retry_immediately: false, ..unanswered(addr, &fault) })?;
+        let connection = connection.map_err(|fault| FailedAttempt {
+            retry_immediately: false,
+            ..connection_failure(addr, &fault)
+        })?;
         self.opened += 1;
         Ok(NumberedConnection { number: self.opened, addr, connection })
     }
@@ -229,7 +231,7 @@ impl Router {
         addr: SocketAddr,
         work: impl Future<Output = Result<T, Fault>>,
     ) -> Result<T, Fault> {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         let mut work = pin!(work);
         tokio::select! {
             done = &mut work => return done,
@@ -240,7 +242,7 @@ impl Router {
         }
         loop {
             if self.adopt_new_owner(addr) {
-                return Err(Fault::Timeout(begun.elapsed()));
+                return Err(Fault::Timeout(started_at.elapsed()));
             }
             tokio::select! {
                 done = &mut work => return done,
@@ -253,15 +255,15 @@ impl Router {
     /// seen.
     fn adopt_new_owner(&mut self, addr: SocketAddr) -> bool {
         let owner = self.routes.hints.current.borrow_and_update().owner(self.slot);
-        let elsewhere = owner.is_some_and(|owner| owner != addr);
-        if elsewhere {
+        let has_moved = owner.is_some_and(|owner| owner != addr);
+        if has_moved {
             self.owner = owner;
         }
-        elsewhere
+        has_moved
     }
 
-    async fn redirected(&mut self, addr: SocketAddr, text: String) -> FailedAttempt {
-        let kind = ErrorKind::of_reply(&text);
+    async fn handle_error_reply(&mut self, addr: SocketAddr, text: String) -> FailedAttempt {
+        let kind = ErrorKind::from_reply(&text);
         let mut retry_immediately = false;
         match Redirect::read(&text, &addr.ip().to_string()) {
             Some(Redirect::Moved(endpoint)) => {
@@ -273,7 +275,7 @@ impl Router {
                 retry_immediately = true;
             }
             Some(Redirect::Ask(endpoint)) => {
-                self.ask = self.routes.resolver.locate(&endpoint).await;
+                self.ask_target = self.routes.resolver.locate(&endpoint).await;
                 retry_immediately = true;
             }
             None => {}
@@ -290,8 +292,8 @@ async fn exchange(
     copies: u16,
     limit: Duration,
 ) -> Result<Reply, Fault> {
-    let (wanted, wait_ms) = (copies.to_string(), (limit / 2).as_millis().to_string());
-    let wait = ["WAIT", wanted.as_str(), wait_ms.as_str()];
+    let (required, wait_ms) = (copies.to_string(), (limit / 2).as_millis().to_string());
+    let wait = ["WAIT", required.as_str(), wait_ms.as_str()];
     let mut all = commands.to_vec();
     if copies > 0 {
         all.push(&wait);
@@ -299,18 +301,18 @@ async fn exchange(
     let replies = connection.pipeline(&all, limit).await?;
     let mut last = replies.into_iter().skip(commands.len() - 1);
     let answer = last.next().ok_or(Fault::Reset)?;
-    let have = last.next().and_then(|reply| reply.number()).unwrap_or(0);
-    if matches!(answer, Reply::Error(_)) || have >= i64::from(copies) {
+    let confirmed = last.next().and_then(|reply| reply.number()).unwrap_or(0);
+    if matches!(answer, Reply::Error(_)) || confirmed >= i64::from(copies) {
         return Ok(answer);
     }
-    Ok(Reply::Error(format!("{UNCONFIRMED} {have} of {copies} replicas have it")))
+    Ok(Reply::Error(format!("{UNCONFIRMED} {confirmed} of {copies} replicas have it")))
 }
 
-fn unanswered(addr: SocketAddr, fault: &Fault) -> FailedAttempt {
+fn connection_failure(addr: SocketAddr, fault: &Fault) -> FailedAttempt {
     // Retry immediately: a broken connection can simply be reopened, and a timeout has already caused a
     // delay.
     FailedAttempt {
-        kind: ErrorKind::of_fault(fault),
+        kind: ErrorKind::from_fault(fault),
         message: format!("{addr}: {fault}"),
         sent: None,
         retry_immediately: true,

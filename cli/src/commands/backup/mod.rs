@@ -47,9 +47,9 @@ async fn request_backup(connection: &Connection, args: &RequestArguments) -> Res
     if args.wait.no_wait {
         return Ok(true);
     }
-    let mut ended = BackupStatus::default();
+    let mut final_status = BackupStatus::default();
     let reached = |cluster: &ValkeyCluster| {
-        ended = status_for_request(&request, &before, cluster)?.clone();
+        final_status = status_for_request(&request, &before, cluster)?.clone();
         Some(true)
     };
     if !follow_until(connection, &args.name, "the backup to complete", Some(args.wait.timeout), reached)
@@ -57,10 +57,10 @@ async fn request_backup(connection: &Connection, args: &RequestArguments) -> Res
     {
         return Ok(false);
     }
-    if let Some(error) = ended.last_error {
+    if let Some(error) = final_status.last_error {
         return Err(Failure::Refused(format!("the backup failed: {error}")).into());
     }
-    if let Some(backup) = ended.recent.first() {
+    if let Some(backup) = final_status.recent.first() {
         print_line(&format!("backup {}", describe_backup(backup)));
     }
     Ok(true)
@@ -74,10 +74,11 @@ pub fn status_for_request<'a>(
     cluster: &'a ValkeyCluster,
 ) -> Option<&'a BackupStatus> {
     let status = backup_status(cluster)?;
-    let answered = status.request.as_ref()?;
+    let completed_request = status.request.as_ref()?;
     let earlier = [before.annotations().get(BACKUP), backup_status(before).and_then(|s| s.request.as_ref())];
-    let is_later = cluster.annotations().get(BACKUP) == Some(answered) && !earlier.contains(&Some(answered));
-    (answered == request || is_later).then_some(status)
+    let is_later = cluster.annotations().get(BACKUP) == Some(completed_request)
+        && !earlier.contains(&Some(completed_request));
+    (completed_request == request || is_later).then_some(status)
 }
 
 async fn list_backups(connection: &Connection, name: &str, output: Output) -> Result<bool> {

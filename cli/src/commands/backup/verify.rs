@@ -36,13 +36,14 @@ pub(super) async fn verify_backup(
     if args.wait.no_wait {
         return Ok(true);
     }
-    let mut ended = None;
+    let mut verification = None;
     let reached = |cluster: &ValkeyCluster| {
-        ended = cluster.status.as_ref()?.last_verification.clone().filter(|last| last.request == request);
-        ended.as_ref().map(|_| true)
+        verification =
+            cluster.status.as_ref()?.last_verification.clone().filter(|last| last.request == request);
+        verification.as_ref().map(|_| true)
     };
     follow_until(connection, &args.name, "the backup verification", Some(args.wait.timeout), reached).await?;
-    match ended {
+    match verification {
         Some(last) if last.result == VerificationResult::Intact => {
             print_sentence(&last.message);
             Ok(true)

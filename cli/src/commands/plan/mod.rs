@@ -50,9 +50,10 @@ pub async fn run(
         ),
         None => None,
     };
-    let given = |path: &str| manifest.as_ref().and_then(|manifest| manifest::text_at(manifest, path));
-    let name = arguments.name.as_deref().or(given("/metadata/name")).context("no cluster name specified")?;
-    let namespace = given("/metadata/namespace").unwrap_or(&connection.namespace).to_owned();
+    let from_manifest = |path: &str| manifest.as_ref().and_then(|manifest| manifest::text_at(manifest, path));
+    let name =
+        arguments.name.as_deref().or(from_manifest("/metadata/name")).context("no cluster name specified")?;
+    let namespace = from_manifest("/metadata/namespace").unwrap_or(&connection.namespace).to_owned();
     check_name("namespace", &namespace)?;
     let connection = &Connection { namespace, ..connection.clone() };
     let is_new = manifest.is_some() && connection.lacks_cluster(name).await;
@@ -68,7 +69,7 @@ pub async fn run(
     change::add_assignments(&mut patch, &arguments.assignments());
     let refused = manifest.as_ref().map(manifest::kubectl_errors).unwrap_or_default();
     let forecast = if refused.is_empty() {
-        let metadata = metadata_of(name, manifest.as_ref());
+        let metadata = manifest_metadata(name, manifest.as_ref());
         Box::pin(forecast_patch(connection, &metadata, old.as_ref(), &patch)).await?
     } else {
         Forecast { refused, ..Forecast::default() }
@@ -107,9 +108,10 @@ fn read_manifest(path: &Path, name: Option<&str>, namespace: Option<&str>) -> Re
 
 /// Returns metadata with `name` and the manifest's labels and annotations, which the API server and
 /// admission policies also validate.
-fn metadata_of(name: &str, manifest: Option<&Value>) -> ObjectMeta {
-    let given = manifest.and_then(|manifest| serde_json::from_value(manifest.get("metadata")?.clone()).ok());
-    let ObjectMeta { labels, annotations, .. } = given.unwrap_or_default();
+fn manifest_metadata(name: &str, manifest: Option<&Value>) -> ObjectMeta {
+    let from_manifest =
+        manifest.and_then(|manifest| serde_json::from_value(manifest.get("metadata")?.clone()).ok());
+    let ObjectMeta { labels, annotations, .. } = from_manifest.unwrap_or_default();
     ObjectMeta { name: Some(name.to_owned()), labels, annotations, ..ObjectMeta::default() }
 }
 
@@ -183,7 +185,7 @@ async fn dry_run_patch(
         Some(_) => {
             (connection.patch(name, &json!({ "metadata": metadata, "spec": spec }), true).await, "patch")
         }
-        None => (connection.try_to_create(metadata.clone(), spec).await, "create"),
+        None => (connection.dry_run_create(metadata.clone(), spec).await, "create"),
     };
     match result {
         Ok(admitted) => Ok(Ok((ValkeyCluster { spec: admitted.spec, ..local }, None))),
@@ -243,9 +245,9 @@ async fn read_canary_images(
 async fn try_settings(nodes: &Nodes, old: &ValkeyCluster, new: &ValkeyCluster, forecast: &mut Forecast) {
     let pod = first_primary(old).filter(|_| old.spec.image == new.spec.image);
     for key in new.spec.config.keys().filter(|key| !old.spec.config.contains_key(*key)) {
-        let shown = async { nodes.ask(pod?, &["config", "get", key]).await.ok() };
-        match shown.await {
-            Some(shown) if shown.trim().is_empty() => {
+        let reply = async { nodes.ask(pod?, &["config", "get", key]).await.ok() };
+        match reply.await {
+            Some(reply) if reply.trim().is_empty() => {
                 forecast
                     .refused
                     .push(format!("config.{key} is not a setting in this Valkey version; fix or remove it"));

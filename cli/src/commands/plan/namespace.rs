@@ -12,7 +12,7 @@ use valkey_cluster_core::protocol::rdb::unknown_release_warning;
 use valkey_cluster_core::resources::generated_secret::Binding;
 use valkey_cluster_core::resources::needs::{Needs, Purpose};
 
-use crate::advice::workers_are_not_admitted;
+use crate::advice::blocked_workers_advice;
 use crate::check_result::CheckResult;
 use crate::checks::clients::check_peers;
 use crate::checks::foreign_selectors::find_foreign_selectors;
@@ -70,16 +70,16 @@ pub(super) async fn try_namespace(
     }
 }
 
-/// Adds the results to the forecast. If `as_note` is set, rejections are downgraded to notes with that
+/// Adds the results to the forecast. If `note_prefix` is set, rejections are downgraded to notes with that
 /// prefix.
-fn add_results(forecast: &mut Forecast, trials: Vec<CheckResult<impl Display>>, as_note: Option<&str>) {
-    for outcome in trials {
-        let (list, text) = match (outcome, as_note) {
+fn add_results(forecast: &mut Forecast, results: Vec<CheckResult<impl Display>>, note_prefix: Option<&str>) {
+    for outcome in results {
+        let (list, text) = match (outcome, note_prefix) {
             (CheckResult::Allowed, _) => continue,
             (CheckResult::Refused(why), None) => (&mut forecast.refused, why.to_string()),
             (CheckResult::Refused(why), Some(start)) => (&mut forecast.notes, format!("{start}: {why}")),
             (CheckResult::Doubtful(why), _) => (&mut forecast.notes, why.to_string()),
-            (CheckResult::NotTried(why), _) => (&mut forecast.unchecked, why),
+            (CheckResult::Skipped(why), _) => (&mut forecast.unchecked, why),
         };
         if !list.contains(&text) {
             list.push(text);
@@ -128,8 +128,8 @@ async fn try_members(
     after: &SpecWithNeeds,
     forecast: &mut Forecast,
 ) {
-    let references = |side: &SpecWithNeeds| {
-        let member = side.needs.pods.iter().find(|needed| needed.purpose == Purpose::Member);
+    let references = |state: &SpecWithNeeds| {
+        let member = state.needs.pods.iter().find(|needed| needed.purpose == Purpose::Member);
         member.map(|member| member.references.clone())
     };
     let creates_pods = forecast.replaced + forecast.added > 0;
@@ -146,7 +146,7 @@ async fn try_members(
         CheckResult::Refused(why) | CheckResult::Doubtful(why) => {
             forecast.refused.push(format!("a new Pod cannot be created: {why}"));
         }
-        CheckResult::NotTried(why) => {
+        CheckResult::Skipped(why) => {
             forecast.unchecked.push(format!("whether a new Pod can be created: {why}"));
         }
     }
@@ -202,7 +202,7 @@ async fn try_network(
     }
     match connection.workers().await {
         Ok(workers) => {
-            let advice = workers_are_not_admitted(&after.desired, &after.desired.allowed_clients, &workers);
+            let advice = blocked_workers_advice(&after.desired, &after.desired.allowed_clients, &workers);
             forecast.notes.extend(advice.map(|advice| advice.to_string()));
         }
         Err(why) => forecast.unchecked.push(format!("whether allowedClients allows the workers: {why}")),
@@ -215,7 +215,7 @@ async fn try_quotas(
     after: &SpecWithNeeds,
     forecast: &mut Forecast,
 ) {
-    let footprint = |side: &SpecWithNeeds| Footprint::of(&side.desired, &side.needs);
+    let footprint = |state: &SpecWithNeeds| Footprint::of(&state.desired, &state.needs);
     match needs::read_quotas(connection).await {
         Ok(quotas) => {
             let before = before.map(footprint).unwrap_or_default();
@@ -235,8 +235,8 @@ async fn try_backups(
 ) {
     let Some(backup) = &after.desired.backup else { return };
     let is_changed = before.is_none_or(|before| before.desired.backup != after.desired.backup);
-    let trials = needs::try_backup(cache, &after.desired, &after.needs).await;
-    add_results(forecast, trials, (!is_changed).then_some("the next backup will fail"));
+    let results = needs::try_backup(cache, &after.desired, &after.needs).await;
+    add_results(forecast, results, (!is_changed).then_some("the next backup will fail"));
     let version = known_faults::oldest_version_of_image(&after.desired.template.image);
     forecast.notes.extend(version.and_then(unknown_release_warning));
     if is_changed {

@@ -163,7 +163,7 @@ fn cluster_domain() -> Placed {
 }
 
 fn pinning_excludes_spread() -> Placed {
-    let off = |what| {
+    let is_disabled = |what| {
         format!(
             "(!has(self.spread.{what}) || !has(self.spread.{what}.mode) || self.spread.{what}.mode == 'Disabled')"
         )
@@ -171,7 +171,11 @@ fn pinning_excludes_spread() -> Placed {
     rule_at(
         "pinning-alone",
         ZONE,
-        &format!("!has(self.pinning) || !has(self.spread) || ({} && {})", off("shard"), off("pods")),
+        &format!(
+            "!has(self.pinning) || !has(self.spread) || ({} && {})",
+            is_disabled("shard"),
+            is_disabled("pods")
+        ),
         "scheduling.zone: pinning already assigns each copy to a zone; omit spread.shard and spread.pods, or \
          set their mode to Disabled",
     )
@@ -208,12 +212,13 @@ fn metadata_rules() -> impl Iterator<Item = Placed> {
     METADATA.iter().flat_map(|(id, path, labels)| {
         let recommended = " || k.startsWith('app.kubernetes.io/') && k != 'app.kubernetes.io/version'";
         let recommended = if *labels { recommended } else { "" };
-        let ours = format!("k.startsWith('valkey.io/') || k.startsWith('before.valkey.io/'){recommended}");
+        let is_reserved =
+            format!("k.startsWith('valkey.io/') || k.startsWith('before.valkey.io/'){recommended}");
         let explanation = "is reserved for the operator to identify members; use a different prefix";
         let reserved = ValidationRule {
-            rule: format!("!self.exists(k, {ours})"),
+            rule: format!("!self.exists(k, {is_reserved})"),
             message: Some(format!("a key in {id} {explanation}")),
-            message_expression: Some(format!("self.filter(k, {ours})[0] + \" {explanation}\"")),
+            message_expression: Some(format!("self.filter(k, {is_reserved})[0] + \" {explanation}\"")),
             ..Default::default()
         };
         [Placed { id: format!("{id}-reserved"), path, rule: reserved }, names::metadata_keys(id, path)]
@@ -221,11 +226,11 @@ fn metadata_rules() -> impl Iterator<Item = Placed> {
 }
 
 fn built_in_container_overrides() -> Placed {
-    let given = pod_template::FIXED_CONTAINER_FIELDS.map(|f| format!("has(c.{f})")).join(" || ");
+    let is_set = pod_template::FIXED_CONTAINER_FIELDS.map(|f| format!("has(c.{f})")).join(" || ");
     rule_at(
         "ours-changed",
         CONTAINERS,
-        &format!("self.all(c, !(c.name in ['server', 'metrics-exporter']) || !({given}))"),
+        &format!("self.all(c, !(c.name in ['server', 'metrics-exporter']) || !({is_set}))"),
         "containers: only env, envFrom, imagePullPolicy and securityContext can be overridden for server and \
          metrics-exporter; use spec.image, spec.resources, spec.config or spec.exporter for the rest (a \
          failing probe would stop a node during a sync)",
@@ -334,15 +339,15 @@ fn safe_node_timeout() -> Placed {
 }
 
 fn node_timeout() -> Placed {
-    let (min, most) = (NODE_TIMEOUT_MS.start(), NODE_TIMEOUT_MS.end());
+    let (min, max) = (NODE_TIMEOUT_MS.start(), NODE_TIMEOUT_MS.end());
     rule_at(
         "node-timeout",
         CONFIG,
         &format!(
-            "!('cluster-node-timeout' in self) || (string(self['cluster-node-timeout']).matches('^[0-9]{{1,6}}$') && int(self['cluster-node-timeout']) >= {min} && int(self['cluster-node-timeout']) <= {most})"
+            "!('cluster-node-timeout' in self) || (string(self['cluster-node-timeout']).matches('^[0-9]{{1,6}}$') && int(self['cluster-node-timeout']) >= {min} && int(self['cluster-node-timeout']) <= {max})"
         ),
         &format!(
-            "config: cluster-node-timeout must be in milliseconds, from {min} to {most}, digits only; omit \
+            "config: cluster-node-timeout must be in milliseconds, from {min} to {max}, digits only; omit \
              it for a default suited to the cluster"
         ),
     )
@@ -460,11 +465,11 @@ fn quantities_rule(id: &str, path: &'static [&'static str]) -> Placed {
 }
 
 fn min_memory() -> Placed {
-    let (given, limit) = quantity_expressions("limits", "memory");
+    let (is_set, limit) = quantity_expressions("limits", "memory");
     rule_at(
         "least-memory",
         RESOURCES,
-        &format!("!({given}) || {limit}.compareTo(quantity('{MIN_MEMORY}')) >= 0"),
+        &format!("!({is_set}) || {limit}.compareTo(quantity('{MIN_MEMORY}')) >= 0"),
         &format!(
             "resources: limits.memory must be at least {MIN_MEMORY}, or nodes are OOMKilled during startup \
              or a full sync; raise it (the suffix is Mi or Gi, not m)"

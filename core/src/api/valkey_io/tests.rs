@@ -118,15 +118,15 @@ networking:
       ca: [{secretName: client-ca}, {configMapName: spire, key: bundle.spiffe}]
 ",
         Accepted(|d| {
-            let given = &d.template.client_certificates;
+            let actual = &d.template.client_certificates;
             let source = |name: &str, is_config_map, key: &str| AuthoritySource {
                 name: name.to_owned(),
                 is_config_map,
                 key: key.to_owned(),
             };
             d.template.tls.as_ref().is_some_and(|tls| tls.client_auth == ClientAuth::Required)
-                && given.login == CertificateLogin::CommonName
-                && given.authorities
+                && actual.login == CertificateLogin::CommonName
+                && actual.authorities
                     == [source("client-ca", false, "ca.crt"), source("spire", true, "bundle.spiffe")]
         }),
     ),
@@ -237,7 +237,7 @@ fn manifests_convert_or_fail_with_message() {
         let spec: Value = serde_saphyr::from_str(spec).unwrap();
         let result = admitted(&spec).and_then(|object| api::desired(&object));
         match (expected, result) {
-            (Accepted(holds), Ok(desired)) => assert!(holds(&desired), "{spec}\n{desired:#?}"),
+            (Accepted(predicate), Ok(desired)) => assert!(predicate(&desired), "{spec}\n{desired:#?}"),
             (Rejected(part), Err(message)) => assert!(message.contains(part), "{spec}\n{message}"),
             (Accepted(_), Err(message)) => panic!("{spec}\nrefused: {message}"),
             (Rejected(part), Ok(_)) => panic!("{spec}\naccepted instead of: {part}"),
@@ -291,8 +291,8 @@ fn admitted(spec: &Value) -> Result<ValkeyCluster, String> {
         "metadata": {"name": "c", "namespace": "ns", "uid": "u"}, "spec": spec
     });
     for field in FIELDS {
-        let given = field.path().split('.').fold(&object, |at, name| &at[name]).clone();
-        if !given.is_null() && given.as_str() != field.accepted_value().or(Some("\0")) {
+        let actual = field.path().split('.').fold(&object, |at, name| &at[name]).clone();
+        if !actual.is_null() && actual.as_str() != field.accepted_value().or(Some("\0")) {
             return Err(field.sentence.to_owned());
         }
     }
@@ -328,8 +328,8 @@ fn check(value: &mut Value, schema: &Value, path: &str, in_list: bool) -> Result
             fields.entry(name.clone()).or_insert_with(|| default.clone());
         }
     }
-    if let Some(most) = schema["maxProperties"].as_u64().filter(|most| fields.len() as u64 > *most) {
-        return Err(format!("{path} has more than {most} fields"));
+    if let Some(max) = schema["maxProperties"].as_u64().filter(|max| fields.len() as u64 > *max) {
+        return Err(format!("{path} has more than {max} fields"));
     }
     for (name, field) in fields {
         let path = format!("{path}.{name}");
