@@ -11,7 +11,8 @@
 //! ```
 //!
 //! Each data stream runs on a thread with blocking I/O, which provides backpressure and keeps memory
-//! usage independent of the data size. Work that cannot be resumed safely is restarted.
+//! usage independent of the data size. Work that cannot be resumed safely is restarted. A *closed*
+//! shard is unavailable to clients while data is loaded into it.
 
 pub mod archive;
 mod backup;

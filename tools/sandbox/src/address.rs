@@ -173,7 +173,7 @@ impl std::str::FromStr for Worker {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let number = text.strip_prefix('w').unwrap_or(text).parse().ok();
-        number.and_then(Self::new).ok_or_else(|| format!("`{text}` is no worker: write w1, w2, …"))
+        number.and_then(Self::new).ok_or_else(|| format!("`{text}` is not a worker: use w1, w2, …"))
     }
 }
 
@@ -217,7 +217,7 @@ mod tests {
         assert_eq!("w3".parse::<Worker>().unwrap().to_string(), "w3");
         assert_eq!("3".parse::<Worker>().unwrap().to_string(), "w3");
         for text in ["w0", "w51", "x1", ""] {
-            assert!(text.parse::<Worker>().unwrap_err().contains("write w1"), "{text}");
+            assert!(text.parse::<Worker>().unwrap_err().contains("use w1"), "{text}");
         }
     }
 }

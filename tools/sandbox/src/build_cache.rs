@@ -55,7 +55,7 @@ impl Cache {
         let parent = self.dir.join(kind);
         fs::create_dir_all(&parent)?;
         let lock = File::create(self.dir.join(format!("{kind}.lock")))?;
-        lock.lock().with_context(|| format!("cannot lock the cache of {kind}"))?;
+        lock.lock().with_context(|| format!("cannot lock the {kind} cache"))?;
         let entry = parent.join(key);
         if !entry.is_dir() {
             let staging = parent.join(".half");
@@ -141,7 +141,7 @@ mod tests {
         assert!(failed.is_err());
         let made = cache.entry("thing", "k", |dir| Ok(fs::write(dir.join("whole"), "1")?)).unwrap();
         assert!(made.join("whole").is_file() && !made.join("half").exists());
-        let again = cache.entry("thing", "k", |_| anyhow::bail!("must not be made twice")).unwrap();
+        let again = cache.entry("thing", "k", |_| anyhow::bail!("entry should be cached")).unwrap();
         assert_eq!(made, again);
         clear(cache.dir()).unwrap();
     }

@@ -36,8 +36,8 @@ impl ClusterOptions {
         let image = self.operator_image.is_some() || self.ledger_image.is_some();
         ensure!(
             named || !image,
-            "--operator-image and --ledger-image are for a cluster of yours: name it with --context or --kubeconfig \
-             (the sandbox runs what is built here)"
+            "--operator-image and --ledger-image require an external cluster: select it with --context or --kubeconfig \
+             (the sandbox always runs locally built images)"
         );
         Ok(named)
     }

@@ -78,7 +78,7 @@ pub fn run_for_output(command: &mut Command, limit: Duration, step: Option<&Step
                 let status = status.with_context(|| format!("cannot wait for `{line}`"))?;
                 return Ok(Output { status, stdout: stdout.end(), stderr: stderr.end() });
             }
-            Err(RecvTimeoutError::Disconnected) => bail!("lost the process of `{line}`"),
+            Err(RecvTimeoutError::Disconnected) => bail!("cannot get the exit status of `{line}`"),
             Err(RecvTimeoutError::Timeout) if begun.elapsed() >= limit => {
                 // Ignore the error: the process may have just exited.
                 let _ = kill(pid, Signal::SIGKILL);

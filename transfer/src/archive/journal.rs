@@ -1,4 +1,4 @@
-//! The files of one cluster's journal.
+//! The storage layout of a cluster's journal: its recorded writes, split into files called segments.
 //!
 //! ```text
 //! journal/UID8/RUN/HUNDRED/SEQUENCE.seg

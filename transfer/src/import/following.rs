@@ -1,4 +1,5 @@
-//! State that an import in follow mode keeps across retries.
+//! State that an import keeps across retries in follow mode, in which it replays the source's writes
+//! until the cutover.
 
 use std::sync::Mutex;
 use std::time::{Duration, Instant};

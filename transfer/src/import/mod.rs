@@ -1,5 +1,5 @@
-//! Imports a running server or cluster into closed shards: loads its snapshots, and then replays its
-//! writes until the cutover.
+//! Imports a running server or cluster into shards that are closed to clients: loads its snapshots, and
+//! then replays its writes until the cutover.
 
 mod across_slots;
 mod cut_over;

@@ -1,5 +1,9 @@
 //! Follows each primary: starts and stops its stream reader, detects clients blocked in `WAITAOF`, and
 //! acknowledges their writes once they are stored.
+//!
+//! A *round* is one poll of all primaries. A journal segment is *closed* once its contents are final
+//! and its upload starts. The *fence* is the operator's split-brain protection, which keeps a client
+//! blocked in `WAIT`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -307,8 +311,8 @@ mod tests {
             detector.note(Clients { blocked, waitaof_calls, kill_calls: 1 }, now);
             detector.is_waitaof_request(now)
         };
-        assert!(!request(1, 0), "the fence");
-        assert_eq!([request(2, 0), request(2, 0)], [true, false], "WAIT, or the first WAITAOF");
+        assert!(!request(1, 0), "the fence's WAIT should be ignored");
+        assert_eq!([request(2, 0), request(2, 0)], [true, false], "should guess only once per second");
         assert_eq!([request(2, 1), request(2, 2)], [true, true]);
     }
 }

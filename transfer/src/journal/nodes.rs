@@ -1,5 +1,5 @@
 //! Keeps a connection to every node, so that a promoted replica is detected immediately. An
-//! unresponsive node delays only one round, and is then reconnected in the background.
+//! unresponsive node delays only one polling round, and is then reconnected in the background.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Assembles the pieces from all streams into segments, and uploads one segment at a time on a
-//! dedicated thread.
+//! Assembles the data from all replication streams into segments (journal files), and uploads one
+//! segment at a time on a dedicated thread.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -75,7 +75,7 @@ impl StorageWatcher {
         let (mut begun_at, mut has_taken_over, mut has_read) = (None, false, false);
         while Arc::strong_count(&self.expectations) > 1 {
             let expects = |flag: &AtomicBool| flag.load(SeqCst);
-            // Read `has_started` first: once it is set, a round has already updated `has_other_reader`.
+            // Read `has_begun` first: once it is set, a round has already updated `has_other_reader`.
             let has_begun = expects(&self.expectations.has_begun);
             let has_other_reader = expects(&self.expectations.has_other_reader);
             if backups.is_due(expects(&self.expectations.backup) || !has_read) {

@@ -1,4 +1,4 @@
-//! Writes keys into closed shards, from a backup, from RDB files or from a server.
+//! Loads keys from a backup, RDB files or a server into shards that are closed to clients.
 
 mod command_keys;
 mod modules;

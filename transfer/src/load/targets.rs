@@ -1,5 +1,5 @@
-//! The primaries of the closed shards. Checks that the data fits before a load, and that they still
-//! have it afterwards.
+//! The primaries that receive data while their shards are closed to clients. Checks that the data fits
+//! before a load, and that they still have it afterwards.
 
 use std::sync::OnceLock;
 use std::thread::sleep;

@@ -1,4 +1,4 @@
-//! Loads another server's RDB files into closed shards.
+//! Loads another server's RDB files into shards that are closed to clients.
 
 mod folder;
 mod survey;

@@ -1,4 +1,5 @@
-//! Chooses the backup for a restore or refill, and reports any caveats about the choice.
+//! Chooses the backup for a restore or a refill (reloading a shard that lost all its copies), and
+//! reports any caveats about the choice.
 
 mod point_in_time;
 mod replay;

@@ -1,4 +1,5 @@
-//! Replays a journal on closed shards after their snapshots have been loaded.
+//! Replays the journal's recorded writes after the snapshots have been loaded, while the shards are
+//! still closed to clients.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;

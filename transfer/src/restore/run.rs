@@ -1,4 +1,5 @@
-//! Loads one backup into closed shards. The shard count may differ from the backup's.
+//! Loads one backup into shards that are closed to clients. The shard count may differ from the
+//! backup's.
 
 use std::collections::BTreeSet;
 use std::io;

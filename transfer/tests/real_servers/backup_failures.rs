@@ -128,7 +128,7 @@ fn blocks_other_forks_under_memory_limit() {
     let (task, folder) = (Task { memory, ..source.task() }, Folder::new());
     let check = || {
         let delay = || call(replica, &format!("CONFIG GET {SYNC_DELAY}")).items()[1].text();
-        wait_until("further syncs wait", || delay() == SYNCS_WAIT);
+        wait_until("full syncs are blocked", || delay() == SYNCS_WAIT);
         source.client().run("SET writes go-on");
     };
     let made = folder.interrupt(FIRST_PART, |archive| back_up(&task, archive, Consistency::Cluster), check);

@@ -35,7 +35,7 @@ fn by_hand_transfers_vs_valkey_cli() {
         return transfer_and_report(&order);
     }
     let [cluster] = clusters([Cluster::start(&valkey("9."), (3, 0), "rdbcompression no\nhz 10")]);
-    println!("| data | transfer | seconds | of valkey-cli | share of its speed | peak memory |");
+    println!("| data | transfer | seconds | valkey-cli seconds | relative speed | peak memory |");
     for (keys, size) in DATA {
         let folder = tempfile::tempdir().unwrap();
         let file = |shard: usize, kind: &str| folder.path().join(format!("{shard}.{kind}"));
@@ -75,7 +75,7 @@ fn by_hand_flaky_vs_healthy_bucket() {
         let percent = random.lock().unwrap().random_range(0..100);
         [Fault::error(503, "SlowDown"), Fault::Reset].into_iter().nth(percent)
     });
-    println!("| data | transfer | seconds | without faults | share of that speed | peak memory |");
+    println!("| data | transfer | seconds | seconds without faults | relative speed | peak memory |");
     for (keys, size) in [(250_000, 4000), (750_000, 4000)] {
         let folder = tempfile::tempdir().unwrap();
         let file = |shard: usize| folder.path().join(shard.to_string());

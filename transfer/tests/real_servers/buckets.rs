@@ -218,7 +218,7 @@ fn errors_suggest_fix_and_redact_secrets() {
     for (fault, sentence) in [
         (
             Fault::error(404, "NoSuchBucket"),
-            "(404 Not Found, NoSuchBucket, It says why); create the bucket or container, or correct its name",
+            "(404 Not Found, NoSuchBucket, Some reason); create the bucket or container, or correct its name",
         ),
         (
             Fault::Reply(403, echo),
@@ -226,11 +226,11 @@ fn errors_suggest_fix_and_redact_secrets() {
         ),
         (
             Fault::error(403, "AccessDenied"),
-            "(403 Forbidden, AccessDenied, It says why); allow the credentials to read objects",
+            "(403 Forbidden, AccessDenied, Some reason); allow the credentials to read objects",
         ),
         (
             Fault::error(301, "PermanentRedirect"),
-            "(301 Moved Permanently, PermanentRedirect, It says why); check storage.s3.region",
+            "(301 Moved Permanently, PermanentRedirect, Some reason); check storage.s3.region",
         ),
         (
             Fault::Reply(405, "<html><body>No</body></html>".to_owned()),

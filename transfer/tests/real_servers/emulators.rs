@@ -84,7 +84,7 @@ fn relay_to(emulator: &str) -> String {
 }
 
 fn installed() -> String {
-    std::env::var("EMULATORS").expect("EMULATORS must name the folder that `just emulators` fills")
+    std::env::var("EMULATORS").expect("EMULATORS should be set by `just emulators`")
 }
 
 fn output_of(command: &mut Command) -> String {

@@ -1,5 +1,5 @@
-//! Tests which backups are deleted, restored and reported as intact. The catalog's property test covers
-//! long histories.
+//! Tests which backups are deleted, restored and reported as intact. A lineage is a series of backups
+//! with no data loss between them. The catalog's property test covers long histories.
 
 use std::fs;
 use std::path::Path;
@@ -113,7 +113,7 @@ fn only_complete_latest_restore_continues_lineage() {
     assert_eq!(
         fixture.restore(&BackupChoice::LatestOwn).unwrap().0,
         "newest",
-        "a refill before its first backup"
+        "a cluster without its own backup should refill from its restore source"
     );
     let later = fixture.back_up_and_get_name("later");
     assert_eq!(fixture.restore(&BackupChoice::Latest).unwrap().0, "later");

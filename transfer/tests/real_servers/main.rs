@@ -8,7 +8,7 @@
     clippy::indexing_slicing,
     clippy::panic,
     clippy::cast_precision_loss,
-    reason = "a test fails by a panic, and prints figures"
+    reason = "tests fail by panicking, and print approximate measurements"
 )]
 
 mod backup_failures;

@@ -27,7 +27,7 @@ fn preserves_write_order_across_shards() {
     };
     let mut last = 1;
     let check = |_| {
-        wait_until("more is written", || source.client().run("GET a").text().parse().unwrap_or(0) > last);
+        wait_until("more writes arrive", || source.client().run("GET a").text().parse().unwrap_or(0) > last);
         source.wait_for_forks();
         let (_, pause) = back_up_pausing(&source.task(), &folder.plain(), Consistency::Cluster);
         restore(&target.task(), &folder.plain()).unwrap();
@@ -39,6 +39,6 @@ fn preserves_write_order_across_shards() {
     let ((), mut pauses) = with_background(write, || (0..50).map(check).collect::<Vec<_>>());
     pauses.sort();
     let (median, longest) = (pauses[25], pauses[49]);
-    println!("| pause of writes in 50 backups | median {median:.1?} | longest {longest:.1?} |");
+    println!("| write pause across 50 backups | median {median:.1?} | longest {longest:.1?} |");
     assert!(!is_full_suite() || median <= Duration::from_millis(50));
 }

@@ -72,7 +72,7 @@ fn refill_skips_other_shards_and_expired_keys() {
     client.run("SET {a} old; SET {b} old; HSET {b}some x 1 y 2; HSET {b}all x 1");
     client.run("SET {b}brief 1 PX 1000; HPEXPIRE {b}some 1000 FIELDS 1 x; HPEXPIRE {b}all 1000 FIELDS 1 x");
     back_up(&cluster.task(), &folder.plain(), Shard).unwrap();
-    wait_until("they have expired", || client.run("EXISTS {b}brief {b}all") == Value::Number(0));
+    wait_until("the keys have expired", || client.run("EXISTS {b}brief {b}all") == Value::Number(0));
     client.run("SET {a} new");
     let expected = contents(&cluster);
     client.run("SET {b} new; DEL {b}some");

@@ -67,7 +67,7 @@ fn survives(program: &str, replicas: u16, signal: &str) {
         wait_until("the node forks", is_forked);
         let (forks, at_fork) = (count(node, "total_forks"), writes());
         // This outlasts the dead man's switch, so the guard must have renewed it.
-        wait_until("the copy has run for 5 s", || {
+        wait_until("the fork has run for 5 s", || {
             is_forked() && count(node, "rdb_current_bgsave_time_sec") >= 5
         });
         assert!(count(node, "total_forks") == forks && writes() > at_fork);

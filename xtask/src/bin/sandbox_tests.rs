@@ -144,7 +144,7 @@ fn selected_target(name: &str, cluster: ClusterOptions) -> Result<Target> {
 }
 
 fn new_runtime() -> Result<tokio::runtime::Runtime> {
-    tokio::runtime::Builder::new_multi_thread().enable_all().build().context("no runtime")
+    tokio::runtime::Builder::new_multi_thread().enable_all().build().context("cannot start the runtime")
 }
 
 /// Prints the test totals as the last line, even if setup failed, and returns the exit status.

@@ -98,7 +98,7 @@ pub fn validate_crd(file: &Path, versions: Versions, progress: &Progress) -> Res
                 accepted.push(version);
                 Count::passed()
             }
-            Some(why) => Count::failed(format!("Kubernetes {version} refuses {}: {why}", file.display())),
+            Some(why) => Count::failed(format!("Kubernetes {version} rejects {}: {why}", file.display())),
         });
     }
     step.done(format_args!("accepted by {}", accepted.join(", ")));

@@ -114,7 +114,7 @@ fn run_fuzzer(background: &Background, program: &Path, target: &Target, home: &P
     if !output.status.success() {
         let last = last_lines(&report, TAIL_LINES).join("\n  ");
         anyhow::bail!(
-            "it found something; try it again with `FUZZ={} {} <file>`:\n  {last}",
+            "found a failing input; reproduce it with `FUZZ={} {} <file>`:\n  {last}",
             target.name,
             program.display()
         );
@@ -127,13 +127,13 @@ fn final_stats(report: &str) -> Result<String> {
     let runs = report
         .lines()
         .find_map(|l| l.strip_prefix("stat::number_of_executed_units:"))
-        .context("no count of runs")?;
+        .context("libFuzzer reported no execution count")?;
     let last = report
         .lines()
         .rfind(|l| l.starts_with('#') && l.contains(" cov: "))
         .context("no coverage: is the code instrumented?")?;
     let reached = last.split_whitespace().skip_while(|w| *w != "cov:").nth(1).context("no coverage")?;
-    Ok(format!("{} runs, {reached} places of the code reached", runs.trim()))
+    Ok(format!("{} runs, {reached} edges covered", runs.trim()))
 }
 
 #[cfg(test)]
@@ -144,7 +144,7 @@ mod tests {
     fn parses_final_stats() {
         let report = "#2\tINITED cov: 12 ft: 12 corp: 1/1b\n#4096\tpulse  cov: 40 ft: 12\n\nDone 9000 runs\n\
                     stat::number_of_executed_units: 9000\n";
-        assert_eq!(final_stats(report).unwrap(), "9000 runs, 40 places of the code reached");
+        assert_eq!(final_stats(report).unwrap(), "9000 runs, 40 edges covered");
         assert!(final_stats("stat::number_of_executed_units: 5").is_err());
     }
 }

@@ -13,7 +13,7 @@ const SECOND_UP_LIMIT: Duration = Duration::from_secs(15);
 /// Multiplier for time limits, in case the host is busy.
 const BUSY_HOST_FACTOR: u32 = 10;
 /// Name of the sandbox whose `up` is killed.
-const CRASHED: &str = "killed-on-its-way";
+const CRASHED: &str = "killed-at-startup";
 /// Timeout for that sandbox's two machines to start. Its binaries and images are already cached.
 const MACHINE_START_TIMEOUT: Duration = Duration::from_mins(2);
 const MACHINES: usize = 2;
@@ -24,9 +24,9 @@ pub(crate) fn check_up_and_down(name: &str, progress: &Progress) -> Count {
     let mut count = Count::default();
     // The order matters, because the first check needs the sandbox that the second removes.
     let results = [
-        ("a second up", check_second_up(name, progress)),
+        ("repeated `up`", check_second_up(name, progress)),
         ("down", check_down(name, progress)),
-        ("down after an up that was killed", check_down_after_killed_up(progress)),
+        ("`down` after a killed `up`", check_down_after_killed_up(progress)),
     ];
     for (what, result) in results {
         match result {
@@ -41,8 +41,8 @@ fn check_second_up(name: &str, progress: &Progress) -> Result<()> {
     let began = Instant::now();
     Sandbox::up(name, UpOptions::default(), progress)?;
     let took = began.elapsed();
-    progress.line(format_args!("a second up: {:.1} s", took.as_secs_f64()));
-    ensure!(took < SECOND_UP_LIMIT * BUSY_HOST_FACTOR, "it took {:.0} s", took.as_secs_f64());
+    progress.line(format_args!("repeated `up`: {:.1} s", took.as_secs_f64()));
+    ensure!(took < SECOND_UP_LIMIT * BUSY_HOST_FACTOR, "`up` took {:.0} s", took.as_secs_f64());
     Ok(())
 }
 
@@ -59,10 +59,10 @@ fn check_down_after_killed_up(progress: &Progress) -> Result<()> {
     Sandbox::down(CRASHED, progress)?;
     let rules = packet_filter_rules();
     let mut up = spawn_up()?;
-    let half_way = wait_for("an up to be half way", MACHINE_START_TIMEOUT, || {
+    let half_way = wait_for("`up` to start its machines", MACHINE_START_TIMEOUT, || {
         let machines =
             Sandbox::leftovers(CRASHED)?.iter().filter(|trace| trace.starts_with("process")).count();
-        ensure!(machines >= MACHINES, "{machines} machines run");
+        ensure!(machines >= MACHINES, "only {machines} machines are running");
         Ok(())
     });
     let has_finished = up.try_wait()?.is_some();
@@ -70,9 +70,9 @@ fn check_down_after_killed_up(progress: &Progress) -> Result<()> {
     up.wait()?;
     let ended = check_down(CRASHED, progress);
     half_way?;
-    ensure!(!has_finished, "up had ended before it could be killed");
+    ensure!(!has_finished, "`up` finished before it could be killed");
     ended?;
-    ensure!(packet_filter_rules() == rules, "rules of the packet filter are left on the host");
+    ensure!(packet_filter_rules() == rules, "`down` left iptables rules on the host");
     Ok(())
 }
 

@@ -69,7 +69,7 @@ fn run_scenarios(contexts: &[TestContext], names: &[String], phases: &mut Phases
             Outcome::Failed(error) => Count::failed(format!("scenario {scenario}: {error:#}")),
         };
         phases.add(&format!("scenario {scenario}"), took, count);
-        phases.add("removal of what scenarios made", cleaned, Count::default());
+        phases.add("scenario cleanup", cleaned, Count::default());
     }
     for why in contexts.iter().flat_map(TestContext::take_skipped_parts) {
         phases.count(Count::skipped(why));
@@ -99,7 +99,7 @@ fn run_tests_and_build_last_release(background: &Background, phases: &mut Phases
     std::thread::scope(|scope| {
         let build = scope.spawn(|| scenarios::build_earlier_operators(Suite::Ci, Some(background), progress));
         phases.run("tests", || checks::run_tests(progress));
-        phases.run("the last release compiled", || {
+        phases.run("compile the previous release", || {
             build.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)).map(|()| Count::default())
         });
     });
@@ -117,15 +117,15 @@ fn remove_sandboxes(names: impl Iterator<Item = String>, progress: &Progress) ->
 /// because a killed run can leave faults injected, and removes them at the end.
 pub async fn run_everything(name: &str, progress: &Progress) -> Count {
     let mut phases = Phases::new(progress);
-    phases.add("programs compiled", progress.compile_time(), Count::default());
+    phases.add("compile the binaries", progress.compile_time(), Count::default());
     let names = || sandbox_names(name, SANDBOXES);
     phases.run("sandbox", || remove_sandboxes(names(), progress));
-    phases.run("tools that the cache lacks", || tools::fill_cache(progress).map(|()| Count::default()));
+    phases.run("fetch missing tools", || tools::fill_cache(progress).map(|()| Count::default()));
     phases.run("formatting", || checks::check_formatting(progress));
     phases.run("CRD validation", || {
         validate_crd(&crate::root().join(CRD), Versions::OldestAndNewest, progress)
     });
-    phases.run("tests compiled", || checks::compile_tests(progress));
+    phases.run("compile the tests", || checks::compile_tests(progress));
     let background = Arc::new(Background::new(name));
     let background_checks = start_background_checks(Arc::clone(&background), progress.clone());
     run_tests_and_build_last_release(&background, &mut phases, progress);
@@ -140,14 +140,12 @@ pub async fn run_everything(name: &str, progress: &Progress) -> Count {
     }
     let scenario_time = began.elapsed();
     // Remove the sandboxes first, to free CPU for the remaining checks.
-    phases.run("the end of the sandbox", || remove_sandboxes(names().skip(1), progress));
-    phases.run("the end of the sandbox", || {
-        Ok(block_in_place(|| leftovers::check_up_and_down(name, progress)))
-    });
+    phases.run("sandbox teardown", || remove_sandboxes(names().skip(1), progress));
+    phases.run("sandbox teardown", || Ok(block_in_place(|| leftovers::check_up_and_down(name, progress))));
     let began = Instant::now();
     let checked = block_in_place(|| background_checks.join())
-        .unwrap_or_else(|_| Count::failed("checks: a panic".to_owned()));
-    phases.add("scenarios and the checks beside them", scenario_time + began.elapsed(), checked);
+        .unwrap_or_else(|_| Count::failed("the background checks panicked".to_owned()));
+    phases.add("scenarios and background checks", scenario_time + began.elapsed(), checked);
     phases.print_times()
 }
 
@@ -155,10 +153,10 @@ pub async fn run_everything(name: &str, progress: &Progress) -> Count {
 /// sandbox and removes it at the end.
 pub async fn run_quick(name: &str, progress: &Progress) -> Count {
     let mut phases = Phases::new(progress);
-    phases.add("programs compiled", progress.compile_time(), Count::default());
+    phases.add("compile the binaries", progress.compile_time(), Count::default());
     phases.run("formatting", || checks::check_formatting(progress));
     phases.run("lints", || checks::check_lints(&Background::new(name), progress));
-    phases.run("tests compiled", || checks::compile_tests(progress));
+    phases.run("compile the tests", || checks::compile_tests(progress));
     phases.run("tests", || checks::run_quick_tests(progress));
     phases.run("simulation", || checks::run_short_simulation(progress));
     phases.run("sandbox", || remove_sandboxes(sandbox_names(name, 1), progress));
@@ -166,6 +164,6 @@ pub async fn run_quick(name: &str, progress: &Progress) -> Count {
         Ok(contexts) => run_scenarios(&contexts, &QUICK_SCENARIOS.map(str::to_owned), &mut phases),
         Err(error) => phases.count(Count::failed(format!("scenarios: {error:#}"))),
     }
-    phases.run("the end of the sandbox", || remove_sandboxes(sandbox_names(name, 1), progress));
+    phases.run("sandbox teardown", || remove_sandboxes(sandbox_names(name, 1), progress));
     phases.print_times()
 }

@@ -16,6 +16,6 @@ const MAX_IMAGE_BYTES: usize = 60_000;
 pub(crate) fn save_picture(capture: &Capture) -> Result<()> {
     let Capture { name, typed, frames } = capture;
     let picture = terminal::draw_terminal(typed, frames);
-    ensure!(picture.len() <= MAX_IMAGE_BYTES, "the picture {name} has {} bytes", picture.len());
+    ensure!(picture.len() <= MAX_IMAGE_BYTES, "image {name} is too large: {} bytes", picture.len());
     write_files(&crate::root().join(FOLDER), &[File::new(format!("{name}.svg"), picture)])
 }

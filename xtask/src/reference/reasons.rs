@@ -1,4 +1,4 @@
-//! The page that explains each reason.
+//! Generates the reference page for the reason codes in statuses and events.
 
 use valkey_cluster_core::api::{Severity, StatusReason};
 

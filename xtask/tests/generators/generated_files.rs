@@ -36,7 +36,7 @@ fn output_directories_have_no_stray_files() {
     for folder in [chart::FOLDER, monitoring::FOLDER] {
         for file in read_files(&root().join(folder)).unwrap() {
             let path = Path::new(folder).join(file.path);
-            assert!(generated.iter().any(|file| file.path == path), "no generator knows {}", path.display());
+            assert!(generated.iter().any(|file| file.path == path), "stray file: {}", path.display());
         }
     }
 }

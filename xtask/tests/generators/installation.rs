@@ -54,15 +54,15 @@ fn limits_permissions_to_watched_namespaces() {
     all.retain(|permission| !permission.ends_with("/namespaces"));
     let global = permissions_of(of_kind(&some, "ClusterRole")[0]);
     let workers: BTreeSet<String> = ["list", "watch"].map(|v| format!("{v} /nodes")).into();
-    assert_eq!(global, workers, "for the whole cluster it looks at workers and nothing else");
+    assert_eq!(global, workers, "cluster-wide permissions should only cover Nodes");
     let roles = of_kind(&some, "Role");
     for namespace in ["a", "b"] {
         let role = roles.iter().find(|r| r["metadata"]["namespace"] == namespace).unwrap();
         let together: BTreeSet<String> = permissions_of(role).union(&global).cloned().collect();
-        assert_eq!(together, all, "the same rights in {namespace} as the other installation has everywhere");
+        assert_eq!(together, all, "permissions in {namespace} should match a cluster-wide installation");
     }
     let bindings = of_kind(&some, "RoleBinding");
-    assert_eq!((roles.len(), bindings.len()), (3, 3), "one more for the lease");
+    assert_eq!((roles.len(), bindings.len()), (3, 3), "expected one per namespace, plus one for the Lease");
     for binding in bindings {
         let role = roles.iter().find(|r| r["metadata"]["namespace"] == binding["metadata"]["namespace"]);
         assert_eq!(role.unwrap()["metadata"]["name"], binding["roleRef"]["name"]);

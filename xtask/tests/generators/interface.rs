@@ -11,7 +11,7 @@ fn released_names_still_exist() {
     let current = current_names().unwrap();
     for (section, names) in recorded_names().unwrap() {
         let removed: Vec<&String> = names.difference(&current[&section]).collect();
-        assert!(removed.is_empty(), "users rely on these names in [{section}]: {removed:?}");
+        assert!(removed.is_empty(), "released names were removed from [{section}]: {removed:?}");
     }
 }
 

@@ -1,5 +1,5 @@
 //! Tests that the generated files are up to date and correct.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "a test fails by a panic")]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "tests fail by panicking")]
 
 mod command_line;
 mod generated_files;

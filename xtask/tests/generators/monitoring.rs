@@ -94,7 +94,7 @@ fn referenced_metrics_exist() {
     for (_, board) in &boards {
         collect_texts(board, "expr", &mut expressions);
     }
-    assert!(expressions.len() > 40, "{} expressions", expressions.len());
+    assert!(expressions.len() > 40, "found only {} expressions", expressions.len());
     let mut variables = Vec::new();
     for (_, board) in &boards {
         collect_texts(board, "definition", &mut variables);
@@ -111,7 +111,7 @@ fn referenced_metrics_exist() {
             }
         }
     }
-    assert!(used > 60, "{used} names");
+    assert!(used > 60, "found only {used} metric names");
     assert!(unknown.is_empty(), "{unknown:#?}");
 }
 
@@ -128,9 +128,9 @@ fn alerts_match_runbooks() {
         let page = format!("{}.md", alert.name);
         assert!(pages.remove(&page), "there is no docs/runbooks/{page}");
         let text = fs::read_to_string(folder.join(&page)).unwrap();
-        assert!(text.starts_with(&format!("# {}\n", alert.name)), "title of {page}");
+        assert!(text.starts_with(&format!("# {}\n", alert.name)), "{page} has the wrong title");
         for part in ["**Meaning", "**Impact", "**Diagnosis", "**What to do"] {
-            assert!(text.contains(part), "{page} has no part {part}");
+            assert!(text.contains(part), "{page} has no {part} section");
         }
         let severity = format!("{:?}", alert.severity).to_lowercase();
         let after = if alert.minutes == 0 { "0".to_owned() } else { format!("{} min", alert.minutes) };
@@ -223,7 +223,7 @@ fn referenced_reason_codes_exist() {
             }
         }
     }
-    assert!(seen > 10, "{seen} codes");
+    assert!(seen > 10, "found only {seen} reason codes");
 }
 
 /// The sandbox's `alerts` scenario also runs these cases, and always has `promtool` available.

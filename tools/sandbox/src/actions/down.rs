@@ -30,7 +30,7 @@ pub(crate) fn remove_sandbox(instance: &Instance, progress: &Progress) -> Result
     }
     let step = progress.step("processes");
     let killed = procfs::kill_all("the sandbox", KILL_TIMEOUT, || processes(instance))?;
-    step.done(format_args!("{killed} ended"));
+    step.done(format_args!("{killed} killed"));
     let step = progress.step("namespaces, mounts, cgroups");
     for path in network::list_namespaces(instance) {
         network::remove_namespace(&path)?;
@@ -39,7 +39,7 @@ pub(crate) fn remove_sandbox(instance: &Instance, progress: &Progress) -> Result
         umount2(&path, MntFlags::MNT_DETACH).with_context(|| format!("cannot unmount {}", path.display()))?;
     }
     // A cgroup stays busy until the kernel has cleaned up its last process.
-    crate::wait::wait_for("the cgroups to be free", KILL_TIMEOUT, || cgroup::remove_all(instance))?;
+    crate::wait::wait_for("the cgroups to become empty", KILL_TIMEOUT, || cgroup::remove_all(instance))?;
     sysctl::restore_values(instance)?;
     if instance.dir().exists() {
         fs::remove_dir_all(instance.dir())

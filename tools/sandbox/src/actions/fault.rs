@@ -45,7 +45,7 @@ pub(crate) fn power_off(instance: &Instance, worker: Worker) -> Result<()> {
     let _lock = instance.lock()?;
     network::set_link_up(instance, worker, false)?;
     machine::kill_machine(instance, Machine::Worker(worker))?;
-    wait::wait_for("the cgroups to be free", CLEANUP_TIMEOUT, || cgroup::remove_pods(instance, worker))
+    wait::wait_for("the cgroups to become empty", CLEANUP_TIMEOUT, || cgroup::remove_pods(instance, worker))
 }
 
 /// Starts the worker again and waits until it is Ready.
@@ -87,12 +87,12 @@ impl Running {
     pub fn resident_kibibytes(&self) -> Result<u32> {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.init_process()?))?;
         let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.strip_suffix("kB"));
-        Ok(resident.context("the process has no memory")?.trim().parse()?)
+        Ok(resident.context("the process status has no VmRSS line")?.trim().parse()?)
     }
 
     fn init_process(&self) -> Result<i32> {
         let found = procfs::container_init(&self.id);
-        found.with_context(|| format!("container {} does not run any more", self.id))
+        found.with_context(|| format!("container {} is no longer running", self.id))
     }
 }
 
@@ -119,7 +119,7 @@ pub(crate) async fn find_container(client: Client, container: &Container<'_>) ->
 /// If the container is no longer running.
 pub(crate) fn signal_container(container: &Running, signal: Signal) -> Result<()> {
     nix::sys::signal::kill(Pid::from_raw(container.init_process()?), signal)
-        .with_context(|| format!("container {} does not take {signal}", container.id))
+        .with_context(|| format!("cannot send {signal} to container {}", container.id))
 }
 
 /// Suspends or resumes a control plane component. While suspended, it accepts connections but does not
@@ -131,11 +131,11 @@ pub(crate) fn set_suspended(instance: &Instance, component: &str, suspend: bool)
     let netns = instance.netns_path(Machine::Control);
     let all = procfs::in_netns([netns.as_path()]);
     let found: Vec<i32> = all.into_iter().filter(|pid| procfs::program_name(*pid) == component).collect();
-    ensure!(!found.is_empty(), "the control plane runs no {component}");
+    ensure!(!found.is_empty(), "{component} is not running on the control plane");
     for pid in found {
         let to_send = if suspend { Signal::SIGSTOP } else { Signal::SIGCONT };
         nix::sys::signal::kill(Pid::from_raw(pid), to_send)
-            .with_context(|| format!("{component} does not take the signal"))?;
+            .with_context(|| format!("cannot signal {component}"))?;
     }
     Ok(())
 }
@@ -167,7 +167,7 @@ pub(crate) fn set_rejecting(instance: &Instance, worker: Worker, ports: &[u16], 
 pub(crate) fn mount_small_disk(instance: &Instance, worker: Worker, folder: &Path, bytes: u64) -> Result<()> {
     let init = procfs::machine_init(&instance.mark(&Machine::Worker(worker).to_string()));
     let mut mount = Command::new("nsenter");
-    mount.arg(format!("--target={}", init.with_context(|| format!("{worker} does not run"))?));
+    mount.arg(format!("--target={}", init.with_context(|| format!("{worker} is not running"))?));
     mount.args(["--mount", "mount", "-t", "tmpfs", "-o", &format!("size={bytes}"), "tmpfs"]).arg(folder);
     run_for_stdout(&mut mount, COMMAND_TIMEOUT).map(drop)
 }

@@ -1,4 +1,4 @@
-//! Switches a running sandbox to the network behaviour of another platform.
+//! Makes a running sandbox imitate the networking of another Kubernetes platform, such as GKE.
 
 use std::path::Path;
 use std::time::Duration;
@@ -69,7 +69,7 @@ fn restart_proxies(instance: &Instance, shape: &Shape, flag: &str) -> Result<()>
         }
     }
     for (machine, starts) in restarted {
-        wait_for(&format!("the kube-proxy of {machine}"), TIMEOUT, || {
+        wait_for(&format!("kube-proxy on {machine}"), TIMEOUT, || {
             ensure!(
                 count_starts(instance, machine)? > starts,
                 "see {}",
@@ -102,5 +102,5 @@ fn count_starts(instance: &Instance, machine: Machine) -> Result<usize> {
 pub(crate) fn proxy_process(instance: &Instance, machine: Machine) -> Result<Pid> {
     let mut all = procfs::in_netns([instance.netns_path(machine).as_path()]).into_iter();
     let found = all.find(|pid| procfs::program_name(*pid) == "kube-proxy");
-    found.map(Pid::from_raw).with_context(|| format!("{machine} runs no kube-proxy"))
+    found.map(Pid::from_raw).with_context(|| format!("kube-proxy is not running on {machine}"))
 }

@@ -20,8 +20,8 @@ const TAIL_BYTES: u64 = 64 * 1024;
 /// If there is no sandbox.
 pub fn log_names(instance: &Instance) -> Result<Vec<String>> {
     let dir = instance.path("log");
-    let entries =
-        fs::read_dir(&dir).with_context(|| format!("there are no logs in {}: is it up?", dir.display()))?;
+    let entries = fs::read_dir(&dir)
+        .with_context(|| format!("there are no logs in {}: is the sandbox running?", dir.display()))?;
     let stem = |path: PathBuf| Some(path.file_stem()?.to_str()?.to_owned());
     let mut names: Vec<String> = entries.flatten().filter_map(|entry| stem(entry.path())).collect();
     names.sort();

@@ -61,13 +61,13 @@ pub(crate) fn start_sandbox(instance: &Instance, options: UpOptions, progress: &
         let api = scope.spawn(|| wait_for_api(instance, progress));
         // The kubelets wait for the API server and for these images.
         let fixed = import_images(instance, &workers, &third_party, progress);
-        api.join().unwrap_or_else(|_| bail!("the thread that waits for the API server died"))?;
+        api.join().unwrap_or_else(|_| bail!("the thread waiting for the API server panicked"))?;
         fixed
     })?;
     std::thread::scope(|scope| {
         let own = scope.spawn(|| import_images(instance, &workers, &own?, progress));
         finish(instance, &shape, &started, progress)?;
-        let own = own.join().unwrap_or_else(|_| bail!("the thread that imports the operator died"));
+        let own = own.join().unwrap_or_else(|_| bail!("the image import thread panicked"));
         own.context(
             "Kubernetes is up, but this repository's images are missing: run `cargo sandbox load` to retry",
         )
@@ -230,7 +230,7 @@ fn finish(
     })?;
     cluster::set_zones(instance, shape)?;
     step.done(format_args!("{} Ready", workers.len()));
-    let step = progress.step("name service");
+    let step = progress.step("cluster DNS");
     cluster::wait_default_account(instance, &step)
         .map_err(|error| crate::actions::logs::with_tail(instance, &error, "ctl-kube-controller-manager"))?;
     addons::apply_dns(instance, shape.ip_family.primary().dns_service)?;

@@ -56,7 +56,7 @@ pub(crate) fn block_on<T: Send>(future: impl Future<Output = Result<T>> + Send) 
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             runtime.block_on(future)
         });
-        thread.join().unwrap_or_else(|_| bail!("a thread that talks to Kubernetes died"))
+        thread.join().unwrap_or_else(|_| bail!("the Kubernetes client thread panicked"))
     })
 }
 
@@ -77,7 +77,7 @@ async fn ready(instance: &Instance) -> Result<()> {
     let request = http::Request::get("/readyz").body(Vec::new())?;
     let answer = admin_client(instance).await?.request_text(request).await.context("no answer")?;
     if answer != "ok" {
-        bail!("it returned {answer}");
+        bail!("/readyz returned {answer}");
     }
     Ok(())
 }
@@ -139,7 +139,7 @@ pub(crate) async fn worker_states(instance: &Instance) -> Result<BTreeMap<String
         let why = match ready {
             Some(condition) if condition.status == "True" => None,
             Some(condition) => Some(condition.message.or(condition.reason).unwrap_or(condition.status)),
-            None => Some("no report yet".to_owned()),
+            None => Some("no Ready condition yet".to_owned()),
         };
         let state = NodeState { why, reported: reported.unwrap_or(Timestamp::MIN) };
         states.insert(node.metadata.name.unwrap_or_default(), state);
@@ -171,7 +171,7 @@ pub(crate) fn wait_default_account(instance: &Instance, step: &Step) -> Result<(
     wait_with_progress("the default service account", SERVICE_ACCOUNT_TIMEOUT, step, || {
         block_on(bounded(async {
             let accounts: Api<ServiceAccount> = Api::namespaced(admin_client(instance).await?, "default");
-            accounts.get("default").await.map(drop).context("not there yet")
+            accounts.get("default").await.map(drop).context("not created yet")
         }))
     })
 }

@@ -44,7 +44,7 @@ impl Outside {
     /// If another process has already bound it.
     pub fn resolver_socket(&self) -> Result<UdpSocket> {
         network::on_thread_inside(&self.instance, Machine::Outside, || UdpSocket::bind(RESOLVER))?
-            .context("cannot listen for the DNS queries of clients outside: does another scenario run?")
+            .context("cannot listen for external clients' DNS queries: is another scenario running?")
     }
 
     /// Returns a command that runs in this network, but shares the host's file system and PID

@@ -32,13 +32,13 @@ pub(crate) fn import_missing(instance: &Instance, workers: &[Worker], archives: 
             .collect();
         let counts = handles
             .into_iter()
-            .map(|handle| handle.join().unwrap_or_else(|_| bail!("an importing thread died")));
+            .map(|handle| handle.join().unwrap_or_else(|_| bail!("an image import thread panicked")));
         counts.sum()
     })
 }
 
 fn load_worker(instance: &Instance, worker: Worker, archives: &[Archive]) -> Result<usize> {
-    wait_for(&format!("containerd of {worker}"), STARTUP_TIMEOUT, || {
+    wait_for(&format!("containerd on {worker}"), STARTUP_TIMEOUT, || {
         let path = containerd_socket(instance, worker);
         std::os::unix::net::UnixStream::connect(&path).map(drop).with_context(|| {
             format!("{} is not responding: see `cargo sandbox logs {worker}-containerd`", path.display())

@@ -28,7 +28,7 @@ const SLOW_POLL: Duration = Duration::from_millis(200);
 /// If this is not the init process of a namespace, or a mount fails.
 pub fn run_machine(file: &Path) -> Result<()> {
     if getpid().as_raw() != 1 {
-        bail!("`machine` is run by the sandbox itself, as the first process of a machine");
+        bail!("`machine` is an internal command that must run as a machine's init process");
     }
     let text = fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
     let description: Description = serde_json::from_slice(&text)?;
@@ -47,7 +47,7 @@ pub fn run_machine(file: &Path) -> Result<()> {
             }
             match spawn(service) {
                 Ok(pid) => {
-                    eprintln!("{} is started", service.name);
+                    eprintln!("started {}", service.name);
                     due.remove(&index);
                     running.insert(pid, index);
                 }
@@ -60,7 +60,7 @@ pub fn run_machine(file: &Path) -> Result<()> {
         while let Some((pid, how)) = reap_child()? {
             if let Some(index) = running.remove(&pid) {
                 let name = description.services.get(index).map_or("?", |service| service.name.as_str());
-                eprintln!("{name} ended ({how}), is started again in {} s", RESTART_DELAY.as_secs());
+                eprintln!("{name} exited ({how}), restarting in {} s", RESTART_DELAY.as_secs());
                 due.insert(index, Instant::now() + RESTART_DELAY);
             }
         }
@@ -99,7 +99,7 @@ fn prepare(description: &Description) -> Result<()> {
 }
 
 fn spawn(service: &Service) -> Result<i32> {
-    let (program, arguments) = service.command.split_first().context("a service without a command")?;
+    let (program, arguments) = service.command.split_first().context("the service has no command")?;
     let log = OpenOptions::new().create(true).append(true).open(&service.log)?;
     let child = Command::new(program)
         .args(arguments)

@@ -66,8 +66,10 @@ pub(crate) fn start_machine(instance: &Instance, machine: Machine, description: 
         .arg(&file);
     spawn_detached(&mut command, instance, &machine.to_string(), &log)?;
     let mark = instance.mark(&machine.to_string());
-    wait_for(&format!("the first process of {machine}"), START_TIMEOUT, || {
-        procfs::machine_init(&mark).map(drop).with_context(|| format!("not there yet: see {}", log.display()))
+    wait_for(&format!("the init process of {machine}"), START_TIMEOUT, || {
+        procfs::machine_init(&mark)
+            .map(drop)
+            .with_context(|| format!("not started yet: see {}", log.display()))
     })
 }
 
@@ -135,7 +137,7 @@ pub(crate) fn sandbox_binary() -> Result<PathBuf> {
         .find(|path| path.is_file())
         .with_context(|| {
             format!(
-                "there is no `sandbox` beside {}: cargo build --workspace --bin sandbox",
+                "no `sandbox` binary next to {}: run cargo build --workspace --bin sandbox",
                 running.display()
             )
         })

@@ -120,7 +120,7 @@ fn routes(workers: impl Iterator<Item = Worker>, family: IpFamily) -> String {
 pub(crate) fn set_link_up(instance: &Instance, worker: Worker, is_up: bool) -> Result<()> {
     let state = if is_up { "up" } else { "down" };
     batch(instance, Machine::Control, &format!("link set {} {state}\n", worker.veth()))
-        .with_context(|| format!("cannot set the cable of {worker} {state}: is there such a worker?"))
+        .with_context(|| format!("cannot set {worker}'s link {state}: does the worker exist?"))
 }
 
 /// Returns whether a worker is connected.
@@ -204,7 +204,7 @@ pub(crate) fn on_thread_inside<T: Send>(
             enter_namespace(&path)?;
             Ok(work())
         });
-        thread.join().unwrap_or_else(|_| bail!("the thread inside {machine} died"))
+        thread.join().unwrap_or_else(|_| bail!("the thread inside {machine} panicked"))
     })
 }
 

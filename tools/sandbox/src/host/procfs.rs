@@ -96,7 +96,7 @@ pub(crate) fn kill_all(what: &str, limit: Duration, find: impl Fn() -> Vec<i32>)
             return Ok(killed.len());
         }
         if begun.elapsed() > limit {
-            bail!("{what} did not end within {} s of SIGKILL: processes {found:?}", limit.as_secs());
+            bail!("{what} did not exit within {} s of SIGKILL: processes {found:?}", limit.as_secs());
         }
         for pid in found {
             // Ignore the error: the process may have just exited, and the next iteration checks again.

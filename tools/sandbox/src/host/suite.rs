@@ -62,7 +62,7 @@ pub fn end_leftover_run(name: &str) -> Result<()> {
     for group in cgroup::hierarchy_roots().into_iter().flat_map(groups_in).filter(|group| group.is_dir()) {
         cgroup::kill_all("an earlier run of the test suite", &group)?;
         // A cgroup stays busy until the kernel has cleaned up its last process.
-        wait_for("a cgroup to be free", cgroup::KILL_TIMEOUT, || cgroup::remove_tree(&group))?;
+        wait_for("a cgroup to become empty", cgroup::KILL_TIMEOUT, || cgroup::remove_tree(&group))?;
     }
     Ok(())
 }

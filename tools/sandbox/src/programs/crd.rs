@@ -106,7 +106,7 @@ fn validate_with(release: &GoProgram, file: &Path, cache: &Cache, progress: &Pro
     let program = golang::build_program(release, cache, progress)?;
     let output = run_for_output(Command::new(program).arg(file), VALIDATE_TIMEOUT, None)?;
     let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-    ensure!(output.status.success() || !stderr.is_empty(), "{} ended with {}", release.name, output.status);
+    ensure!(output.status.success() || !stderr.is_empty(), "{} failed with {}", release.name, output.status);
     let version = release.name.trim_start_matches("crd-");
     Ok(Answer { version, refusal: (!output.status.success()).then_some(stderr) })
 }

@@ -149,7 +149,7 @@ pub(crate) fn operator_image(program: &Path, cache: &Cache) -> Result<Archive> {
 /// # Errors
 /// If it does not compile.
 pub fn operator_digest(target: Option<&Path>, progress: &Progress) -> Result<String> {
-    let step = progress.step("build the operator once more");
+    let step = progress.step("rebuild the operator");
     let target = target.map(|dir| dir.to_string_lossy().into_owned());
     let more: Vec<&str> = target.iter().flat_map(|dir| ["--target-dir", dir]).collect();
     let operator = build_binary(OPERATOR_BINARY, &more, &step)?;
@@ -335,7 +335,7 @@ pub fn executable_path(messages: &str, bin: &str) -> Result<PathBuf> {
         let path = message.get("executable").and_then(Value::as_str);
         path.filter(|_| named).map(PathBuf::from)
     });
-    found.next().with_context(|| format!("cargo built {bin} and did not say where"))
+    found.next().with_context(|| format!("cargo did not report the path of {bin}"))
 }
 
 #[cfg(test)]

@@ -83,7 +83,8 @@ pub fn cert_manager(cache: &Cache, progress: &Progress) -> Result<(PathBuf, Path
     download.args(["mod", "download", "-json", "github.com/cert-manager/cert-manager"]);
     download.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/addons/cert-manager"));
     let module: Value = serde_json::from_str(&run_for_stdout(&mut download, Duration::from_mins(5))?)?;
-    let folder = module.get("Dir").and_then(Value::as_str).context("Go names no directory for the module")?;
+    let folder =
+        module.get("Dir").and_then(Value::as_str).context("Go did not report the module's directory")?;
     Ok((program, PathBuf::from(folder).join("deploy/crds")))
 }
 

@@ -98,7 +98,7 @@ pub fn valkey_roots(cache: &Cache, progress: &Progress) -> Result<Vec<ValkeyRoot
             LINES.iter().map(|line| scope.spawn(move || valkey_root(line, cache, progress))).collect();
         handles
             .into_iter()
-            .map(|handle| handle.join().unwrap_or_else(|_| bail!("a thread that unpacks Valkey died")))
+            .map(|handle| handle.join().unwrap_or_else(|_| bail!("a Valkey download thread panicked")))
             .collect()
     })
 }
@@ -143,7 +143,7 @@ fn fetch(line: &Line, dir: &Path, step: &Step) -> Result<String> {
 fn reported_version(unpacked: &ValkeyRoot) -> Result<String> {
     let text = run_for_stdout(unpacked.command("valkey-server")?.arg("--version"), VERSION_TIMEOUT)?;
     parse_version(&text)
-        .with_context(|| format!("valkey-server --version said `{}`, without a version", text.trim()))
+        .with_context(|| format!("valkey-server --version printed no version: `{}`", text.trim()))
 }
 
 fn parse_version(text: &str) -> Option<String> {

@@ -199,7 +199,11 @@ fn try_all_commands(program: &str, target: Cluster) -> [String; 2] {
         match result {
             Ok(_) => trial.assert_arrived(),
             Err(why) => {
-                assert!(why.to_string().contains("spec."), "{}: no remedy in: {why}", trial.last);
+                assert!(
+                    why.to_string().contains("spec."),
+                    "{}: error should suggest a fix: {why}",
+                    trial.last
+                );
                 refused.insert(current);
             }
         }
@@ -208,7 +212,7 @@ fn try_all_commands(program: &str, target: Cluster) -> [String; 2] {
         commands.iter().map(|command| command.name.as_str()).filter(|name| !tried.contains(name));
     println!("{} of {} write commands were replicated", tried.len(), commands.len());
     let lists = [Vec::from_iter(refused).join(" "), without_effect.collect::<Vec<_>>().join(" ")];
-    println!("refused, and without an effect: {lists:?}");
+    println!("rejected commands, and commands with no effect: {lists:?}");
     lists
 }
 
@@ -216,7 +220,7 @@ fn try_all_commands(program: &str, target: Cluster) -> [String; 2] {
 fn assert_among(found: &str, expected: &str) {
     let others: Vec<&str> =
         found.split_whitespace().filter(|name| !expected.split(' ').any(|own| own == *name)).collect();
-    assert!(others.is_empty(), "not expected: {others:?}");
+    assert!(others.is_empty(), "unexpected commands: {others:?}");
 }
 
 #[test]

@@ -65,14 +65,14 @@ fn imports_under_writes(name: &str, source: Cluster, target: Cluster) {
     };
     let wait_for_writes = || {
         let before = rounds.load(SeqCst);
-        wait_until("more is written", || rounds.load(SeqCst) > before + 20);
+        wait_until("more writes arrive", || rounds.load(SeqCst) > before + 20);
     };
     let disconnect_twice = || {
         for disconnects in 1..=2 {
             wait_for_writes();
             source.call_all("CLIENT KILL TYPE replica");
             let continues = |primary| count(primary, "sync_partial_ok") == disconnects;
-            wait_until("the import continues", || source.primaries.iter().all(continues));
+            wait_until("the import resumes", || source.primaries.iter().all(continues));
         }
         wait_for_writes();
     };
@@ -89,7 +89,7 @@ fn imports_under_writes(name: &str, source: Cluster, target: Cluster) {
     assert!(loaded.warning.is_none() && source.primaries.iter().all(|p| count(p, "sync_full") == 1));
     assert!(loaded.comparison.unwrap().ends_with("sampled keys are equal"));
     target.call_all("CONFIG SET import-mode no");
-    wait_until("the brief keys have expired", || {
+    wait_until("the short-lived keys have expired", || {
         source.call_all("KEYS brief:*").iter().all(|k| k.items().is_empty())
     });
     assert_equal(&target, &contents(&source));
@@ -136,7 +136,7 @@ fn survives_target_idle_timeout() {
     target.call_all("CONFIG SET timeout 2");
     let rest = |_: &Import| {
         source.client().run("INCR count");
-        wait_until("it has the write", || target.client().run("EXISTS count") == Value::Number(1));
+        wait_until("the write is imported", || target.client().run("EXISTS count") == Value::Number(1));
         let mut idle = TcpStream::connect(target.primaries[0].addr()).unwrap();
         assert_eq!(idle.read(&mut [0]).unwrap(), 0);
         source.client().run("APPEND count 0");
@@ -179,7 +179,7 @@ fn restarts_after_failover_or_slot_migration() {
         target.fail_over(0);
         client.run("INCR count; SET {b}later 1");
         wait_until("the import restarts", || count(first, "sync_full") > 1);
-        wait_until("it has the write", || target.client().run("EXISTS {b}later") == Value::Number(1));
+        wait_until("the write is imported", || target.client().run("EXISTS {b}later") == Value::Number(1));
         import.wait_until_following();
         let [from, to] = [first, second].map(|server| call(server, "CLUSTER MYID").text());
         call(second, &format!("CLUSTER SETSLOT 3300 IMPORTING {from}"));

@@ -30,7 +30,7 @@ fn with_writer(source: &Cluster, foreground: impl FnOnce()) {
         }
     };
     with_background(write, || {
-        wait_until("it writes", || source.client().run("EXISTS jobs") == Value::Number(1));
+        wait_until("the writer starts", || source.client().run("EXISTS jobs") == Value::Number(1));
         foreground();
     });
 }
@@ -93,7 +93,7 @@ fn cutover_does_not_hang_paused_source() {
     let mut client = source.client();
     let pause = |_: &Import| {
         client.run("MULTI; SET rate 1 PX 100; CLIENT PAUSE 3600000 WRITE; EXEC");
-        wait_until("it has expired", || client.run("PTTL rate") == Value::Number(-2));
+        wait_until("the key has expired", || client.run("PTTL rate") == Value::Number(-2));
     };
     follow(&target.task(), &source_at(&source.primaries[0]), pause).unwrap();
     assert_eq!(client.run("PING").text(), "PONG");
@@ -129,7 +129,7 @@ fn unresponsive_source_requires_forced_cutover() {
     let [source, target] = redis_and_target(0);
     source.client().run("SET kept 1");
     let freeze = |import: &Import| {
-        wait_until("it has a lag", || import.progress.current().lag_bytes.is_some());
+        wait_until("the lag is reported", || import.progress.current().lag_bytes.is_some());
         source.primaries[0].signal("STOP");
         import.expect_refusal("the source is not responding");
         assert_eq!(import.progress.current().lag_bytes, None);
@@ -169,7 +169,7 @@ fn import_neither_delays_shutdown_nor_satisfies_wait() {
             source.client().run("CONFIG SET shutdown-timeout 3600");
             assert_eq!(source.client().run("SET last 1; WAIT 1 500"), Value::Number(0));
             source.primaries[0].signal("TERM");
-            wait_until("the source has ended", || source.primaries[0].poll_exit().is_some());
+            wait_until("the source has exited", || source.primaries[0].poll_exit().is_some());
             import.expect_refusal("the source is not responding");
             import.set_follow(Follow::ForcedOff);
         };
@@ -218,9 +218,11 @@ fn follows_sentinel_failover() {
     fill(&source);
     let sentinel = start_sentinel(&source.primaries[0]);
     let fail_over = |_: &Import| {
-        wait_until("it fails over", || connect(sentinel.addr()).call(&["SENTINEL", "FAILOVER", "m"]).is_ok());
+        wait_until("Sentinel starts a failover", || {
+            connect(sentinel.addr()).call(&["SENTINEL", "FAILOVER", "m"]).is_ok()
+        });
         // Poll the old primary, because the promotion disconnects the replica's clients.
-        wait_until("it is promoted", || {
+        wait_until("the replica is promoted", || {
             !call(&source.primaries[0], "INFO replication")
                 .text()
                 .contains(&format!("ip={},port={PORT}", source.replicas[0].ip))

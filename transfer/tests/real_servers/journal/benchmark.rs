@@ -65,7 +65,7 @@ impl Drop for Process {
 
 fn wait_until_stored(cluster: &Cluster) {
     for (primary, key) in cluster.primaries.iter().zip(["b", "c", "a"]) {
-        durable_increment(&mut connect(primary.addr()), key, "50000").expect("the journal has a gap");
+        durable_increment(&mut connect(primary.addr()), key, "50000").expect("the write should be confirmed");
     }
 }
 
@@ -75,14 +75,14 @@ fn by_hand_journal_vs_replica_and_pipe() {
     if let Ok(order) = std::env::var("JOURNAL") {
         let (task, folder): (Task, String) = serde_json::from_str(&order).unwrap();
         let pod = JournalPod::from_task(task, archive_in(&folder), Duration::from_secs(1));
-        wait_until("it asks for a backup", || pod.report().wants_backup.is_some());
+        wait_until("the journal requests a backup", || pod.report().wants_backup.is_some());
         eprintln!("ready");
         loop {
             std::thread::park();
         }
     }
     println!(
-        "| data | writes: seconds, with a second replica, share | replay: seconds, of --pipe, share | peak memory after 1 and 5 runs |"
+        "| data | writes: seconds, with a second replica, ratio | replay: seconds, with --pipe, ratio | peak memory after 1 and 5 runs |"
     );
     for (writes, size) in DATA {
         let shapes = [(3, 1), (3, 1), (3, 0)];
@@ -95,7 +95,7 @@ fn by_hand_journal_vs_replica_and_pipe() {
                 replicated.primaries.pop().unwrap(),
             );
             call(&new, &format!("CLUSTER REPLICATE {id}"));
-            wait_until("it follows", || {
+            wait_until("the new replica is in sync", || {
                 call(&new, "INFO replication").text().contains("master_link_status:up")
             });
             replicated.replicas.push(new);

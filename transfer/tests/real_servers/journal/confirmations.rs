@@ -38,8 +38,8 @@ fn confirmed_writes_survive_total_loss() {
         clusters([(2, 1), (3, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
     let folder = Folder::new();
     let pod = JournalPod::start(&source, folder.plain(), NEVER);
-    wait_until("the journal has begun", || pod.report().has_begun);
-    assert!(!is_confirmed(&source.primaries[0], "300"), "there is no backup yet");
+    wait_until("the journal has started", || pod.report().has_begun);
+    assert!(!is_confirmed(&source.primaries[0], "300"), "confirmation should require a backup");
     pod.back_up_on_request();
     let (mut node, seen) = (connect(source.primaries[0].addr()), AtomicUsize::new(0));
     let write = |_: &dyn Fn() -> bool| {
@@ -75,7 +75,7 @@ fn failover_discards_unreplicated_unconfirmed_write() {
     source.replicas[0].signal("CONT");
     call(&source.replicas[0], "CLUSTER FAILOVER TAKEOVER");
     std::mem::swap(&mut source.primaries[0], &mut source.replicas[0]);
-    wait_until("the new primary confirms", || {
+    wait_until("a write to the new primary is confirmed", || {
         durable_increment(&mut connect(source.primaries[0].addr()), "{b}after", "300").is_some()
     });
     assert_eq!(source.client().run("GET {b}count").text(), "1");
@@ -107,7 +107,7 @@ fn reader_never_counts_as_replica() {
     pod.wait_until_stored();
     assert_eq!(pod.report().windows.len(), 1);
     source.primaries[0].signal("TERM");
-    wait_until("the server has ended", || source.primaries[0].poll_exit().is_some());
+    wait_until("the server has exited", || source.primaries[0].poll_exit().is_some());
 }
 
 #[test]
@@ -143,7 +143,7 @@ fn storage_outage_leaves_gap_until_next_backup() {
     });
     let lacking = restore(&target.task(), &folder.plain()).unwrap();
     assert!(!lacking.is_complete && lacking.warning.unwrap().contains("has a gap"));
-    assert!(!is_confirmed(&source.primaries[0], "300"), "no backup covers this write");
+    assert!(!is_confirmed(&source.primaries[0], "300"), "writes after a gap should stay unconfirmed");
 
     pod.back_up_on_request();
     assert!(is_confirmed(&source.primaries[0], "30000"));

@@ -118,7 +118,7 @@ fn retention_deletes_only_unneeded_segments() {
     drop(pod);
     source.wait_for_forks();
     back_up_keeping(&source.task(), &folder.plain(), (&Retention::new(1, 0), Consistency::Shard)).unwrap();
-    assert_eq!(segments_in(&folder.path()), [] as [PathBuf; 0], "the journal was switched off");
+    assert_eq!(segments_in(&folder.path()), [] as [PathBuf; 0], "a disabled journal should be deleted");
 }
 
 /// The fixtures in `tests/kept_journals` must never change. Run with `KEEP_JOURNAL=NAME` to add a

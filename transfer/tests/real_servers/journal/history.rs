@@ -234,7 +234,7 @@ fn record_and_restore(line: &str) {
     history.source.add_primary();
     history.load_library(history.step);
     let new = history.id_of(2);
-    wait_until("the new shard has its reader", || {
+    wait_until("the journal follows the new shard", || {
         history.pod.report().followed.iter().any(|id| id.as_str() == new)
     });
     history.move_slot("b", (0, 2));
@@ -255,8 +255,8 @@ fn record_and_restore(line: &str) {
     history.write_every_type();
     history.pod.wait_until_stored();
     let report = history.pod.report();
-    assert_eq!((report.windows.len(), report.wants_backup), (1, None), "there is a gap");
-    assert_eq!(history.folder.names().len(), 2, "one backup and the journal");
+    assert_eq!((report.windows.len(), report.wants_backup), (1, None), "the journal should have no gap");
+    assert_eq!(history.folder.names().len(), 2, "expected one backup and the journal");
 
     let (archive, mut random) = (history.folder.encrypted(KEY, &[]), StdRng::seed_from_u64(48));
     for (from, until, data) in &history.states {

@@ -34,7 +34,7 @@ fn stale_primary_never_hides_confirmed_writes() {
     assert!(is_confirmed(&source.primaries[0], "30000"));
     call(&source.replicas[0], "CONFIG SET primaryuser nobody primaryauth wrong");
     call(&source.replicas[0], "CLIENT KILL TYPE primary");
-    assert!(!is_confirmed(&source.primaries[0], "300"), "the replica may still be promoted");
+    assert!(!is_confirmed(&source.primaries[0], "300"), "confirmation should wait for the in-sync replica");
     set_terms(&source.primaries[0], &Terms::default());
     assert!(is_confirmed(&source.primaries[0], "30000"));
 
@@ -45,7 +45,9 @@ fn stale_primary_never_hides_confirmed_writes() {
     std::mem::swap(&mut source.primaries[0], &mut source.replicas[0]);
     let pod = JournalPod::start(&source, folder.plain(), SECOND);
     wait_until("the stale primary is noticed", || !pod.report().stale.is_empty());
-    wait_until("it serves", || connect(source.primaries[0].addr()).call(&["SET", "newer", "write"]).is_ok());
+    wait_until("the new primary accepts writes", || {
+        connect(source.primaries[0].addr()).call(&["SET", "newer", "write"]).is_ok()
+    });
     assert!(!is_confirmed(&source.primaries[0], "300"));
     pod.wait_until_stored();
     let after_election = now();
@@ -69,7 +71,7 @@ fn stale_primary_never_hides_confirmed_writes() {
     .unwrap();
     pod.wait_until_stored();
     refill();
-    assert_eq!(state(), ["3", ""], "a backup of the stale primary does not hide the confirmed branch");
+    assert_eq!(state(), ["3", ""], "a stale primary's backup should not hide confirmed writes");
 
     let waived = pod.report().stale.values().next().map(|branch| branch.end.id.clone());
     set_terms(&source.primaries[0], &Terms { waived, ..Terms::default() });
@@ -99,7 +101,7 @@ fn storage_memory_or_key_change_stops_confirmations() {
     drop(pod);
     let pod = JournalPod::start(&source, folder.encrypted(&second, &[first]), SECOND);
     pod.wait_until_whole();
-    assert!(is_confirmed(primary, "30000"), "the previous key is still there");
+    assert!(is_confirmed(primary, "30000"), "key rotation should not stop confirmations");
 
     drop(pod);
     let pod = JournalPod::start(&source, folder.encrypted(&second, &[]), SECOND);
@@ -136,7 +138,7 @@ fn restore_into_stall_uses_last_complete_round() {
     let missed = count(stalling, "acl_access_denied_cmd");
     wait_until("the second write is observed", || count(stalling, "acl_access_denied_cmd") > missed + 1);
     let during = now();
-    wait_until("that time has passed", || now() > during);
+    wait_until("the clock advances", || now() > during);
     call(stalling, "ACL SETUSER _journal +info");
     pod.wait_until_stored();
 

@@ -1,4 +1,5 @@
-//! Tests that the rewind check is read-only, and rejects a rewind that could not be loaded or undone.
+//! Tests that the check before a rewind (an in-place point-in-time restore) is read-only, and rejects a
+//! rewind that could not be loaded or undone.
 
 use std::fs;
 

@@ -60,7 +60,7 @@ impl Fault {
         Self::Reply(
             status,
             format!(
-                "<?xml version=\"1.0\"?>\n<Error><Code>{code}</Code><Message>It says why.</Message></Error>"
+                "<?xml version=\"1.0\"?>\n<Error><Code>{code}</Code><Message>Some reason.</Message></Error>"
             ),
         )
     }

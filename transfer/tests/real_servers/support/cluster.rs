@@ -24,7 +24,9 @@ const SETTINGS: &str =
 /// Returns the Valkey binary for a version prefix such as "8.1".
 pub(crate) fn valkey(line: &str) -> String {
     let mut all = binaries_by_version().into_iter();
-    all.find(|(version, _)| version.to_string().starts_with(line)).expect("a binary for each version").1
+    all.find(|(version, _)| version.to_string().starts_with(line))
+        .expect("VALKEY_SERVERS should include this version")
+        .1
 }
 
 /// Returns the Redis binary for a major version.
@@ -126,7 +128,9 @@ impl Cluster {
             call(&new, &format!("CLUSTER MEET {} {PORT}", server.ip));
             wait_until("the new node is known", || call(server, "CLUSTER NODES").text().contains(&id));
         }
-        wait_until("the new node serves", || call(&new, "CLUSTER INFO").text().contains("cluster_state:ok"));
+        wait_until("the new node is ready", || {
+            call(&new, "CLUSTER INFO").text().contains("cluster_state:ok")
+        });
         self.primaries.push(new);
     }
 
@@ -156,7 +160,7 @@ impl Cluster {
     /// Waits until no node has a fork running, which would delay a backup by a second.
     pub(crate) fn wait_for_forks(&self) {
         for server in self.servers().filter(|server| !server.has_ended()) {
-            wait_until("the fork has ended", || count(server, "rdb_bgsave_in_progress") == 0);
+            wait_until("the fork has exited", || count(server, "rdb_bgsave_in_progress") == 0);
         }
     }
 
@@ -164,7 +168,7 @@ impl Cluster {
     pub(crate) fn fail_over(&mut self, shard: usize) {
         call(&self.replicas[shard], "CLUSTER FAILOVER TAKEOVER");
         std::mem::swap(&mut self.primaries[shard], &mut self.replicas[shard]);
-        wait_until("the primary is a replica", || {
+        wait_until("the old primary is a replica", || {
             call(&self.replicas[shard], "ROLE").items()[0].text() == "slave"
         });
     }
@@ -173,7 +177,7 @@ impl Cluster {
     pub(crate) fn hand_over(&mut self, shard: usize) {
         call(&self.replicas[shard], "CLUSTER FAILOVER");
         std::mem::swap(&mut self.primaries[shard], &mut self.replicas[shard]);
-        wait_until("the former primary follows", || {
+        wait_until("the old primary is replicating", || {
             call(&self.replicas[shard], "INFO replication").text().contains("master_link_status:up")
         });
     }

@@ -92,7 +92,7 @@ pub(crate) fn assert_equal(cluster: &Cluster, expected: &BTreeMap<String, String
     let names: BTreeSet<_> = found.keys().chain(expected.keys()).collect();
     let pairs = names.into_iter().map(|name| (name, expected.get(name), found.get(name)));
     let different: Vec<_> = pairs.filter(|(_, expected, found)| expected != found).take(10).collect();
-    assert!(different.is_empty(), "key, expected and found: {different:#?}");
+    assert!(different.is_empty(), "keys differ (name, expected, found): {different:#?}");
 }
 
 /// Returns a key's type, expiry and content digest. `DUMP` is unsuitable because it can differ for

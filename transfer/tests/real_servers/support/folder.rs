@@ -176,7 +176,7 @@ impl Folder {
         });
         std::thread::scope(move |scope| {
             let thread = scope.spawn(move || transfer(&archive));
-            reached.recv().expect("the transfer has ended before the fault");
+            reached.recv().expect("the transfer should reach the fault injection point");
             fault();
             drop(resume);
             thread.join().unwrap()

@@ -102,7 +102,7 @@ impl Import {
     }
 
     pub(crate) fn wait_until_following(&self) {
-        wait_until("the import follows", || {
+        wait_until("the import is following its source", || {
             self.has_ended() || self.progress.current().phase == TransferPhase::Following
         });
     }
@@ -112,7 +112,7 @@ impl Import {
     pub(crate) fn expect_refusal(&self, words: &str) {
         self.set_follow(Follow::Off);
         wait_until(words, || {
-            assert!(!self.has_ended(), "the cut-over was not refused");
+            assert!(!self.has_ended(), "the cutover should have been rejected");
             self.report().refusal.is_some_and(|why| why.contains(words))
         });
     }
@@ -122,7 +122,7 @@ impl Import {
         wait_until("the import has ended", || {
             let refusal = self.report().refusal;
             if std::mem::replace(&mut shown, refusal.clone()) != refusal {
-                println!("the cut-over waits: {refusal:?}");
+                println!("the cutover is blocked: {refusal:?}");
             }
             self.has_ended()
         });

@@ -112,7 +112,7 @@ impl JournalPod {
     /// Waits for the Pod to exit.
     pub(crate) fn join(mut self) -> Result<()> {
         let thread = self.thread.take().unwrap();
-        wait_until("the Pod has ended", || thread.is_finished());
+        wait_until("the Pod has exited", || thread.is_finished());
         thread.join().unwrap()
     }
 }

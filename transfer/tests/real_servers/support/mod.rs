@@ -33,7 +33,7 @@ pub(crate) fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
 #[track_caller]
 pub(crate) fn assert_refused<T: std::fmt::Debug>(result: Result<T>, words: &str) {
     let error = result.unwrap_err().to_string();
-    assert!(error.contains(words), "{words:?} is not in: {error}");
+    assert!(error.contains(words), "error should contain {words:?}: {error}");
 }
 
 /// Runs `background` on a thread until `foreground` returns or panics. `background` must poll the
