@@ -1,5 +1,6 @@
-//! The final reconciliation before the process exits. It resets tripped fences, because there may be no
-//! other operator to do so before a replica fails.
+//! The final reconciliation before the process exits. It resets tripped fences, which make a primary
+//! reject writes unless it can reach its replicas. There may be no other operator to reset them before
+//! a replica fails.
 
 use std::time::Duration;
 

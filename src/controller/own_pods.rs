@@ -1,4 +1,5 @@
-//! Keeps the operator's own Pods on different workers, so that one worker's failure leaves an operator running.
+//! Keeps the operator's own Pods on different workers (Kubernetes nodes), so that one worker's failure
+//! leaves an operator running.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Publishes the results of a pass: status, events, metrics and log. Writes only what has changed.
+//! Publishes the results of a reconcile pass: status, events, metrics and log. Writes only what has
+//! changed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -38,11 +38,11 @@ const DURING_HEAD_START: Duration = Duration::from_millis(50);
 /// has finished updating a library on all of them.
 const FUNCTIONS_DIFFER: Duration = Duration::from_secs(1);
 
-/// Initial delay during a rewind. Its phases advance without any step, and clients are blocked until it
-/// ends.
+/// Initial delay during a rewind (an in-place restore). Its phases advance without any step, and
+/// clients are blocked until it ends.
 const DURING_REWIND: Duration = Duration::from_millis(100);
 
-/// Maximum delay while the journal is healthy. Its report is only read during a pass.
+/// Maximum delay while the continuous backup journal is healthy. Its report is only read during a pass.
 const JOURNAL_HEALTHY: Duration = Duration::from_secs(5);
 
 /// Maximum delay while polling.

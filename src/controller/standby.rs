@@ -1,4 +1,5 @@
-//! Throttles a standby's passes, since every change that the leader makes also triggers the standby.
+//! Throttles reconcile passes on the standby (the operator Pod without the Lease), since every change
+//! that the leader makes also triggers the standby.
 //!
 //! A standby still observes each cluster, so that on becoming leader it knows how long a member has
 //! been unreachable, and so that it can force a failover if the leader fails along with a primary.
@@ -67,7 +68,7 @@ mod tests {
         assert_eq!(
             time_to_skip(LeadershipState::Standby, Some(STANDBY_INTERVAL), false, true),
             Some(STANDBY_INTERVAL),
-            "a new cluster"
+            "a new cluster should be observed less often"
         );
         assert_eq!(time_to_skip(LeadershipState::Standby, Some(STANDBY_INTERVAL), true, true), None);
         assert_eq!(time_to_skip(LeadershipState::Standby, Some(NEW_CLUSTER_INTERVAL), false, true), None);

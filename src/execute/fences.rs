@@ -1,4 +1,6 @@
-//! Forwards a plan's fence orders to the tasks that renew the fences.
+//! Forwards a plan's fence orders to the tasks that renew the fences. A fence protects against split
+//! brain: it trips unless the operator keeps renewing it, and the primary then rejects writes unless it
+//! can reach its replicas.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -1,5 +1,5 @@
-//! Executes plans. Each step checks its guard and then applies one change. Steps are grouped into
-//! lanes, which run concurrently, while the steps within a lane run in order.
+//! Executes plans. Each step rechecks its preconditions (its guard) and then applies one change. Steps
+//! are grouped into lanes, which run concurrently, while the steps within a lane run in order.
 //!
 //! Steps do not wait for their changes to take effect. The next pass observes the result.
 

@@ -261,7 +261,7 @@ mod tests {
         let error = pods.evict("p", &EvictParams::default()).await.unwrap_err();
         assert!(matches!(&error, kube::Error::Api(status) if status.code == 429), "{error}");
         assert_eq!(count.load(Ordering::SeqCst), 1);
-        assert!(began.elapsed() < Duration::from_millis(900), "it did not wait for Retry-After");
+        assert!(began.elapsed() < Duration::from_millis(900), "an eviction should ignore Retry-After");
         let agent = format!("user-agent: valkey-cluster-operator/{}", env!("CARGO_PKG_VERSION"));
         assert!(head.lock().unwrap().contains(&agent), "{}", head.lock().unwrap());
     }
@@ -275,7 +275,7 @@ mod tests {
         let pods: Api<Pod> = Api::namespaced(clients.api, "ns");
         pods.get("p").await.unwrap();
         assert_eq!(count.load(Ordering::SeqCst), 2);
-        assert!(began.elapsed() >= Duration::from_secs(1), "it waited for Retry-After");
+        assert!(began.elapsed() >= Duration::from_secs(1), "the client should honour Retry-After");
     }
 
     #[tokio::test(start_paused = true)]
@@ -285,8 +285,8 @@ mod tests {
             let refusal = Response::builder().status(429).header(RETRY_AFTER, after).body(()).unwrap();
             policy.retry(&mut Request::new(Body::empty()), &mut Ok(refusal)).is_some()
         };
-        assert!(!retries("6") && !retries("soon"), "over budget, or not a number");
-        assert!(retries("3") && retries("0") && retries("1"), "5 s in total");
+        assert!(!retries("6") && !retries("soon"), "excessive or invalid delays should not be retried");
+        assert!(retries("3") && retries("0") && retries("1"), "delays totalling 5 s should be retried");
         assert!(!retries("1"));
     }
 
@@ -297,7 +297,7 @@ mod tests {
             let pods: Api<Pod> = Api::namespaced(client, "ns");
             let began = Instant::now();
             let got = tokio::time::timeout(Duration::from_secs(10), pods.get("p")).await;
-            assert!(got.expect("an answer within 10 s").is_err());
+            assert!(got.expect("the request should time out within 10 s").is_err());
             assert!(began.elapsed() >= QUICK.answer);
         }
     }

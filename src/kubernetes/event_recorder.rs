@@ -191,14 +191,14 @@ mod tests {
         let (mut written, now) = (RecentEvents::default(), Timestamp::UNIX_EPOCH);
         let first = written.deduplicate(event("u", "shard 0"), now);
         let second = written.deduplicate(event("u", "shard 1"), now);
-        assert_ne!(first.metadata.name, second.metadata.name, "same timestamp");
+        assert_ne!(first.metadata.name, second.metadata.name, "simultaneous events should have unique names");
         assert_eq!((count(&first), count(&second)), (1, 1));
         let again = written.deduplicate(event("u", "shard 0"), now + SignedDuration::from_mins(5));
         assert_eq!((&again.metadata.name, count(&again)), (&first.metadata.name, 2));
         let other = written.deduplicate(event("v", "shard 0"), now);
-        assert_eq!(count(&other), 1, "different object");
+        assert_eq!(count(&other), 1, "another object should get its own event");
         let late = written.deduplicate(event("u", "shard 1"), now + SignedDuration::from_mins(7));
-        assert_eq!(count(&late), 1, "outside the deduplication window");
+        assert_eq!(count(&late), 1, "a late duplicate should be a new event");
         written.forget(&late.name_any());
         assert_eq!(count(&written.deduplicate(event("u", "shard 1"), now + SignedDuration::from_mins(7))), 1);
     }

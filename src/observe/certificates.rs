@@ -296,7 +296,11 @@ mod tests {
             BTreeMap::from([(ip("10.0.0.2"), true), (ip("10.0.0.3"), false)])
         );
         let found = transport_exceptions(&desired_with_tls(false), &pods, &known);
-        assert_eq!(found.separate_port_first.len(), 3, "they are being switched back");
+        assert_eq!(
+            found.separate_port_first.len(),
+            3,
+            "all nodes should try both ports while TLS is being disabled"
+        );
     }
 
     #[test]
@@ -306,19 +310,22 @@ mod tests {
         assert_eq!(
             without_unusable_tls(desired_with_tls(true), &pods, false).template.tls,
             None,
-            "the certificate is unread"
+            "TLS should stay off until the certificate is read"
         );
         assert!(
             without_unusable_tls(desired_with_tls(true), &BTreeMap::new(), false).template.tls.is_some(),
-            "a new cluster waits"
+            "a new cluster should wait for its certificate"
         );
         let tls_state = &mut memory.credentials.certificates;
         tls_state.update_transport(&pods);
-        assert!(matches!(tls_state.transport, NodeTransport::Plain), "the nodes stay reachable");
+        assert!(matches!(tls_state.transport, NodeTransport::Plain), "the nodes should stay reachable");
         let encrypted = BTreeMap::from([pod("a", "10.0.0.1", true)]);
         for pods in [BTreeMap::new(), encrypted] {
             tls_state.update_transport(&pods);
-            assert!(matches!(tls_state.transport, NodeTransport::Unknown), "no plaintext fallback: {pods:?}");
+            assert!(
+                matches!(tls_state.transport, NodeTransport::Unknown),
+                "should not fall back to plaintext: {pods:?}"
+            );
         }
     }
 

@@ -57,7 +57,7 @@ mod tests {
         let end: Option<ContainerStateTerminated> = serde_json::from_value(end).unwrap();
         let zero: Time = serde_json::from_value(json!("2026-01-02T03:04:00Z")).unwrap();
         let Phase::Finished { at, ran_ms } = phase_after_exit(&status, end.as_ref()) else {
-            panic!("it has ended")
+            panic!("the phase should be Finished")
         };
         (at.since(moment_of(&zero)) / 1000, ran_ms / 1000, was_killed(&status, end.as_ref()))
     }

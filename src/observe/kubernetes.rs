@@ -254,7 +254,7 @@ mod tests {
         };
         let memory = |text: &str| json!({ "memory": text });
         assert_eq!(limit(json!({}), json!(null)), None);
-        assert_eq!(limit(memory("64Mi"), json!(null)), Some(64 << 20), "before its kubelet has seen it");
+        assert_eq!(limit(memory("64Mi"), json!(null)), Some(64 << 20), "limit not applied yet");
         assert_eq!(limit(memory("128Mi"), memory("64Mi")), Some(64 << 20), "increase pending");
         assert_eq!(limit(memory("32Mi"), memory("64Mi")), Some(32 << 20), "decrease pending");
     }
@@ -280,7 +280,7 @@ mod tests {
         assert_eq!(
             desired_mode(None, Some("none"), Some("enabled")).as_deref(),
             Some("none"),
-            "it is leaving"
+            "a Pod that is leaving the mesh should stay opted out"
         );
     }
 
@@ -340,7 +340,7 @@ mod tests {
             (p.terminating, p.disrupted)
         };
         assert_eq!(state("True"), (false, true));
-        assert_eq!(state("False"), (false, false), "a cancelled eviction");
+        assert_eq!(state("False"), (false, false), "a cancelled eviction should not count");
         assert_eq!(state("Unknown"), (false, false));
     }
 

@@ -58,9 +58,17 @@ mod tests {
             let mut other = correct.clone();
             other.insert(key.clone(), "7".to_owned());
             let found = altered_labels(&member("valkey-a-2-1", &other));
-            assert_eq!(found, [(key.clone(), correct[key].clone())].into(), "altered");
+            assert_eq!(
+                found,
+                [(key.clone(), correct[key].clone())].into(),
+                "an altered label should be detected"
+            );
             other.remove(key);
-            assert_eq!(altered_labels(&member("valkey-a-2-1", &other)), found, "removed");
+            assert_eq!(
+                altered_labels(&member("valkey-a-2-1", &other)),
+                found,
+                "a removed label should be detected"
+            );
         }
         assert_eq!(altered_labels(&member("something-else", &BTreeMap::new())), BTreeMap::new());
     }

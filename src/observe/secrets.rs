@@ -301,7 +301,7 @@ mod tests {
             };
             assert_eq!(password_hash(written.as_bytes()), Ok(both), "{written:?}");
         }
-        assert_eq!(password_hash(b"p w "), Ok(plain(b"p w ")), "spaces belong to it");
+        assert_eq!(password_hash(b"p w "), Ok(plain(b"p w ")), "spaces should be preserved");
         let passwords = [("a", password_hash(b"pw\n")), ("b", password_hash(b"pw"))]
             .map(|(key, hashed)| (key.to_owned(), hashed));
         let known = UserSecret { version: None, passwords: passwords.into() };

@@ -313,7 +313,7 @@ mod tests {
         for _ in 0..100 {
             assert_eq!(backoff.failed(&key("1")), Backoff::LONGEST);
         }
-        assert_eq!(backoff.failed(&key("2")), Backoff::FIRST, "backoff is per cluster");
+        assert_eq!(backoff.failed(&key("2")), Backoff::FIRST, "backoff should be per cluster");
         backoff.clear(&key("1"));
         assert_eq!(backoff.failed(&key("1")), Backoff::FIRST);
     }

@@ -13,7 +13,8 @@ pub enum InstalledCrd {
     WithoutLineages,
     /// Lacks continuous backup.
     WithoutJournal,
-    /// It lacks the source of a refill, the last segment, the image, the last working spec, rewinds and `reported`.
+    /// Lacks `refillFrom`, `lastSegment`, `image`, `lastWorkingSpec`, `rewind` and `reported`, among
+    /// others.
     WithoutRefillSource,
     /// The CRD of this release.
     Current,

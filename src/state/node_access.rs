@@ -316,11 +316,11 @@ mod tests {
         state.store_node_secret(&secret, &desired.key);
         assert_eq!(trusted(&mut state), node_cas);
         state.source = unreadable();
-        assert_eq!(trusted(&mut state), node_cas, "as before");
+        assert_eq!(trusted(&mut state), node_cas, "the last known CAs should stay trusted");
 
         let mut restarted = CertificateState { source: unreadable(), ..CertificateState::default() };
         restarted.store_node_secret(&secret, &desired.key);
-        assert_eq!(trusted(&mut restarted), [], "the node CAs are unknown after a restart");
+        assert_eq!(trusted(&mut restarted), [], "no CA should be trusted after a restart");
     }
 
     #[test]
@@ -328,7 +328,7 @@ mod tests {
         let usable = usable();
         let (store, trust) = usable.contents.clone().unwrap();
         let mut state = CertificateState { source: Some(usable), ..CertificateState::default() };
-        assert!(state.requires_names("nodes.ns.svc"), "nothing is published yet");
+        assert!(state.requires_names("nodes.ns.svc"), "the first certificate should need hostnames");
         let desired = Desired::default();
         let published = PublishedCertificates { current: trust.clone(), previous: None };
         state.store_node_secret(

@@ -81,10 +81,10 @@ mod tests {
             let readings = read_clock(1000, 10_000, |passed| if passed < 5000 { 0 } else { off });
             for pair in readings.windows(2) {
                 let step = pair[1] - pair[0];
-                assert!((500..=1500).contains(&step), "{step} ms in a second");
+                assert!((500..=1500).contains(&step), "the clock advanced {step} ms in one second");
             }
             assert_eq!(readings[5], if off > 0 { 5500 } else { 4500 });
-            assert_eq!(*readings.last().unwrap(), 10_000_000 + off, "converges within two hours");
+            assert_eq!(*readings.last().unwrap(), 10_000_000 + off, "the clocks should converge");
         }
     }
 
@@ -92,6 +92,6 @@ mod tests {
     fn frequent_reads_do_not_stall_clock() {
         let readings = read_clock(1, 1000, |passed| if passed == 0 { 0 } else { -1_000_000 });
         let last = *readings.last().unwrap();
-        assert!((450..=500).contains(&last), "{last} ms of 1000");
+        assert!((450..=500).contains(&last), "the clock advanced {last} ms in one second");
     }
 }

@@ -167,7 +167,7 @@ mod tests {
     #[tokio::test]
     async fn long_burst_does_not_starve_callback() {
         let commands = vec![vec![b"PING".as_slice()]; 10_000];
-        let callback_ran = ValkeyError::Server("had a turn".to_owned());
+        let callback_ran = ValkeyError::Server("the callback ran".to_owned());
         let meanwhile = || err(callback_ran.clone());
         let outcome = run_atomically(Box::new(Cooperative), &Cooperative, commands, meanwhile, ok(())).await;
         assert_eq!(outcome, Err(callback_ran));

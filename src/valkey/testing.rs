@@ -68,7 +68,7 @@ impl TinyServer {
         let wait = self.open.wait_for(|n| *n == expected);
         tokio::time::timeout(Duration::from_secs(5), wait)
             .await
-            .unwrap_or_else(|_| panic!("not {expected} connections within 5 s"))
+            .unwrap_or_else(|_| panic!("expected {expected} open connections within 5 s"))
             .unwrap();
     }
 }

@@ -314,15 +314,17 @@ mod tests {
         until_2000.not_after = date_time_ymd(2000, 1, 1);
         let expired = issued(&ca, &until_2000);
         handshake(&operator(&expired, &["valkey-c.ns.svc"]), &expired).unwrap();
-        handshake(&tls, &expired).expect_err("another certificate, and it has expired");
-        handshake(&tls, &end(&ca, "valkey-other")).expect_err("another cluster of the same CA");
-        handshake(&tls, &end(&foreign_ca, "valkey-c")).expect_err("the right name by a foreign CA");
+        handshake(&tls, &expired).expect_err("an expired, unpinned certificate should be rejected");
+        handshake(&tls, &end(&ca, "valkey-other"))
+            .expect_err("another cluster's certificate should be rejected");
+        handshake(&tls, &end(&foreign_ca, "valkey-c"))
+            .expect_err("a certificate from an untrusted CA should be rejected");
         let leaf = std::slice::from_ref(&own.leaf);
         let pinned_only = Tls::new(&[], leaf, &[], (leaf, &own.key)).unwrap();
         handshake(&pinned_only, &own).unwrap();
-        handshake(&pinned_only, &renewed).expect_err("no CA is trusted");
+        handshake(&pinned_only, &renewed).expect_err("an unpinned certificate should need a trusted CA");
         let thief = Identity { leaf: own.leaf.clone(), key: renewed.key, ca: own.ca.clone() };
-        assert!(handshake(&tls, &thief).is_err(), "the given certificate without its key");
+        assert!(handshake(&tls, &thief).is_err(), "a pinned certificate should need its private key");
     }
 
     #[test]

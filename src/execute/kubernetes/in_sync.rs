@@ -1,5 +1,5 @@
-//! Changes in-sync sets: tightens the nodes' settings, writes `status.inSync` conditionally, and then
-//! relaxes the settings.
+//! Changes in-sync sets, which list the members of each shard that may be promoted. Tightens the nodes'
+//! write and failover settings, writes `status.inSync` conditionally, and then relaxes the settings.
 
 use futures::FutureExt as _;
 use kube::ResourceExt as _;

@@ -5,9 +5,11 @@
 //! is [rolled back](roll_back). No data is lost, even after an intervening crash or failover (measured with
 //! Valkey 8.0.1 and 9.1.2).
 //!
-//! Each call runs for a limited time and leaves the rest to the next pass. It stops as soon as the connection
-//! to a member is lost, so that the next pass can check for dead nodes. Slots are opened and closed in
-//! groups, so their commands share the same wait.
+//! Each call runs for a limited time and leaves the rest to the next pass. It stops as soon as the
+//! connection to a member is lost, so that the next pass can check for dead nodes.
+//!
+//! A slot is *open* while it is in the `MIGRATING` or `IMPORTING` state. Slots are opened and closed in
+//! groups, so that their `CLUSTER SETSLOT` commands wait for the replicas concurrently.
 
 mod batches;
 mod lanes;
@@ -46,7 +48,8 @@ const INTERRUPT_GRACE: Duration = Duration::from_millis(50);
 /// How long measured key sizes stay valid, since clients may grow a key at any time.
 const SIZES_MAX_AGE: Duration = Duration::from_millis(50);
 
-/// The timeout for a burst. It is shorter than the connection timeout, so that the replies arrive in time.
+/// The timeout for a burst (one pipeline of `MIGRATE` commands). It is shorter than the connection
+/// timeout, so that the replies arrive in time.
 const BURST_TIME: Duration = Duration::from_secs(4);
 
 /// The expected transfer rate for one large key, in bytes per second. Both nodes are blocked during the

@@ -244,7 +244,11 @@ mod tests {
         let first = [object("n", "a", "1", 1), object("n", "b", "2", 2), object("n", "c", "3", 3)];
         assert_eq!(list(&mut cache, 0, &first), ["new a:1", "new b:2", "new c:3"]);
         let second = [object("n", "a", "1", 1), object("n", "b", "2", 8), object("n", "c", "9", 9)];
-        assert_eq!(list(&mut cache, 0, &second), ["b:2 2->8", "gone c:3", "new c:9"], "a did not change");
+        assert_eq!(
+            list(&mut cache, 0, &second),
+            ["b:2 2->8", "gone c:3", "new c:9"],
+            "an unchanged object should not be reported"
+        );
         assert_eq!(list(&mut cache, 0, &second[..1]), ["gone b:2", "gone c:9"]);
         assert_eq!(cache.reader().len(), 1);
     }
@@ -252,7 +256,10 @@ mod tests {
     #[test]
     fn relist_keeps_other_namespaces() {
         let mut cache = Cache::new([Some("n".into()), Some("m".into())]);
-        assert!(list(&mut cache, 0, &[object("n", "a", "1", 1)]).is_empty(), "the other was not listed yet");
+        assert!(
+            list(&mut cache, 0, &[object("n", "a", "1", 1)]).is_empty(),
+            "nothing should be reported until both namespaces are listed"
+        );
         assert!(cache.take(0, Event::Apply(object("n", "late", "2", 2))).is_empty());
         assert!(cache.take(0, Event::Delete(object("n", "a", "1", 3))).is_empty());
         assert_eq!(list(&mut cache, 1, &[object("m", "x", "4", 4)]), ["new late:2", "new x:4"]);
@@ -265,9 +272,15 @@ mod tests {
         let mut cache = Cache::new([None]);
         list(&mut cache, 0, &[object("n", "a", "1", 1)]);
         assert_eq!(text(cache.take(0, Event::Apply(object("n", "a", "1", 2)))), ["a:1 1->2"]);
-        assert!(cache.take(0, Event::Apply(object("n", "a", "1", 2))).is_empty(), "seen already");
+        assert!(
+            cache.take(0, Event::Apply(object("n", "a", "1", 2))).is_empty(),
+            "a duplicate update should be ignored"
+        );
         assert_eq!(text(cache.take(0, Event::Delete(object("n", "a", "1", 3)))), ["gone a:1"]);
-        assert!(cache.take(0, Event::Delete(object("n", "a", "1", 3))).is_empty(), "gone already");
+        assert!(
+            cache.take(0, Event::Delete(object("n", "a", "1", 3))).is_empty(),
+            "a duplicate deletion should be ignored"
+        );
     }
 
     #[tokio::test]

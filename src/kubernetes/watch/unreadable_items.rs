@@ -172,7 +172,7 @@ mod tests {
         let field = "spec.networking.allowedClients[0].podSelector.matchLabels.a: invalid type: boolean";
         assert!(why.starts_with(field), "{why}");
         assert_eq!(cluster.spec.unreadable.as_ref(), Some(&why));
-        assert!(cluster.status.as_ref().unwrap().formed, "the status is preserved");
-        assert!(serde_json::to_value(&cluster).is_err(), "it is never written back");
+        assert!(cluster.status.as_ref().unwrap().formed, "the status should be preserved");
+        assert!(serde_json::to_value(&cluster).is_err(), "an unreadable spec should not serialize");
     }
 }

@@ -1,4 +1,4 @@
-//! Determines which clusters a worker change affects.
+//! Determines which clusters are affected by a change to a worker (a Kubernetes Node).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

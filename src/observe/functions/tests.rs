@@ -40,7 +40,7 @@ impl Pair {
         };
         let begun = Instant::now();
         while pair.reports().await.len() < 2 {
-            assert!(begun.elapsed() < Duration::from_secs(10), "the servers do not start");
+            assert!(begun.elapsed() < Duration::from_secs(10), "the servers did not start");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         for (i, [first, last]) in [["0", "8191"], ["8192", "16383"]].into_iter().enumerate() {
@@ -103,7 +103,7 @@ async fn detects_library_changes_on_real_servers() {
     for program in server_binaries() {
         let mut pair = Pair::new(&program).await;
         assert_eq!(pair.observe_at(0).await, Functions::default());
-        assert_eq!(pair.reads().await, 0, "a cluster without functions is not asked for them");
+        assert_eq!(pair.reads().await, 0, "a cluster without functions should not be queried");
 
         let [one, two] = ["one", "two"].map(|answer| library_digest(library(answer).as_bytes()));
         pair.load(0, "one").await;
@@ -114,7 +114,7 @@ async fn detects_library_changes_on_real_servers() {
         for ms in [11_000, 12_000, 40_000] {
             assert!(changes(&pair.observe_at(ms).await).is_empty());
         }
-        assert_eq!(pair.reads().await, reads, "nothing was changed, and nothing is read again");
+        assert_eq!(pair.reads().await, reads, "unchanged libraries should not be read again");
 
         // On one node, replace the library with different code of the same length.
         pair.load(0, "two").await;

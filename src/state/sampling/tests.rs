@@ -152,11 +152,11 @@ fn queries_all_nodes_then_rotates() {
     for _ in 0..60 {
         let (first, more, seen) = c.observe(false);
         assert!(first.len() <= 4 && more.is_empty(), "{first:?} {more:?}");
-        assert!(seen.iter().all(|n| n.peers.len() == 59), "every list is whole");
+        assert!(seen.iter().all(|n| n.peers.len() == 59), "every peer list should be complete");
         assert_eq!(seen.iter().filter(|n| n.peers.is_inferred()).count(), 60 - first.len());
         whole.extend(first);
     }
-    assert_eq!(whole, all(), "everybody gets his turn");
+    assert_eq!(whole, all(), "the rotation should cover every node");
 }
 
 #[test]
@@ -185,7 +185,10 @@ fn only_unknown_counters_need_full_report() {
     assert!(!first.contains(&uid(30)) && !first.contains(&uid(38)), "{first:?}");
     assert_eq!(more, BTreeSet::from([uid(38), uid(39), uid(58)]));
     let late = seen.iter().find(|n| n.id == id(30)).unwrap();
-    assert!(late.peers.is_inferred() && !late.peers.contains_key(&id(59)), "only what is still said");
+    assert!(
+        late.peers.is_inferred() && !late.peers.contains_key(&id(59)),
+        "an inferred list should omit the forgotten node"
+    );
 }
 
 #[test]
@@ -196,7 +199,7 @@ fn suspected_death_queries_majority() {
     c.lines.get_mut(&id(40)).unwrap().suspected = true;
     let (_, _, seen) = c.observe(false);
     let own = seen.iter().filter(|n| !n.slots().is_empty() && !n.peers.is_inferred());
-    assert!(own.count() > 15, "more than half of thirty");
+    assert!(own.count() > 15, "a majority of the 30 slot owners should give full reports");
     let inferred = seen.iter().filter(|n| n.peers.is_inferred());
     assert!(inferred.into_iter().all(|n| n.peers.get(&id(40)).is_some_and(|p| !p.suspected)));
     // A failed replica only needs to be proven dead once it has been unreachable for a long time.
@@ -229,7 +232,7 @@ fn changed_and_awaited_shards_give_full_reports() {
     let (first, ..) = c.observe(false);
     let expected: BTreeSet<PodUid> = [0, 1, 10, 11, 20, 21, 30, 31].into_iter().map(uid).collect();
     assert!(first.is_superset(&expected) && first.len() <= expected.len() + 4, "{first:?}");
-    assert!(c.observe(false).0.len() <= 4, "once");
+    assert!(c.observe(false).0.len() <= 4, "the request should apply to one observation only");
 }
 
 #[test]

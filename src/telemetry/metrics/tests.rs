@@ -52,7 +52,10 @@ fn replaces_and_removes_cluster_gauges() {
 
     let expires = "valkey_operator_certificate_expires_timestamp_seconds{cluster=";
     assert!(text.contains(&format!("{expires}\"a\",namespace=\"ns\"}} 3")), "{text}");
-    assert!(!text.contains(&format!("{expires}\"b\"")), "a cluster without TLS has none: {text}");
+    assert!(
+        !text.contains(&format!("{expires}\"b\"")),
+        "a cluster without TLS should have no expiry: {text}"
+    );
     metrics.forget_cluster("ns", "a");
     metrics.forget_cluster("ns", "never-seen");
     let text = page(&metrics);
@@ -116,7 +119,10 @@ fn follows_prometheus_conventions() {
     ] {
         assert!(text.lines().any(|l| l == line), "{line} is not in\n{text}");
     }
-    assert!(text.contains("\nprocess_resident_memory_bytes "), "process collector without prefix:\n{text}");
+    assert!(
+        text.contains("\nprocess_resident_memory_bytes "),
+        "process metrics should have no prefix:\n{text}"
+    );
     for family in metrics.registry.gather() {
         let (name, kind) = (family.name(), family.get_field_type());
         assert_eq!(

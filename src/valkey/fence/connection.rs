@@ -1,4 +1,5 @@
-//! The connection that holds a fence's queued commands.
+//! The connection that holds a fence: queued commands that restrict the node's writes unless the
+//! operator replaces them in time.
 //!
 //! It bypasses the client library, which sends one packet per command. A network partition between
 //! two packets would disarm the old fence without arming the new one.

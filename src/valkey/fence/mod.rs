@@ -1,4 +1,6 @@
-//! Arms and renews the [fences](crate::model::fence) of one cluster.
+//! Arms and renews a cluster's [fences](crate::model::fence), which protect against split brain. A
+//! fence trips unless it is renewed in time, and the primary then rejects writes unless it can reach
+//! its replicas.
 //!
 //! Each fence is renewed by a background task, because a pass can outlast the fence's timeout.
 

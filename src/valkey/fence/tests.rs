@@ -1,4 +1,4 @@
-//! Tests fences against real servers of each version.
+//! Tests fences (split-brain protection) against real servers of each version.
 
 use std::net::SocketAddr;
 use std::process::Command;
@@ -98,14 +98,14 @@ async fn on_each_version(test: impl AsyncFn(Node, Node)) {
         primary.client.call(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]).unwrap();
         let (ip, id) = (primary.server.addr().ip(), commands::my_id(primary.admin.as_ref()).await.unwrap());
         replica.client.call(&["CLUSTER", "MEET", &ip.to_string(), &PORT.to_string()]).unwrap();
-        wait_until("they have met", async || {
+        wait_until("the replica knows the primary", async || {
             replica.client.call(&["CLUSTER", "REPLICATE", id.as_str()]).is_ok()
         })
         .await;
         let is_online =
             async || primary.info().await.get("slave0").is_some_and(|line| line.contains("online"));
         wait_until("the replica is online", is_online).await;
-        wait_until("the primary serves", async || primary.write().is_ok()).await;
+        wait_until("the primary accepts writes", async || primary.write().is_ok()).await;
         test(primary, replica).await;
     };
     join_all(server_binaries().into_iter().map(run)).await;
@@ -174,7 +174,7 @@ async fn fenced_replica_rejects_writes_after_promotion() {
     on_each_version(async |primary, mut replica| {
         let is_ok =
             async || replica.client.call(&["READONLY"]).and(replica.client.call(&["GET", "key"])).is_ok();
-        wait_until("the replica serves", is_ok).await;
+        wait_until("the replica serves reads", is_ok).await;
         let mut fences = replica.arm(Fence { replicated_slot: Some(7), ..fence() }, always()).await;
         sleep(PAST_TRIP_TIME).await;
         assert!(!replica.has_tripped().await);

@@ -1,4 +1,5 @@
-//! A fork guard's control loop, which polls the primary and executes the guard's actions.
+//! A fork guard's control loop, which polls a forking primary and throttles its writes so that it does
+//! not run out of memory.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -271,8 +271,8 @@ mod tests {
             });
             changes.collect::<String>()
         };
-        assert_eq!(record("sssss.....sssss"), "---------------", "it comes and goes");
-        assert_eq!(record("ss.s.s.s.s."), "S----------", "it is reported once");
+        assert_eq!(record("sssss.....sssss"), "---------------", "brief spikes should be ignored");
+        assert_eq!(record("ss.s.s.s.s."), "S----------", "slowness should be reported once");
         assert_eq!(record("....."), "----F");
         assert_eq!(record("ss...ss.."), "---------");
     }

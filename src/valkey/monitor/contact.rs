@@ -42,9 +42,9 @@ mod tests {
             log.read(&HealthInfo::parse(&info), start + Duration::from_secs(second));
             log.last.unwrap().was_armed
         };
-        assert!(!is_armed(0, 5, 1), "a blocked client alone proves nothing");
+        assert!(!is_armed(0, 5, 1), "a blocked client alone should not count as armed");
         assert!(is_armed(1, 6, 1) && is_armed(2, 6, 1));
-        assert!(!is_armed(3, 6, 0), "the operator has exited");
-        assert!(!is_armed(4, 6, 1), "the renewals have stopped");
+        assert!(!is_armed(3, 6, 0), "the fence should be disarmed after the operator exits");
+        assert!(!is_armed(4, 6, 1), "the fence should not count as armed without renewals");
     }
 }

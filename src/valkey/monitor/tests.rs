@@ -24,7 +24,7 @@ fn is_poll(argv: &[String]) -> bool {
 }
 
 async fn next(events: &mut Events) -> Event<&'static str, u8> {
-    tokio::time::timeout(Duration::from_secs(5), events.recv()).await.expect("an event within 5 s").unwrap()
+    tokio::time::timeout(Duration::from_secs(5), events.recv()).await.expect("no event within 5 s").unwrap()
 }
 
 #[tokio::test]
@@ -72,7 +72,7 @@ async fn unresponsive_node_is_lost_after_timeout() {
     let stuck = Instant::now();
     let lost = next(&mut events).await;
     assert_eq!(lost.change, Change::Lost(ValkeyError::Timeout));
-    assert!(monitors.unacknowledged(&"a").is_empty(), "its kernel has acknowledged the command");
+    assert!(monitors.unacknowledged(&"a").is_empty(), "a hung node's host should not count as lost");
     let after = lost.at - stuck;
     assert!(after >= Duration::from_millis(150) && after < Duration::from_secs(1), "{after:?}");
 }
@@ -144,7 +144,7 @@ async fn closes_only_obsolete_connections() {
     monitors.keep(&"b", &[], &access());
     two.until_open(0).await;
     assert_eq!(monitors.counts().wanted, 0);
-    assert!(events.try_recv().is_err(), "a link that is dropped on purpose is not a loss");
+    assert!(events.try_recv().is_err(), "closing a connection deliberately should not report a loss");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
@@ -168,10 +168,10 @@ async fn reports_only_slow_minority() {
     let event = next(&mut events).await;
     assert_eq!((event.member, event.change), (1, Change::Slow(true)));
     assert_eq!(monitors.slow(&"a"), BTreeSet::from([1]));
-    assert!(monitors.is_up(&"a", &1), "it answers");
+    assert!(monitors.is_up(&"a", &1), "a slow node should count as up");
     monitors.keep(&"a", &[(1, servers[0].addr), (2, servers[1].addr)], &access());
-    assert!(monitors.slow(&"a").is_empty(), "half of them");
-    assert!(monitors.slow(&"b").is_empty(), "there are none");
+    assert!(monitors.slow(&"a").is_empty(), "no node should be reported if half are slow");
+    assert!(monitors.slow(&"b").is_empty(), "an unknown cluster should have no slow nodes");
 }
 
 #[tokio::test]

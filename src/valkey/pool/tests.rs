@@ -63,7 +63,7 @@ async fn evicts_on_new_credentials_or_removed_pod() {
         ..access()
     };
     call_pooled(&pool, server.addr, &long_timeout, "PING").await.unwrap();
-    assert_eq!(opened.load(Ordering::Relaxed), 1, "the connect timeout does not affect reuse");
+    assert_eq!(opened.load(Ordering::Relaxed), 1, "the connect timeout should not affect reuse");
     let former = ConnectOptions { former: Some("before".to_owned()), ..access() };
     call_pooled(&pool, server.addr, &former, "PING").await.unwrap();
     assert_eq!((pool.len(), opened.load(Ordering::Relaxed)), (1, 2));

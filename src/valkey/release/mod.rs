@@ -1,11 +1,12 @@
 //! Atomically runs the writes waiting on a paused node and pauses it again. No matter when the operator
 //! crashes, the node does either both or neither.
 //!
-//! A node resumes unblocked clients in order, and does not read from any socket until it has resumed them
-//! all. Two connections with [held bursts](super::held_burst) therefore take turns:
+//! A node resumes unblocked clients in order, and does not read from any socket until it has resumed
+//! them all. Two connections, the *pauser* and the *unpauser*, therefore take turns running [queued
+//! commands](super::held_burst):
 //!
-//! 1. The pauser unblocks the lifter, and blocks again.
-//! 2. The lifter lifts the pause, which unblocks the writers. Then it unblocks the pauser.
+//! 1. The pauser unblocks the unpauser, and blocks again.
+//! 2. The unpauser lifts the pause, which unblocks the writers. Then it unblocks the pauser.
 //! 3. The writers run.
 //! 4. The pauser pauses them.
 //!

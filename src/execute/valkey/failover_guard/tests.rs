@@ -48,7 +48,7 @@ fn timed_out_witnesses_do_not_count() {
     let check =
         |s: &FailoverFacts| check_forced_failover(s, request(&dead, FailoverBasis::ConnectionRefused));
     let pair = FailoverFacts { queried: 0, ..failover_facts(&[]) };
-    assert_eq!(check(&pair), Ok(Some(())), "there is no other node");
+    assert_eq!(check(&pair), Ok(Some(())), "a two-node cluster should need no witness");
     let slow = FailoverFacts { queried: 2, ..failover_facts(&[]) };
     assert!(check(&slow).unwrap_err().starts_with("no other node responded"));
 }
@@ -215,7 +215,7 @@ fn orphaned_slots_are_reassigned() {
     assert_eq!(
         check_reassign_lost_slots(&facts(3, &["f6 master"]), &slots("0-9")),
         Ok(slots("0-9")),
-        "its keys are the only remaining data"
+        "a primary that holds the only remaining keys should get the slots"
     );
     assert!(check_reassign_lost_slots(&facts(0, &["f6 slave:d", "d4 master"]), &slots("0-9")).is_err());
     assert!(check_reassign_lost_slots(&fresh, &slots("0-10")).unwrap_err().contains("lists slots 10"));

@@ -64,7 +64,7 @@ async fn functions_load_before_slots_on_real_servers() {
         w.add(2);
         let nodes = w.until("two nodes respond", |n| n.len() == 2).await;
         w.ids = nodes.iter().map(|n| n.id.clone()).collect();
-        w.until("all are 3 s old", |n| n.iter().all(|n| n.uptime_ms >= 3000)).await;
+        w.until("all nodes are 3 s old", |n| n.iter().all(|n| n.uptime_ms >= 3000)).await;
         form(&w, 1).await;
         client(&w, 0).await.call(&["FUNCTION", "LOAD", &library("one")]).await.unwrap();
         let new = add_empty_server(&mut w, &[0, 1]).await;
@@ -86,7 +86,7 @@ async fn functions_load_before_slots_on_real_servers() {
         w.until("the slot has moved", |n| !n[new].slots().is_empty() && n[0].slots().len() == 16383).await;
         assert_eq!(call_function(&w, new, KEYS[0]).await, "one", "{program}");
         let left = functions::list_libraries(client(&w, new).await.as_ref()).await.unwrap();
-        assert_eq!(left.into_keys().collect::<Vec<_>>(), ["lib"], "extra libraries are deleted");
+        assert_eq!(left.into_keys().collect::<Vec<_>>(), ["lib"], "extra libraries should be deleted");
 
         check_changed_library(&w, new).await;
         check_lost_shard(&mut w, new).await;

@@ -1,4 +1,5 @@
-//! Guards for the steps that start or finish a slot migration.
+//! Precondition checks for the steps that start or finish a slot migration. A slot is *open* while it
+//! is in the `MIGRATING` or `IMPORTING` state.
 
 use super::NodeFacts;
 use crate::model::{NodeId, Slots};

@@ -96,8 +96,15 @@ mod tests {
         let sizes = [60, BURST_BYTES + 1, 60, BURST_BYTES / 2, BURST_BYTES * 3 / 4, 60];
         let first = vec![vec![key("a"), key("b")], vec![key("half")]];
         assert_eq!(into_bursts(slots, &sizes), [first, vec![vec![key("most")], vec![key("c")]]]);
-        assert!(into_bursts(vec![vec![key("a")]], &[BURST_BYTES + 1]).is_empty(), "too large to batch");
-        assert_eq!(into_bursts(vec![vec![key("a")]], &[BURST_BYTES]), [[[key("a")]]], "it just fits");
+        assert!(
+            into_bursts(vec![vec![key("a")]], &[BURST_BYTES + 1]).is_empty(),
+            "a large key should be skipped"
+        );
+        assert_eq!(
+            into_bursts(vec![vec![key("a")]], &[BURST_BYTES]),
+            [[[key("a")]]],
+            "a key at the limit should fit"
+        );
     }
 
     #[test]
@@ -110,7 +117,7 @@ mod tests {
     fn larger_slots_form_smaller_groups() {
         assert_eq!(group_size(&[0; 64], 0), 64);
         assert_eq!(group_size(&[1000; 64], 100), 4);
-        assert_eq!(group_size(&[2; 64], 1 << 20), 4, "few keys, but large ones");
+        assert_eq!(group_size(&[2; 64], 1 << 20), 4, "large keys should limit the group");
         assert_eq!(group_size(&[1_000_000, 0, 0], 100), 1);
         assert_eq!(group_size(&[0, 0, 1_000_000, 0], 100), 2);
     }

@@ -39,7 +39,7 @@ async fn slots_move_on_real_servers() {
             .await;
         assert!(nodes.iter().all(|n| n.open_slots.is_empty()), "{nodes:#?}");
         assert!(nodes[1].keys >= KEYS as u64, "{} keys arrived", nodes[1].keys);
-        w.until("its replica has them", |n| n[3].keys == n[1].keys && n[2].keys == n[0].keys).await;
+        w.until("the replicas catch up", |n| n[3].keys == n[1].keys && n[2].keys == n[0].keys).await;
         // Repeating a completed step is a no-op.
         w.done(step(&w, &slots, is_atomic)).await;
         check_rejections(&w, is_atomic).await;
@@ -59,19 +59,21 @@ async fn check_dead_source(w: &mut World) {
     target_node.call(&open).await.unwrap().ok().unwrap();
     let replies = target_node.call_many(&[vec!["ASKING"], vec!["SET", &key, "came"]]).await;
     assert!(replies.iter().all(Result::is_ok), "{replies:?}");
-    let keys = w.until("the replica has it", |n| n[1].keys == n[3].keys).await[1].keys;
+    let keys = w.until("the replica has the key", |n| n[1].keys == n[3].keys).await[1].keys;
     let slots: Slots = slot.to_string().parse().unwrap();
     let (from, at) = (w.ids[0].clone(), Some(w.servers[0].ip));
     let step = NodeStep::ClaimImportedSlots { on: w.on(1), from, at, slots: slots.clone() };
     match w.executor.run(&step).await {
         Outcome::Failed(why) | Outcome::Stale(why) => assert!(why.contains("it is alive"), "{why}"),
-        Outcome::Done => panic!("the source is alive"),
+        Outcome::Done => panic!("the step should be rejected while the source is alive"),
     }
     w.servers[0].kill();
     w.servers[2].kill();
     w.done(step).await;
     let nodes = w
-        .until("it has the slot", |n| n.len() == 2 && slots.is_subset(n[0].slots()) && n[0].keys == n[1].keys)
+        .until("the target owns the slot", |n| {
+            n.len() == 2 && slots.is_subset(n[0].slots()) && n[0].keys == n[1].keys
+        })
         .await;
     assert!(nodes.iter().all(|n| n.open_slots.is_empty() && n.keys == keys), "{nodes:#?}");
 }
@@ -85,7 +87,7 @@ async fn key_in(node: &dyn Connection, slots: &Slots) -> (u16, String) {
             return (slot, key);
         }
     }
-    panic!("no key of a thousand is in {slots}");
+    panic!("none of the 1000 candidate keys hashes to {slots}");
 }
 
 /// Closes a slot that only a replica has open. This happens when the client of `CLUSTER SETSLOT`
@@ -103,7 +105,8 @@ async fn check_slot_open_on_replica(w: &World) {
     };
     let open = ["CLUSTER", "SETSLOT", "200", "IMPORTING", w.ids[0].as_str(), "TIMEOUT", "0"];
     let both = async { tokio::join!(client.call(&open), disconnect) };
-    let (reply, ()) = timeout(Duration::from_secs(20), both).await.expect("it waits for its replica");
+    let (reply, ()) =
+        timeout(Duration::from_secs(20), both).await.expect("SETSLOT should block on the replica");
     assert_eq!(reply, Err(ValkeyError::Reset));
     w.servers[3].signal("CONT");
     let seen = w.until("the replica opens the slot", |n| n.len() == 4 && !n[3].open_slots.is_empty()).await;
@@ -143,7 +146,7 @@ async fn write(w: &World) {
         vec![vec![b"SET", b"{b}\xff\x00\xfe", b"z"], vec![b"SET", b"{b}large", &large]];
     let answers = node.call_many_bytes(&odd).await;
     assert!(answers.iter().all(Result::is_ok), "{answers:?}");
-    w.until("the replica has them", |n| n[2].keys == total()).await;
+    w.until("the replica has the keys", |n| n[2].keys == total()).await;
 }
 
 async fn move_all(w: &World, slots: &Slots, is_atomic: bool) {
@@ -160,7 +163,7 @@ async fn move_all(w: &World, slots: &Slots, is_atomic: bool) {
             n[0].slot_migrations.len() == 2
                 && n[0].slot_migrations.iter().all(|j| j.state != MigrationState::Running)
         };
-        let nodes = w.until("both jobs have ended", ended).await;
+        let nodes = w.until("both migrations have ended", ended).await;
         let migrations: Vec<_> = nodes[0].slot_migrations.iter().map(|j| (&j.slots, j.state)).collect();
         assert_eq!(
             migrations,

@@ -122,7 +122,7 @@ async fn check_startup_only_settings(w: &World) {
 async fn check_full_server(w: &World) {
     let memory = async || report_with(w, &[]).await.memory.unwrap();
     w.done(NodeStep::AssignSlots { on: w.on(0), slots: Slots::all() }).await;
-    w.until("it serves", |n| n[0].state_ok).await;
+    w.until("the cluster state is ok", |n| n[0].state_ok).await;
     let room = memory().await.used + (2 << 20);
     assert_eq!(set(w, "maxmemory", &room.to_string()).await, Outcome::Done);
     let access = ConnectOptions { username: None, password: None, ..w.executor.access.clone() };
@@ -139,7 +139,7 @@ async fn check_full_server(w: &World) {
     assert_eq!(set(w, "maxmemory-policy", "allkeys-lru").await, Outcome::Done);
     assert!(!memory().await.is_full(true));
     assert_eq!(set(w, "maxmemory-policy", "volatile-lru").await, Outcome::Done);
-    assert!(memory().await.is_full(true), "no key expires");
+    assert!(memory().await.is_full(true), "keys without a TTL should not be evictable");
     assert_eq!(set(w, "maxmemory", "0").await, Outcome::Done);
     assert!(!memory().await.is_full(true));
 }

@@ -65,7 +65,7 @@ impl World {
         w.add_with(4, settings);
         let nodes = w.until("four nodes respond", |n| n.len() == 4).await;
         w.ids = nodes.iter().map(|n| n.id.clone()).collect();
-        w.until("all are 3 s old", |n| n.iter().all(|n| n.uptime_ms >= 3000)).await;
+        w.until("all nodes are 3 s old", |n| n.iter().all(|n| n.uptime_ms >= 3000)).await;
         form(&w, 2).await;
         (w, nodes[0].version)
     }
@@ -162,7 +162,7 @@ async fn cluster_lifecycle_on_real_servers() {
         w.ids = nodes.iter().map(|n| n.id.clone()).collect();
         assert!(nodes.iter().all(|n| !n.replication_enabled && n.is_isolated() && n.keys == 0));
         // A primary never reports the cluster as ok during its first 2 s (hard-coded in Valkey).
-        w.until("all are 3 s old", |n| n.iter().all(|n| n.uptime_ms >= 3000)).await;
+        w.until("all nodes are 3 s old", |n| n.iter().all(|n| n.uptime_ms >= 3000)).await;
         form(&w, 2).await;
         brief::assert_sampled_matches_full(&w).await;
         check_rejects_unsafe_steps(&mut w).await;
@@ -209,7 +209,7 @@ pub(in crate::execute) async fn form(w: &World, primaries: usize) {
         w.ids[primaries..all].iter().all(is_replica)
     };
     let nodes = w
-        .until("formed", |n| {
+        .until("the cluster has formed", |n| {
             n.iter().all(|n| n.state_ok && listed(n) == Slots::all() && knows_roles(n))
                 && n.iter().filter(|n| in_sync(n)).count() == primaries
                 && n.iter().filter(|n| n.online_replicas.len() == 1).count() == primaries
@@ -276,7 +276,7 @@ async fn check_rejects_unsafe_steps(w: &mut World) {
     w.done(NodeStep::AssignSlots { on: w.on(4), slots: Slots::all() }).await;
     w.stale(NodeStep::Meet { on: w.on(4), with: vec![w.on(0)] }, "would have two owners").await;
     w.stale(NodeStep::Meet { on: w.on(0), with: vec![w.on(4)] }, "would have two owners").await;
-    w.until("it serves alone", |n| n[4].state_ok).await;
+    w.until("the isolated node's cluster state is ok", |n| n[4].state_ok).await;
     w.write(4, 1).await;
     w.stale(NodeStep::Meet { on: w.on(4), with: vec![w.on(0)] }, "could merge two clusters").await;
     let nodes = w.until("five nodes respond", |n| n.len() == 5).await;
@@ -303,8 +303,11 @@ async fn check_replica_loss(w: &mut World) {
     // Run a planned failover, and then kill the old primary.
     let node = w.executor.node(w.servers[2].ip).await.unwrap();
     commands::cluster_failover(node.as_ref(), Failover::Planned).await.unwrap();
-    w.until("handed over", |n| !n[2].slots().is_empty() && matches!(n[0].role, Role::Replica { .. })).await;
-    w.until("the former primary has counted it", |n| n[0].hand_overs == 1 && n[2].hand_overs == 0).await;
+    w.until("the roles have swapped", |n| {
+        !n[2].slots().is_empty() && matches!(n[0].role, Role::Replica { .. })
+    })
+    .await;
+    w.until("the old primary counts the failover", |n| n[0].hand_overs == 1 && n[2].hand_overs == 0).await;
     let (events, mut changes) = tokio::sync::mpsc::unbounded_channel();
     let never = Duration::from_hours(1);
     let without_pings = LinkSettings { interval: never, heartbeat: never, ..LinkSettings::default() };
@@ -318,7 +321,7 @@ async fn check_replica_loss(w: &mut World) {
     let gone = w.ids[0].clone();
     let others = || [w.on(1), w.on(2), w.on(3)].into();
     w.done(NodeStep::Forget { id: gone.clone(), on: others() }).await;
-    w.until("no node lists it", |n| n.iter().all(|n| !n.peers.contains_key(&gone))).await;
+    w.until("the dead node is forgotten", |n| n.iter().all(|n| !n.peers.contains_key(&gone))).await;
     w.done(NodeStep::Forget { id: gone.clone(), on: others() }).await;
     w.stale(NodeStep::EnableReplication { on: w.on(0) }, "could not be queried").await;
     let outcome = w.executor.run(&NodeStep::Forget { id: gone, on: [w.on(0), w.on(1)].into() }).await;

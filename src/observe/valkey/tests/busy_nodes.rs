@@ -44,7 +44,7 @@ async fn wait_until(server: &Server, what: &str, condition: impl Fn(&NodeReport)
             Observed::Reported(_) | Observed::Unreachable(ProbeFailure::Timeout | ProbeFailure::Refused) => {}
             other => panic!("{what}: {other:?}"),
         }
-        assert!(begun.elapsed() < Duration::from_secs(20), "{what}");
+        assert!(begun.elapsed() < Duration::from_secs(20), "timed out waiting until {what}");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
@@ -60,7 +60,7 @@ async fn observes_dumping_and_loading_nodes_on_real_servers() {
         let mut subnet = Subnet::claim(PORT);
         let socket = ["--unixsocket", "socket", "--repl-diskless-sync-delay", "60"];
         let dumped = start_server(&program, &mut subnet, &credentials(), &socket);
-        wait_until(&dumped, "it starts", |_| true).await;
+        wait_until(&dumped, "the server starts", |_| true).await;
         // The first command of `valkey-cli -s SOCKET --rdb FILE`.
         let mut dump = UnixStream::connect(dumped.dir().join("socket")).await.unwrap();
         dump.write_all(b"SYNC\r\n").await.unwrap();
@@ -69,7 +69,7 @@ async fn observes_dumping_and_loading_nodes_on_real_servers() {
         while !admin.call(&["INFO", "replication"]).await.unwrap().text().unwrap().contains("slave0:") {
             assert!(begun.elapsed() < Duration::from_secs(5), "the client is not listed");
         }
-        assert!(wait_until(&dumped, "it is read", |_| true).await.online_replicas.is_empty());
+        assert!(wait_until(&dumped, "the server responds", |_| true).await.online_replicas.is_empty());
 
         let primary = start_server(&program, &mut subnet, &credentials(), &[]);
         let replica = start_server(&program, &mut subnet, &credentials(), &SLOW);
@@ -78,7 +78,7 @@ async fn observes_dumping_and_loading_nodes_on_real_servers() {
         let (primary_client, replica_client) = (client(&primary).await, client(&replica).await);
         primary_client.call(&["ACL", "SETUSER", REPLICATION_USER, "on"]).await.unwrap();
         primary_client.call(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]).await.unwrap().ok().unwrap();
-        wait_until(&primary, "the primary serves", |n| n.state_ok).await;
+        wait_until(&primary, "the cluster state is ok", |n| n.state_ok).await;
         let names: Vec<String> = (0..KEYS).map(|n| format!("k{n}")).collect();
         let pipeline: Vec<Vec<&str>> =
             names.iter().map(|n| vec!["SET", n, "a value of some length"]).collect();
@@ -86,7 +86,7 @@ async fn observes_dumping_and_loading_nodes_on_real_servers() {
         let (ip, bus) = (primary.ip.to_string(), REAL_PORTS.bus.to_string());
         let port = REAL_PORTS.client.to_string();
         replica_client.call(&["CLUSTER", "MEET", &ip, &port, &bus]).await.unwrap().ok().unwrap();
-        wait_until(&replica, "they know each other", |n| n.peers.contains_key(&id)).await;
+        wait_until(&replica, "the replica knows the primary", |n| n.peers.contains_key(&id)).await;
         replica_client.call(&["CLUSTER", "REPLICATE", id.as_str()]).await.unwrap().ok().unwrap();
         wait_until(&replica, "the replica reports loading", |n| n.loading).await;
     }
@@ -115,14 +115,16 @@ async fn replicates_over_ipv6_on_real_servers() {
         commands::cluster_meet(replica_client.as_ref(), primary.ip, primary.addr().port(), bus)
             .await
             .unwrap();
-        let known = wait_until(&replica, "they know each other", |n| n.peers.contains_key(&id)).await;
+        let known =
+            wait_until(&replica, "the replica knows the primary", |n| n.peers.contains_key(&id)).await;
         assert_eq!(known.peers.get(&id).unwrap().ip, Some(primary.ip));
         commands::cluster_replicate(replica_client.as_ref(), &id).await.unwrap();
         let in_sync = |n: &NodeReport| matches!(n.role, Role::Replica { link, .. } if link.in_sync());
         wait_until(&replica, "the replica is in sync", in_sync).await;
         let listed = |n: &NodeReport| n.peers.get(&other).is_some_and(|p| p.replica_of.as_ref() == Some(&id));
-        let synced =
-            wait_until(&primary, "the primary lists it", |n| listed(n) && !n.online_replicas.is_empty());
+        let synced = wait_until(&primary, "the primary lists the replica", |n| {
+            listed(n) && !n.online_replicas.is_empty()
+        });
         assert_eq!(synced.await.online_replicas, [replica.ip].into());
         let info = replica_client.call(&["INFO", "replication"]).await.unwrap();
         let replication = Info::parse(info.text().unwrap()).unwrap().replication().unwrap();

@@ -1,4 +1,5 @@
-//! Tests guards against a scripted primary that records their commands.
+//! Tests fork guards, which throttle writes during a fork, against a scripted primary that records
+//! their commands.
 
 mod real_servers;
 

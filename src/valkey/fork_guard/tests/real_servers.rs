@@ -102,7 +102,7 @@ fn full_primary(program: &str, subnet: &mut Subnet) -> (Server, Client) {
     let server = Server::start(Command::new(program), addr, &Config::default().with_lines(&lines));
     let mut client = Client::open(&addr.to_string(), &Access::default()).unwrap();
     client.call(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]).unwrap();
-    wait_until("the primary serves", || client.call(&["SET", "count", "0"]).is_ok());
+    wait_until("the primary accepts writes", || client.call(&["SET", "count", "0"]).is_ok());
     for key in 0..KEYS {
         client.call(&["SETRANGE", &key.to_string(), "20000", "x"]).unwrap();
     }

@@ -66,7 +66,7 @@ fn replica_without_live_data_can_switch_primary() {
     assert_eq!(
         check(&facts(9, &["a1 slave:c", "b2 master 0-9"])),
         Ok(Some(())),
-        "no node knows its primary any more"
+        "a replica of a forgotten primary should be allowed to switch"
     );
     assert_rejected(check(&facts(9, &["a1 slave:c", "b2 master 0-4", "c3 master 5-9"])), "still owns slots");
 }
@@ -123,7 +123,7 @@ fn claims_only_importing_slots() {
     assert_eq!(
         check(&facts(5, &["b2 master 6 10-19 [5-<-a]", "a1 master,fail 0-5"])),
         Ok(slots("5")),
-        "partially claimed"
+        "only the unclaimed slot should remain"
     );
     for other in ["b2 master [5-<-a]", "b2 master [5-<-a] [6-<-c]", "b2 master [5-<-a] [6->-a]"] {
         assert_rejected(check(&facts(5, &[other, "a1 master 0-9"])), "it is not importing slot 6");

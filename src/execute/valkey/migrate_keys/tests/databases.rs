@@ -26,7 +26,7 @@ fn programs() -> Vec<String> {
         !String::from_utf8(output).unwrap().contains("v=8")
     };
     let found: Vec<String> = server_binaries().into_iter().filter(is_new).collect();
-    assert!(!found.is_empty(), "one of the programs must be 9.0 or newer");
+    assert!(!found.is_empty(), "VALKEY_SERVERS should include version 9.0 or later");
     found
 }
 
@@ -80,7 +80,7 @@ async fn migrates_all_databases_on_real_servers() {
 /// Checks that the server and its replica have all keys, each in its database.
 async fn assert_has_all_keys(w: &World, at: usize, replica: usize) {
     let all = 3 * KEYS as u64;
-    w.until("all keys are there", |n| {
+    w.until("the primary and its replica have all keys", |n| {
         n[at].keys == all && n[replica].keys == all && n[at].open_slots.is_empty()
     })
     .await;
@@ -109,7 +109,7 @@ async fn migrates_during_pfcount_on_real_servers() {
             assert!(begun.elapsed() < Duration::from_secs(20), "the slot has not moved");
         }
         let nodes = w
-            .until("the job has ended", |n| {
+            .until("the migration has ended", |n| {
                 n[0].slot_migrations.iter().all(|j| j.state != MigrationState::Running)
             })
             .await;

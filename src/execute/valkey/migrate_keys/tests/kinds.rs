@@ -219,14 +219,14 @@ async fn check_clients(w: &World, sizes: &Sizes, is_atomic: bool) {
     let most = TTL_MS - i64::try_from(began.elapsed().as_millis()).unwrap() + 100;
     assert!(
         (TTL_MS / 2..=most).contains(&left),
-        "{left} ms are left of {TTL_MS} after {:?}",
+        "the {TTL_MS} ms TTL is at {left} ms after {:?}",
         began.elapsed()
     );
     assert_eq!(node.call(&["LLEN", "{b}list"]).await, (sizes.list / ELEMENT).to_string());
     let counted = [&COUNTERS[..1], &COUNTERS[1..3], &COUNTERS[3..]];
     for ((application, keys), what) in applications.into_iter().zip(counted).zip(["INCR", "EVAL", "MULTI"]) {
         let (count, errors, longest) = application.await.unwrap();
-        eprintln!("  {what}: {count} times, {longest:?} at most, received {errors:?}");
+        eprintln!("  {what}: {count} runs, max latency {longest:?}, errors {errors:?}");
         assert!(count > 0);
         for key in keys {
             assert_eq!(
@@ -326,7 +326,7 @@ async fn move_all(w: &World, sizes: &Sizes, is_atomic: bool) {
             !n[0].slot_migrations.is_empty()
                 && n[0].slot_migrations.iter().all(|j| j.state != MigrationState::Running)
         };
-        let nodes = w.until("the job has ended", |n| n.len() == 4 && ended(n)).await;
+        let nodes = w.until("the migration has ended", |n| n.len() == 4 && ended(n)).await;
         assert_eq!(nodes[0].slot_migrations[0].state, MigrationState::Done, "{:?}", nodes[0].slot_migrations);
         return;
     }
@@ -342,7 +342,9 @@ async fn move_all(w: &World, sizes: &Sizes, is_atomic: bool) {
             }
         }
     };
-    let why = tokio::time::timeout(Duration::from_mins(5), refused).await.expect("the list is never refused");
+    let why = tokio::time::timeout(Duration::from_mins(5), refused)
+        .await
+        .expect("the large list should be rejected");
     assert!(why.contains(r#"the key "{b}list" is"#) && why.contains("cluster-node-timeout"), "{why}");
     set_node_timeout(w, (blocking_time * 4).max(Duration::from_secs(2))).await;
     for _ in 0..3000 {

@@ -110,7 +110,7 @@ async fn rolls_back_busy_slot_on_real_servers() {
         };
         let (rounds, ()) = tokio::join!(join_all((0..4).map(|name| use_keys(&w, name, &stops))), operator);
         let all = MOVED + 2 + 4 + rounds.iter().sum::<u64>();
-        let nodes = w.until("the replicas follow", |n| n.iter().map(|n| n.keys).eq([all, 0, all, 0])).await;
+        let nodes = w.until("the replicas catch up", |n| n.iter().map(|n| n.keys).eq([all, 0, all, 0])).await;
         assert!(
             nodes[0].slots().contains(SLOT) && nodes.iter().all(|n| n.open_slots.is_empty() && n.state_ok)
         );
@@ -147,14 +147,14 @@ async fn failed_rollback_keeps_keys_readable_on_real_servers() {
 
 /// Swaps the roles in a shard, and checks that the new primary has the slot open.
 async fn hand_over(w: &World, primary: usize, replica: usize) {
-    w.until("the replicas follow", |n| n[2].keys + n[3].keys == MOVED + 1).await;
+    w.until("the replicas catch up", |n| n[2].keys + n[3].keys == MOVED + 1).await;
     w.done(NodeStep::HandOver { on: w.on(replica), from: w.on(primary) }).await;
     let lists = |n: &NodeReport, i: usize, as_replica: bool| {
         n.id == w.ids[i] || n.peers.get(&w.ids[i]).is_some_and(|p| p.replica_of.is_some() == as_replica)
     };
     let knows_roles = |n: &NodeReport| lists(n, primary, true) && lists(n, replica, false);
-    w.until("all know the new roles", |n| n.iter().all(knows_roles)).await;
-    let nodes = w.until("the former primary follows", |n| n[replica].online_replicas.len() == 1).await;
+    w.until("all nodes know the new roles", |n| n.iter().all(knows_roles)).await;
+    let nodes = w.until("the old primary is a replica", |n| n[replica].online_replicas.len() == 1).await;
     assert!(nodes[replica].open_slots.all().contains(SLOT));
 }
 
