@@ -56,7 +56,7 @@ async fn run(context: &TestContext) -> Result<()> {
     )?;
     let known: Vec<BTreeSet<String>> = [&checks.0, &checks.1, &checks.2].into_iter().map(ids).collect();
     for (i, node_ids) in known.iter().enumerate() {
-        ensure!(node_ids.len() == 6, "cluster {i} lists {} ids", first_view.len());
+        ensure!(node_ids.len() == 6, "cluster {i} lists {} ids", node_ids.len());
         for other in known.iter().skip(i + 1) {
             ensure!(
                 node_ids.is_disjoint(other),
