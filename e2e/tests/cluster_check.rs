@@ -60,7 +60,7 @@ async fn sampler_tracks_failover_and_crash() {
         Some(Sampler::as_announced()),
         Sampler::INTERVAL,
     );
-    wait_until("all nodes are followed", async || {
+    wait_until("the sampler tracks all nodes", async || {
         sampler.latest().seen.len() == 6 && sampler.latest().formed()
     })
     .await;

@@ -113,7 +113,7 @@ async fn operator_without(root: &ValkeyRoot, without: &str) {
     let servers = servers(root, OPERATOR_USER, without, "");
     let (here, there) = (servers.addr(0), servers.addr(1));
     call_node(here, &["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]).await;
-    wait_until("the server to serve", async || {
+    wait_until("the cluster state to be ok", async || {
         call_node(here, &["CLUSTER", "INFO"]).await.text().unwrap().contains("cluster_state:ok")
     })
     .await;
@@ -172,7 +172,7 @@ async fn exporter_needs_every_permission() {
             .collect();
         assert!(
             granted.iter().all(|permission| permission.starts_with('+')),
-            "neither keys nor channels: {granted:?}"
+            "the exporter should have no key or channel permissions: {granted:?}"
         );
         for without in granted {
             let servers = servers(root, EXPORTER_USER, without, "");

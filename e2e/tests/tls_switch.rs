@@ -155,7 +155,7 @@ async fn switches_to_tls_and_back() {
         wait_until("the cluster to be healthy in plaintext", async || w.is_healthy().await).await;
         let before = w.history().await;
 
-        let mut client = plain(w.at(0)).await.expect("plaintext is accepted");
+        let mut client = plain(w.at(0)).await.expect("plaintext should be accepted");
         w.switch(&all[..3], TlsMode::Tls).await;
         assert!(
             client.call(&["PING"], LIMIT).await.is_err(),
@@ -166,12 +166,17 @@ async fn switches_to_tls_and_back() {
         while began.elapsed() < INTERRUPTION {
             assert!(
                 w.state_is_ok().await,
-                "{}: half way, a node says that the cluster is down",
+                "{}: a node reported the cluster down halfway through the switch",
                 root.version
             );
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
-        assert_eq!(w.history().await.0, before.0, "{}: half way, roles have changed", root.version);
+        assert_eq!(
+            w.history().await.0,
+            before.0,
+            "{}: roles changed halfway through the switch",
+            root.version
+        );
         let began = Instant::now();
         w.switch(&all, TlsMode::Tls).await;
         wait_until("the cluster to be healthy with TLS", async || w.is_healthy().await).await;
@@ -179,18 +184,28 @@ async fn switches_to_tls_and_back() {
         for i in &all {
             assert!(plain(w.at(*i)).await.is_none(), "{}: plaintext is still accepted", root.version);
             let node = w.node(*i).await;
-            wait_until("clients to receive the port", async || {
+            wait_until("all nodes to announce the client port", async || {
                 let lines = commands::cluster_nodes(node.as_ref()).await.unwrap();
                 lines.iter().all(|line| line.port == CLIENT_PORT)
             })
             .await;
         }
-        assert_eq!(w.history().await, before, "{}: a failover or a full sync", root.version);
+        assert_eq!(
+            w.history().await,
+            before,
+            "{}: the switch caused a failover or a full sync",
+            root.version
+        );
 
         w.switch(&all, TlsMode::Plain).await;
         wait_until("the cluster to be healthy in plaintext again", async || w.is_healthy().await).await;
-        assert!(plain(w.at(0)).await.is_some(), "{}: plaintext is accepted again", root.version);
-        assert_eq!(w.history().await, before, "{}: a failover or a full sync", root.version);
+        assert!(plain(w.at(0)).await.is_some(), "{}: plaintext should be accepted again", root.version);
+        assert_eq!(
+            w.history().await,
+            before,
+            "{}: the switch caused a failover or a full sync",
+            root.version
+        );
         drop(servers);
         std::fs::remove_dir_all(&dir).unwrap();
     }

@@ -1,5 +1,8 @@
 //! Tests the write checker by injecting faults into real Valkey processes, and comparing the reported
 //! loss with an independently determined count.
+//!
+//! A *lane* writes sequentially to one slot. *Plain* lanes use the write checker's own client, and
+//! *client* lanes use a client library.
 
 #![allow(
     clippy::unwrap_used,
@@ -135,12 +138,12 @@ async fn flush_reports_exact_loss() {
     sleep(Duration::from_millis(500)).await;
     let seen_live = handle.counters(LaneKind::Plain).regressed;
     let report = handle.stop().await.unwrap();
-    assert!(held > 100, "only {held} were held");
+    assert!(held > 100, "only {held} writes were stored before the flush");
     let client = report.client.as_ref().unwrap();
     assert_eq!(report.lost(), u64::try_from(held).unwrap(), "{}", report.summary());
     assert_eq!((report.judged.lost_at_most, client.lost_at_most), (report.judged.lost, client.lost));
     assert!(client.lost > 0, "client lane losses must be counted too: {}", report.summary());
-    assert_eq!(seen_live, 4, "the loss is seen while the write checker runs");
+    assert_eq!(seen_live, 4, "the loss should be detected while the write checker runs");
     let flushed = shard_reports(&report, THREE, 1);
     let at = report.mark_ms("flush").unwrap();
     assert!(flushed.iter().all(|lane| lane.regressions.len() == 1 && lane.regressions[0].at_ms >= at));
@@ -210,7 +213,7 @@ async fn takeover_ends_gap_of_hung_primary() {
     assert!(gap + Duration::from_millis(25) > without_primary, "{gap:?}\n{summary}");
     assert!(
         gap < without_primary + Duration::from_millis(50) * time_slack(),
-        "{gap:?} of {without_primary:?}\n{summary}"
+        "gap {gap:?} for an outage of {without_primary:?}\n{summary}"
     );
     assert_others_untouched(&report, THREE, 0);
 }
@@ -259,20 +262,20 @@ async fn stale_replica_takeover_loses_unreplicated_writes() {
     .await;
     let kept = sum_counters(replica, &lanes).await;
     sleep(Duration::from_millis(500)).await;
-    assert_eq!(sum_counters(replica, &lanes).await, kept, "the link stays down");
+    assert_eq!(sum_counters(replica, &lanes).await, kept, "the replica should receive no more writes");
     // Pause writes, so that the primary holds exactly the writes it has acknowledged.
     call_node(primary, &["CLIENT", "PAUSE", "3000", "WRITE"]).await;
     let held = sum_counters(primary, &lanes).await;
     call_node(replica, &["CLUSTER", "FAILOVER", "TAKEOVER"]).await;
     handle.wait_flowing().await.unwrap();
-    wait_until("the old primary follows", async || {
+    wait_until("the old primary is a replica", async || {
         let info = call_node(replica, &["INFO", "replication"]).await;
         info.text().unwrap().contains("state=online")
     })
     .await;
     let report = handle.stop().await.unwrap();
     let summary = report.summary();
-    assert!(held > kept + 100, "held {held}, kept {kept}");
+    assert!(held > kept + 100, "the replica should lag: it has {kept} of {held} writes");
     assert_eq!(report.lost(), held - kept, "{summary}");
     assert!(
         shard_reports(&report, THREE, 0).iter().all(|lane| lane.lost > 0 && !lane.regressions.is_empty()),
@@ -298,7 +301,7 @@ async fn dead_shard_is_reported_as_unread() {
     assert!(affected.iter().all(|lane| lane.unread.is_some() && lane.gaps.last().unwrap().open), "{summary}");
     assert!(
         affected.iter().all(|lane| lane.errors.of(ErrorKind::Refused) > 50),
-        "retried at once and often\n{summary}"
+        "refused connections should be retried frequently\n{summary}"
     );
     let at_stake: u64 = affected.iter().map(|lane| lane.acked).sum();
     assert_eq!((report.lost(), report.judged.unread), (0, at_stake), "{summary}");

@@ -31,7 +31,7 @@ fn program(arguments: &[&str]) -> Command {
 async fn output(child: Child) -> Output {
     timeout(Duration::from_secs(30), child.wait_with_output())
         .await
-        .expect("the write checker ends within 30 s")
+        .expect("the write checker should exit within 30 s")
         .unwrap()
 }
 
@@ -49,9 +49,11 @@ async fn wait_for_stderr(child: &mut Child, what: &'static str) {
                 return;
             }
         }
-        panic!("the write checker ended before it said {what:?}");
+        panic!("the write checker exited before printing {what:?}");
     };
-    timeout(Duration::from_secs(30), said).await.expect("the write checker says it within 30 s");
+    timeout(Duration::from_secs(30), said)
+        .await
+        .expect("the write checker should print the line within 30 s");
     // Drain the rest of the output, so that the program does not block.
     tokio::spawn(async move { while let Ok(Some(_)) = lines.next_line().await {} });
 }
@@ -82,7 +84,7 @@ async fn stops_on_duration_signal_or_command() {
     wait_for_stderr(&mut by_command, "flowing at last").await;
     by_command.stdin.as_mut().unwrap().write_all(b"mark here\nstop\n").await.unwrap();
     let by_command = output(by_command).await;
-    assert_eq!(by_command.status.code(), Some(3), "any gap exceeds a limit of zero");
+    assert_eq!(by_command.status.code(), Some(3), "any gap should exceed a limit of zero");
     assert!(report(&by_command).mark_ms("here").is_some());
 }
 

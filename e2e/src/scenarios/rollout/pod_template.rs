@@ -20,7 +20,8 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "containers by name, memory, labels and annotations, a hand-over on request, copies pinned to zones",
+    about: "container overrides, memory limits, labels, annotations, requested failovers and zone \
+            pinning all take effect",
     run: |context| run(context).boxed_local(),
 };
 
@@ -42,8 +43,8 @@ async fn run(context: &TestContext) -> Result<()> {
     check_container_change(context, &cluster).await?;
     load.follow(&cluster).await?;
     run_planned_failover(context, &cluster).await?;
-    load.stop_and_check(context, "changes of the template, and a hand-over on request", 2, GAP).await?;
-    match context.sandbox("it labels workers with zones") {
+    load.stop_and_check(context, "template changes and a requested failover", 2, GAP).await?;
+    match context.sandbox("labels workers with zones") {
         Ok(_) => in_zones(context).await,
         Err(why) => {
             context.skip_part("pinned zones", &why);
@@ -67,7 +68,7 @@ fn spec(memory: &str, colour: &str) -> Value {
 /// Waits until all Pods and the Service match the spec.
 async fn wait_for_spec(context: &TestContext, cluster: &Cluster, memory: &str, colour: &str) -> Result<()> {
     let services: Api<Service> = Api::namespaced(context.client.clone(), &cluster.namespace);
-    eventually("Pods and Service to be as the spec says", LIMIT, async || {
+    eventually("the Pods and the Service to match the spec", LIMIT, async || {
         for (name, pod) in cluster.pods().await? {
             let teams: Vec<&String> = pod.labels().keys().filter(|k| k.starts_with("team-")).collect();
             ensure!(teams == [&format!("team-{colour}")], "{name} has the labels {teams:?}");
@@ -100,8 +101,8 @@ async fn check_metadata_change(context: &TestContext, cluster: &Cluster) -> Resu
     let (before, began) = (cluster.uids().await?, Instant::now());
     cluster.change(spec(SMALL, "red")).await?;
     wait_for_spec(context, cluster, SMALL, "red").await?;
-    context.say(format_args!("other labels and annotations: {:.1} s", began.elapsed().as_secs_f64()));
-    ensure!(cluster.uids().await? == before, "labels and annotations replace no Pod");
+    context.say(format_args!("labels and annotations updated in {:.1} s", began.elapsed().as_secs_f64()));
+    ensure!(cluster.uids().await? == before, "a metadata change should not replace Pods");
     Ok(())
 }
 
@@ -114,7 +115,7 @@ async fn check_maxmemory(cluster: &Cluster, limit: u64) -> Result<()> {
         let shown = reply.items().and_then(|pair| pair.last()?.text()?.parse::<u64>().ok());
         ensure!(
             shown == Some(limit * MAXMEMORY_PERCENT / 100),
-            "{pod} has maxmemory {shown:?} of {limit} bytes"
+            "{pod} has the wrong maxmemory {shown:?} for a limit of {limit} bytes"
         );
     }
     Ok(())
@@ -128,9 +129,9 @@ async fn check_container_change(context: &TestContext, cluster: &Cluster) -> Res
     cluster.wait_healthy(3, 1, LIMIT).await?;
     wait_for_spec(context, cluster, LARGE, "red").await?;
     check_maxmemory(cluster, 2 << 30).await?;
-    ensure!(cluster.uids().await?.is_disjoint(&before), "a Pod of before is left");
+    ensure!(cluster.uids().await?.is_disjoint(&before), "every Pod should have been replaced");
     context.say(format_args!(
-        "another variable of the server and more memory: {:.1} s",
+        "environment variable and memory limit rolled out in {:.1} s",
         began.elapsed().as_secs_f64()
     ));
     Ok(())
@@ -144,15 +145,15 @@ pub(crate) async fn run_planned_failover(context: &TestContext, cluster: &Cluste
     let (what, request) = (format!("vkc/{}", cluster.name), format!("valkey.io/hand-over={replica}"));
     let began = Instant::now();
     context.kubectl(&["annotate", "-n", &cluster.namespace, &what, &request]).await?;
-    eventually("the Pod that was named to lead", LIMIT, async || {
+    eventually("the requested Pod to become the primary", LIMIT, async || {
         let primary = cluster.primary_of(0).await?;
-        ensure!(primary == replica, "{primary} leads, {replica} was named");
+        ensure!(primary == replica, "the primary is {primary}, not {replica}");
         Ok(())
     })
     .await?;
-    context.say(format_args!("handed over on request: {:.1} s", began.elapsed().as_secs_f64()));
+    context.say(format_args!("requested failover completed in {:.1} s", began.elapsed().as_secs_f64()));
     cluster
-        .wait_for_status("the status to say that it was done", LIMIT, |cr| {
+        .wait_for_status("the status to report the failover as done", LIMIT, |cr| {
             let hand_over = cr.status.as_ref().and_then(|s| s.hand_over.as_ref());
             hand_over.is_some_and(|h| h.request == replica && h.state == HandOverState::Done)
         })
@@ -186,15 +187,15 @@ async fn check_zone_pinning(context: &TestContext, zones: &[String]) -> Result<(
     let gone = cluster.primary_of(1).await?;
     cluster.delete_pod(&gone).await?;
     let began = Instant::now();
-    eventually("its successor", LIMIT, async || {
-        ensure!(!cluster.pods().await?.contains_key(&gone), "{gone} is there");
+    eventually("the deleted Pod to be replaced", LIMIT, async || {
+        ensure!(!cluster.pods().await?.contains_key(&gone), "{gone} still exists");
         Ok(())
     })
     .await?;
     cluster.wait_healthy(3, 1, LIMIT).await?;
     cluster.ready(began, LIMIT).await?;
     ensure_pinned_zones(&cluster, zones).await?;
-    context.say(format_args!("copies pinned to {} zones, and {gone} replaced in its own", zones.len()));
+    context.say(format_args!("copies pinned to {} zones; {gone} was replaced within its zone", zones.len()));
     Ok(())
 }
 
@@ -210,7 +211,7 @@ async fn ensure_pinned_zones(cluster: &Cluster, zones: &[String]) -> Result<()> 
     for (shard, here) in &found {
         let expected = (*shard..*shard + 2).filter_map(|i| zones.get(i % zones.len().max(1)).cloned());
         let expected: BTreeSet<String> = expected.collect();
-        ensure!(*here == expected, "shard {shard} is in {here:?} and pinned to {expected:?}");
+        ensure!(*here == expected, "shard {shard} is in {here:?} but pinned to {expected:?}");
     }
     ensure!(found.len() == 3, "{} shards have Pods", found.len());
     Ok(())

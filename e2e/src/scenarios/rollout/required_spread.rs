@@ -21,7 +21,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "copies that must not share a worker: upgraded and emptied on as many workers as copies",
+    about: "required spread holds through an upgrade and a drain with no spare worker",
     run: |context| run(context).boxed_local(),
 };
 
@@ -58,7 +58,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let cluster = context.cluster(spec(FROM)).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     let workers = check_spread(&cluster).await?;
-    ensure!(workers.len() == 3, "the scenario needs three workers that take Pods, not {workers:?}");
+    ensure!(workers.len() == 3, "the scenario needs exactly three schedulable workers, found {workers:?}");
     check_unsatisfiable_constraints(context, &cluster).await?;
     let load = Load::start(context, &cluster).await?;
     load.mark("an upgrade with as many workers as copies");
@@ -68,12 +68,12 @@ async fn run(context: &TestContext) -> Result<()> {
     cluster.wait_healthy(3, 2, LIMIT).await?;
     check_spread(&cluster).await?;
     context.say(format_args!("upgrade of 3x2 on three workers: {:.1} s", began.elapsed().as_secs_f64()));
-    if let Err(why) = context.sandbox("it empties a worker, with whatever else runs there") {
-        context.skip_part("a worker without a spare", &why);
+    if let Err(why) = context.sandbox("drains a worker, including unrelated workloads") {
+        context.skip_part("draining without a spare worker", &why);
         return load.stop_and_check(context, "spread", 3, GAP).await;
     }
     let Some(worker) = workers.first() else { return Ok(()) };
-    load.mark("a worker is to be emptied, and there is no spare");
+    load.mark("cordoned without a spare worker");
     context.kubectl(&["cordon", worker]).await?;
     let emptied = check_cordon_without_spare(context, &cluster, worker).await;
     let uncordoned_at = Instant::now();
@@ -122,7 +122,10 @@ async fn drain_without_spare(context: &TestContext, cluster: &Cluster, worker: &
     let result = async {
         context.kubectl(&["drain", worker, &members, "--timeout=120s"]).await?;
         let took = began.elapsed();
-        ensure!(took >= MIN_TERMINATION_WAIT, "copies that cannot be replaced were gone after {took:?}");
+        ensure!(
+            took >= MIN_TERMINATION_WAIT,
+            "members without a replacement terminated too early, after {took:?}"
+        );
         ensure_under_replicated(cluster, worker).await?;
         Ok(took)
     };
@@ -134,7 +137,7 @@ async fn drain_without_spare(context: &TestContext, cluster: &Cluster, worker: &
     cluster.wait_healthy(3, 2, LIMIT).await?;
     check_spread(cluster).await?;
     context.say(format_args!(
-        "no spare worker: kubectl drain ended after {:.1} s, whole again {:.1} s after the worker was opened",
+        "no spare worker: drained after {:.1} s, fully replicated {:.1} s after uncordoning",
         took.as_secs_f64(),
         uncordoned_at.elapsed().as_secs_f64()
     ));
@@ -152,7 +155,7 @@ async fn ensure_under_replicated(cluster: &Cluster, worker: &str) -> Result<()> 
         cr.status.as_ref().is_some_and(|s| s.ready_shards == 0 && is_unschedulable(&s.reason))
     };
     cluster
-        .wait_for_status("the status to say that successors have no place", LIMIT, is_reported)
+        .wait_for_status("the status to report unschedulable replacements", LIMIT, is_reported)
         .await
         .map(drop)
 }
@@ -179,8 +182,10 @@ async fn check_cordon_without_spare(context: &TestContext, cluster: &Cluster, wo
         here == 3,
         "{here} copies are on {worker} instead of 3: none may leave before another is in sync"
     );
-    context
-        .say(format_args!("no spare worker: named after {:.1} s, roles moved", reported_after.as_secs_f64()));
+    context.say(format_args!(
+        "no spare worker: reported after {:.1} s, primaries moved",
+        reported_after.as_secs_f64()
+    ));
     Ok(())
 }
 

@@ -41,14 +41,13 @@ const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service=nodeshutdown:NoE
 const MAX_RECOVERY_TIME: Duration = Duration::from_secs(20);
 
 async fn run(context: &TestContext) -> Result<()> {
-    let sandbox =
-        context.sandbox("taints workers, with whatever else runs there, and takes the power of one")?;
+    let sandbox = context.sandbox("taints and powers off workers, which affects unrelated workloads")?;
     let cluster = context.cluster(json!({ "shards": 2, "replicas": 1 })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
-    check_removal_candidate(context, &cluster).await.context("a worker that may go")?;
-    check_removal(context, &cluster).await.context("a worker that goes")?;
-    check_cancelled_removal(context, &cluster).await.context("a worker that stays after all")?;
-    check_out_of_service(context, sandbox, &cluster).await.context("a worker that is off")
+    check_removal_candidate(context, &cluster).await.context("removal candidate")?;
+    check_removal(context, &cluster).await.context("worker removal")?;
+    check_cancelled_removal(context, &cluster).await.context("cancelled worker removal")?;
+    check_out_of_service(context, sandbox, &cluster).await.context("out-of-service worker")
 }
 
 /// Checks that a removal candidate keeps its members, and gets no new members while other workers are
@@ -63,10 +62,13 @@ async fn check_removal_candidate(context: &TestContext, cluster: &Cluster) -> Re
     cluster.wait_healthy(3, 1, LIMIT).await?;
     cluster.ready(began, LIMIT).await?;
     let after = by_worker(context, cluster).await?;
-    ensure!(after.get(worker) == Some(before), "{worker} had {before:?} and has {after:?}");
+    ensure!(
+        after.get(worker) == Some(before),
+        "the members on {worker} should still be {before:?}: {after:?}"
+    );
     tainted.repair()?;
     context.say(format_args!(
-        "a shard more while {worker} may go: it kept its {} members and got none",
+        "scale-out with {worker} as a removal candidate: it kept its {} members and got no new ones",
         before.len()
     ));
     Ok(())
@@ -89,7 +91,7 @@ async fn check_removal(context: &TestContext, cluster: &Cluster) -> Result<()> {
     cluster.wait_healthy(3, 1, LIMIT).await?;
     cluster.ready(began, LIMIT).await?;
     tainted.repair()?;
-    load.stop_and_check(context, "a worker that an autoscaler removes", 2, GAP).await
+    load.stop_and_check(context, "worker removal by an autoscaler", 2, GAP).await
 }
 
 /// Removes the taint as soon as the first replacement exists. Members that have no replacement yet must
@@ -102,16 +104,16 @@ async fn check_cancelled_removal(context: &TestContext, cluster: &Cluster) -> Re
     load.mark(DISRUPTED);
     let began = Instant::now();
     let tainted = taint_worker(context, worker, DISRUPTED).await?;
-    eventually("the first successor", LIMIT, async || {
-        ensure!(!pods(cluster).await?.is_subset(&before), "there is none");
+    eventually("the first replacement Pod", LIMIT, async || {
+        ensure!(!pods(cluster).await?.is_subset(&before), "no new Pod exists yet");
         Ok(())
     })
     .await?;
     tainted.repair()?;
-    load.mark("taken back");
-    eventually("as many members as before", LIMIT, async || {
+    load.mark("taint removed");
+    eventually("the original member count", LIMIT, async || {
         let now = pods(cluster).await?.len();
-        ensure!(now == before.len(), "there are {now}");
+        ensure!(now == before.len(), "there are {now} members");
         Ok(())
     })
     .await?;
@@ -119,9 +121,9 @@ async fn check_cancelled_removal(context: &TestContext, cluster: &Cluster) -> Re
     cluster.ready(began, LIMIT).await?;
     let stayed = pods(cluster).await?.intersection(here).count();
     // Shards move one at a time, and some may already have moved when the taint is removed.
-    ensure!(stayed > 0, "all {} members have left {worker}, which stays after all", here.len());
-    context.say(format_args!("{worker} stays after all: {stayed} of its {} members never left", here.len()));
-    load.stop_and_check(context, "a worker that stays after all", 2, GAP).await
+    ensure!(stayed > 0, "all {} members left {worker} although its removal was cancelled", here.len());
+    context.say(format_args!("removal of {worker} cancelled: {stayed} of its {} members stayed", here.len()));
+    load.stop_and_check(context, "cancelled worker removal", 2, GAP).await
 }
 
 /// Powers off a worker and taints it out of service. Unlike unresponsiveness, the taint proves that its
@@ -136,10 +138,10 @@ async fn check_out_of_service(context: &TestContext, sandbox: &Sandbox, cluster:
         wait_for_new_primary(cluster, shard, &primary).await.map(drop)
     })
     .await?;
-    ensure!(after.whole <= context.bound(MAX_RECOVERY_TIME), "it took {:?} until all was whole", after.whole);
+    ensure!(after.whole <= context.bound(MAX_RECOVERY_TIME), "recovery took {:?}", after.whole);
     faults.into_iter().try_for_each(FaultGuard::repair)?;
     wait_for_worker(context, &worker).await?;
-    cluster.wait_healthy(3, 1, LIMIT).await.context("after its return")?;
+    cluster.wait_healthy(3, 1, LIMIT).await.context("after the worker returned")?;
     cluster.ready(Instant::now(), LIMIT).await.map(drop)
 }
 

@@ -24,7 +24,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "the image changes while an application writes: nothing lost, never fewer copies than wanted",
+    about: "an upgrade under write load loses no writes and keeps every shard fully replicated",
     run: |context| run(context).boxed_local(),
 };
 
@@ -79,14 +79,14 @@ async fn upgrades(
     }
     let median = outage_report::median(gaps);
     context.say(format_args!(
-        "upgrade {}x{}, {max_disrupted} at a time: the longest gap, median: {} ms",
+        "upgrade {}x{}, {max_disrupted} at a time: median longest gap {} ms",
         size.0,
         size.1,
         median.as_millis()
     ));
     // Allow a longer gap when three servers start at once, since all shards share the same cores.
     let gap = if max_disrupted > 1 { 2 * GAP } else { GAP };
-    ensure!(median < context.bound(gap), "the longest gap is {median:?} in the median");
+    ensure!(median < context.bound(gap), "the median longest gap is {median:?}");
     Ok(())
 }
 
@@ -98,7 +98,7 @@ async fn upgrade(
     paths: &[UpgradePath],
 ) -> Result<Duration> {
     let (shards, replicas) = (usize::from(size.0), usize::from(size.1));
-    let first = paths.first().context("there is no path")?;
+    let first = paths.first().context("no upgrade path was given")?;
     let cluster = context.cluster(spec(size, max_disrupted, first.from)).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     fill_one_shard(&cluster, 0).await?;
@@ -133,11 +133,14 @@ async fn check_disruption_budgets(
     (shards, replicas): (u16, u16),
 ) -> Result<()> {
     let budgets: Api<PodDisruptionBudget> = Api::namespaced(context.client.clone(), &cluster.namespace);
-    eventually("evictions to be allowed one member of each shard", LIMIT, async || {
+    eventually("the disruption budgets to return to normal", LIMIT, async || {
         for shard in (0..shards).map(Shard) {
             let budget = budgets.get(&labels::budget_name(&cluster.name, shard)).await?;
             let allowed = budget.status.map_or(0, |status| status.disruptions_allowed);
-            ensure!(allowed == i32::from(replicas > 0), "they may take {allowed} of shard {shard}");
+            ensure!(
+                allowed == i32::from(replicas > 0),
+                "the budget of shard {shard} allows {allowed} evictions"
+            );
         }
         Ok(())
     })
@@ -154,10 +157,11 @@ async fn bad_image(context: &TestContext) -> Result<()> {
     let is_reported = |s: &valkey_cluster_operator::api::ValkeyCluster| {
         s.status.as_ref().is_some_and(|s| s.reason.contains("Image") && s.message.contains("cannot start"))
     };
-    let reported_after = cluster.wait_for_status("the image to be named", LIMIT, is_reported).await?;
+    let reported_after =
+        cluster.wait_for_status("the status to report the bad image", LIMIT, is_reported).await?;
     let pods = cluster.pods().await?.len();
-    ensure!(pods == 7, "{pods} Pods: one successor may wait for its image, and all others stay");
-    match context.sandbox("it needs an image without a shell") {
+    ensure!(pods == 7, "expected six members and one pending replacement, found {pods} Pods");
+    match context.sandbox("uses an image without a shell") {
         Ok(_) => no_shell(context, &cluster).await?,
         Err(why) => context.skip_part("an image whose containers cannot be started", &why),
     }
@@ -166,7 +170,7 @@ async fn bad_image(context: &TestContext) -> Result<()> {
     cluster.ready(began, LIMIT).await?;
     cluster.wait_healthy(3, 1, LIMIT).await?;
     context.say(format_args!(
-        "wrong image: named after {:.1} s, taken back in {:.1} s",
+        "wrong image: reported after {:.1} s, rolled back in {:.1} s",
         reported_after.as_secs_f64(),
         began.elapsed().as_secs_f64()
     ));
@@ -184,21 +188,21 @@ async fn no_shell(context: &TestContext, cluster: &Cluster) -> Result<()> {
         s.status.as_ref().is_some_and(|s| s.reason == "CrashLoop" && mentions_shell(&s.message))
     };
     let reported_after =
-        cluster.wait_for_status("that the container does not start", LIMIT, is_reported).await?;
+        cluster.wait_for_status("the status to report the crash loop", LIMIT, is_reported).await?;
     let mut seen = cluster.uids().await?;
     while began.elapsed() < WATCH_DURATION || seen.difference(&before).count() < 2 {
-        ensure!(began.elapsed() < LIMIT, "the Pod that failed is not followed by another");
+        ensure!(began.elapsed() < LIMIT, "the failed Pod was not retried");
         tokio::time::sleep(TICK).await;
         let now = cluster.uids().await?;
         // Only the six members must remain. The replacement with the previous bad image is deleted.
         let left = before.intersection(&now).count();
-        ensure!(left >= 6, "{left} of the members are left");
+        ensure!(left >= 6, "only {left} of the original members remain");
         seen.extend(now);
     }
     let (tried, watched) = (seen.difference(&before).count(), began.elapsed());
-    ensure!(tried <= 4, "{tried} Pods in {watched:.0?}: at once, and then after 10 s");
+    ensure!(tried <= 4, "retries should back off, but {tried} Pods were created in {watched:.0?}");
     context.say(format_args!(
-        "no shell: named after {:.1} s, {tried} Pods in {watched:.0?}",
+        "no shell: reported after {:.1} s, {tried} Pods in {watched:.0?}",
         reported_after.as_secs_f64()
     ));
     Ok(())
@@ -222,10 +226,10 @@ async fn check_downgrade(context: &TestContext) -> Result<()> {
             let conditions = cr.status.as_ref().map(|s| s.conditions.as_slice()).unwrap_or_default();
             conditions.iter().any(|c| c.type_ == "KnownFault" && c.message.contains(image))
         };
-        cluster.wait_for_status("the fault between the two versions to be named", LIMIT, warned).await?;
+        cluster.wait_for_status("the status to report the known incompatibility", LIMIT, warned).await?;
         cluster.ready(began, LIMIT).await?;
         cluster.wait_healthy(1, 1, LIMIT).await?;
-        context.say(format_args!("to {image}: {:.1} s", began.elapsed().as_secs_f64()));
+        context.say(format_args!("changed to {image} in {:.1} s", began.elapsed().as_secs_f64()));
     }
     let mut primary = Server::primary(&cluster, 0).await?;
     primary.call(&["HSET", "new", "field", "1"]).await?;
@@ -234,15 +238,16 @@ async fn check_downgrade(context: &TestContext) -> Result<()> {
     let is_reported = |s: &valkey_cluster_operator::api::ValkeyCluster| {
         s.status.as_ref().is_some_and(|s| s.reason == "NoWayBack" && s.message.contains("HEXPIRE"))
     };
-    let reported_after = cluster.wait_for_status("that there is no way back", LIMIT, is_reported).await?;
+    let reported_after =
+        cluster.wait_for_status("the status to report the blocked downgrade", LIMIT, is_reported).await?;
     let began = Instant::now();
     cluster.change(spec(size, 1, new)).await?;
     cluster.ready(began, LIMIT).await?;
     cluster.wait_healthy(1, 1, LIMIT).await?;
     context.say(format_args!(
-        "no way back: said after {:.1} s, ahead again in {:.1} s",
+        "blocked downgrade: reported after {:.1} s, reverted in {:.1} s",
         reported_after.as_secs_f64(),
         began.elapsed().as_secs_f64()
     ));
-    load.stop_and_check(context, "there and back", 2, GAP).await
+    load.stop_and_check(context, "upgrades and downgrades", 2, GAP).await
 }

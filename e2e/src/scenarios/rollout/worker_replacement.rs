@@ -18,20 +18,20 @@ use sandbox::{Sandbox, Worker};
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "a worker is added, another emptied, switched off and removed, under a write load",
+    about: "replacing a worker under write load keeps every shard fully replicated",
     run: |context| run(context).boxed_local(),
 };
 
 const LIMIT: Duration = Duration::from_mins(3);
 
 async fn run(context: &TestContext) -> Result<()> {
-    let sandbox = context.sandbox("switches workers off and removes them")?;
+    let sandbox = context.sandbox("powers off and removes workers")?;
     let workers = context.workers().await?;
     let [old, .., new] = workers.as_slice() else { return Err(anyhow::anyhow!("fewer than two workers")) };
     let machine = |name: &str| sandbox.workers().find(|w| w.to_string() == *name).context("no such machine");
     let (old, new) = ((old.as_str(), machine(old)?), (new.as_str(), machine(new)?));
     let result = async {
-        remove(context, sandbox, new).await.context("what is added later is not there yet")?;
+        remove(context, sandbox, new).await.context("remove the worker that will be added later")?;
         replace_worker(context, sandbox, old, new).await
     };
     let result = result.await;
@@ -62,10 +62,10 @@ async fn replace_worker(
     cluster.ready(cluster.applied, LIMIT).await?;
     let load = Load::start(context, &cluster).await?;
     load.mark("added");
-    ensure!(!context.workers().await?.iter().any(|w| w == new.0), "{} is there before it was added", new.0);
+    ensure!(!context.workers().await?.iter().any(|w| w == new.0), "{} should not be registered yet", new.0);
     tokio::task::block_in_place(|| sandbox.start(new.1, &context.progress))?;
     let began = Instant::now();
-    load.mark("emptied and removed");
+    load.mark("drained and removed");
     remove(context, sandbox, old).await?;
     let removed = began.elapsed();
     ensure!(members_on(&cluster, old.0).await? == 0, "members are still on {}", old.0);
@@ -75,7 +75,7 @@ async fn replace_worker(
     let moved = members_on(&cluster, new.0).await?;
     ensure!(moved > 0, "the new worker got no member");
     context.say(format_args!(
-        "{} emptied and removed in {:.1} s; {}, which Kubernetes did not know before, has {moved} members now",
+        "{} drained and removed in {:.1} s; the new worker {} has {moved} members",
         old.0,
         removed.as_secs_f64(),
         new.0

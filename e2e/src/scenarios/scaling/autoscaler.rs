@@ -95,11 +95,14 @@ async fn check_scale_out(
         // On a busy machine the load gets less CPU than it asks for, so accept any scale-out.
         let more = async || {
             let shards = cluster.get().await?.spec.shards;
-            ensure!(shards > i32::from(MIN_SHARDS), "it asks for {shards}");
+            ensure!(shards > i32::from(MIN_SHARDS), "spec.shards is {shards}");
             Ok(u16::try_from(shards)?)
         };
         let asked = eventually("the autoscaler to ask for more shards", DECISION_TIMEOUT, more).await?;
-        context.say(format_args!("{asked} shards asked for after {:.0} s", began.elapsed().as_secs_f64()));
+        context.say(format_args!(
+            "the autoscaler requested {asked} shards after {:.0} s",
+            began.elapsed().as_secs_f64()
+        ));
         return Ok(());
     }
     wait_for_shards(cluster, SHARDS_UNDER_LOAD, DECISION_TIMEOUT).await.context("under load")?;
@@ -113,7 +116,7 @@ async fn check_scale_out(
     ));
     ensure!(
         after.metadata.generation == generation,
-        "the load stayed as it was, and the autoscaler has changed its mind: {} shards",
+        "the autoscaler changed to {} shards under constant load",
         after.spec.shards
     );
     Ok(())
@@ -123,7 +126,7 @@ async fn check_scale_out(
 async fn wait_for_shards(cluster: &Cluster, expected: u16, limit: Duration) -> Result<()> {
     eventually(&format!("the autoscaler to ask for {expected} shards"), limit, async || {
         let shards = cluster.get().await?.spec.shards;
-        ensure!(shards == i32::from(expected), "it asks for {shards}");
+        ensure!(shards == i32::from(expected), "spec.shards is {shards}");
         Ok(())
     })
     .await
@@ -143,7 +146,7 @@ async fn settled(
     check_even_slots(cluster, shards).await?;
     check_scale_selector(cluster, shards).await?;
     context.say(format_args!(
-        "{shards} shards, even and Ready, {:.0} s after the load changed",
+        "{shards} shards, balanced and Ready {:.0} s after the load changed",
         began.elapsed().as_secs_f64()
     ));
     Ok(())
@@ -176,14 +179,14 @@ async fn autoscale(context: &TestContext, cluster: &Cluster) -> Result<()> {
 async fn mean_primary_cpu(context: &TestContext, cluster: &Cluster) -> Result<f64> {
     let path = format!("/apis/metrics.k8s.io/v1beta1/namespaces/{}/pods", cluster.namespace);
     let primaries = cluster.primaries().await?;
-    eventually("the metrics server to know every primary", METRICS_TIMEOUT, async || {
+    eventually("the metrics server to report every primary", METRICS_TIMEOUT, async || {
         let text = context.kubectl(&["get", "--raw", &path]).await?;
         let list: Value = serde_json::from_str(&text)?;
         let mut sum = 0.0;
         for pod in &primaries {
             let mut items = list.pointer("/items").and_then(Value::as_array).into_iter().flatten();
             let named = |i: &&Value| i.pointer("/metadata/name").is_some_and(|n| n == pod.as_str());
-            let item = items.find(named).with_context(|| format!("it does not know {pod}"))?;
+            let item = items.find(named).with_context(|| format!("no metrics for {pod}"))?;
             let usage = item.pointer("/containers/0/usage/cpu").and_then(Value::as_str).unwrap_or_default();
             let nano = usage.trim_end_matches(|c: char| c.is_ascii_alphabetic()).parse::<f64>()?;
             sum += if usage.ends_with('n') { nano / 1e6 } else { nano / 1e3 };

@@ -48,8 +48,10 @@ pub(crate) async fn kill_during_migration(
         eventually("the new shard to have a server", LIMIT, async || new_shard_primary(cluster, to).await)
             .await?;
     let victim = if end == End::Source { &source } else { &target };
-    let victim =
-        eventually("its container", LIMIT, async || running_server(context, cluster, victim).await).await?;
+    let victim = eventually("the victim's container to run", LIMIT, async || {
+        running_server(context, cluster, victim).await
+    })
+    .await?;
     let mut on_source = open(cluster, &source).await?;
     let mut on_target = open(cluster, &target).await?;
     let until = Instant::now() + LIMIT;
@@ -65,9 +67,8 @@ pub(crate) async fn kill_during_migration(
     sandbox.signal_running(&victim, nix::sys::signal::Signal::SIGKILL)?;
     let took = blocked_at.elapsed();
     blocker.await?;
-    ensure!(took < BLOCK_DURATION, "the kill arrived {took:?} after slots were seen on their way");
-    context
-        .say(format_args!("{end:?} killed {} ms after its slots were seen on their way", took.as_millis()));
+    ensure!(took < BLOCK_DURATION, "the kill came too late, {took:?} after the migration started");
+    context.say(format_args!("{end:?} killed {} ms after the migration started", took.as_millis()));
     Ok(())
 }
 
@@ -83,9 +84,9 @@ async fn new_shard_primary(cluster: &Cluster, shard: u16) -> Result<String> {
         all.iter().filter(|(pod, _)| is_in_shard(pod)).partition(|(_, at)| primaries.contains(at));
     ensure!(
         first.len() == 1 && !others.is_empty(),
-        "shard {shard} is led by {first:?}, and copied by {others:?}"
+        "shard {shard} has primaries {first:?} and replicas {others:?}"
     );
-    let (pod, _) = first.first().context("it has no primary")?;
+    let (pod, _) = first.first().context("the shard has no primary")?;
     Ok((*pod).clone())
 }
 

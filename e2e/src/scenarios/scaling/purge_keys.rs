@@ -20,7 +20,8 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "with purgeKeysOnRebalance a change of shards or image drops all keys once and says so; nothing else does",
+    about: "with purgeKeysOnRebalance, only shard count and image changes drop the keys, and each \
+            purge is reported once",
     run: |context| run(context).boxed_local(),
 };
 
@@ -43,15 +44,15 @@ async fn run(context: &TestContext) -> Result<()> {
         kubectl_scale(context, &cluster, shards).await?;
         ensure_purged(context, &cluster, shards, began)
             .await
-            .with_context(|| format!("to {shards} shards"))?;
+            .with_context(|| format!("scaling to {shards} shards"))?;
         write_keys(context, &cluster, KEYS, SIZE).await?;
     }
     let began = Instant::now();
     cluster.change(spec(3, true, Some(OTHER_IMAGE))).await?;
-    ensure_purged(context, &cluster, 3, began).await.context("another image")?;
+    ensure_purged(context, &cluster, 3, began).await.context("changing the image")?;
     write_keys(context, &cluster, KEYS, SIZE).await?;
     let reported = purge_events(context, &cluster).await?;
-    ensure!(reported == CHANGES, "the keys were dropped for three changes, and {reported} were reported");
+    ensure!(reported == CHANGES, "expected three purge events, found {reported}");
     check_without_purge(context, &cluster).await
 }
 
@@ -70,7 +71,7 @@ async fn ensure_purged(context: &TestContext, cluster: &Cluster, shards: u16, be
     check_even_slots(cluster, shards).await?;
     check_scale_selector(cluster, shards).await?;
     let left = count_keys(cluster).await?;
-    ensure!(left == 0, "{left} keys are left of those that were to be dropped");
+    ensure!(left == 0, "{left} keys survived the purge");
     context.say(format_args!("{shards} shards: Ready after {ready:.1} s, no key is left"));
     Ok(())
 }
@@ -88,7 +89,7 @@ async fn check_pod_loss_keeps_keys(context: &TestContext, cluster: &Cluster) -> 
     cluster.wait_healthy(3, 1, LIMIT).await?;
     cluster.ready(Instant::now(), LIMIT).await?;
     let after = count_keys(cluster).await?;
-    ensure!(after == before, "{before} keys before a primary was deleted, {after} after it");
+    ensure!(after == before, "deleting a primary changed the key count from {before} to {after}");
     context.say(format_args!("a primary's Pod deleted: {after} keys, as before"));
     Ok(())
 }
@@ -100,22 +101,22 @@ async fn check_without_purge(context: &TestContext, cluster: &Cluster) -> Result
     cluster.wait_healthy(2, 1, LIMIT).await?;
     cluster.ready(Instant::now(), LIMIT).await?;
     let after = count_keys(cluster).await?;
-    ensure!(after == before, "without the flag {before} keys became {after}");
-    context.say(format_args!("without the flag: {after} keys, as before"));
+    ensure!(after == before, "with purging off, the key count changed from {before} to {after}");
+    context.say(format_args!("with purging off: all {after} keys kept"));
     Ok(())
 }
 
 /// Returns the number of `KeysPurged` events, counting every occurrence in a series.
 async fn purge_events(context: &TestContext, cluster: &Cluster) -> Result<i32> {
     let api: Api<Event> = Api::namespaced(context.client.clone(), &cluster.namespace);
-    eventually("the events", Duration::from_secs(20), async || {
+    eventually("the KeysPurged events", Duration::from_secs(20), async || {
         let all = api.list(&ListParams::default()).await?.items;
         let purged = all.iter().filter(|e| e.reason.as_deref() == Some("KeysPurged"));
         let count = purged
             .inspect(|e| context.say(e.note.clone().unwrap_or_default()))
             .map(|e| e.series.as_ref().map_or(1, |s| s.count))
             .sum();
-        ensure!(count >= CHANGES, "only {count} were reported");
+        ensure!(count >= CHANGES, "only {count} purges were reported");
         Ok(count)
     })
     .await

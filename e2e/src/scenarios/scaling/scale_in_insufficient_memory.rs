@@ -18,7 +18,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "a scale-in that would not fit is refused in bytes and touches nothing; with more memory it goes through",
+    about: "a scale-in is rejected if the data would not fit, and succeeds with more memory",
     run: |context| run(context).boxed_local(),
 };
 
@@ -38,13 +38,13 @@ async fn run(context: &TestContext) -> Result<()> {
     check_low_memory_limit(&cluster).await?;
     cluster.change(spec(2, SMALL)).await?;
     let generation = cluster.get().await?.metadata.generation;
-    cluster.wait_for_status("the status to say that it would not fit", LIMIT, is_rejected).await?;
+    cluster.wait_for_status("the status to reject the scale-in", LIMIT, is_rejected).await?;
     tokio::time::sleep(WATCH_DURATION).await;
     let cr = cluster.get().await?;
-    ensure!(is_rejected(&cr), "the refusal is taken back: {:?}", cr.status);
+    ensure!(is_rejected(&cr), "the scale-in should still be rejected: {:?}", cr.status);
     ensure!(cr.metadata.generation == generation, "the operator has changed the spec: {:?}", cr.spec);
     let after = state(&cluster).await?;
-    ensure!(after == before, "the cluster was touched: {before:?} became {after:?}");
+    ensure!(after == before, "the cluster should be unchanged, but {before:?} became {after:?}");
     context.say(format_args!("refused: {}", cr.status.unwrap_or_default().message));
     let began = Instant::now();
     cluster.change(spec(2, LARGE)).await?;
@@ -52,7 +52,7 @@ async fn run(context: &TestContext) -> Result<()> {
     cluster.wait_healthy(2, 0, LIMIT).await?;
     check_even_slots(&cluster, 2).await?;
     let left = count_keys(&cluster).await?;
-    ensure!(usize::try_from(left) == Ok(KEYS.0), "{left} of {} keys are there", KEYS.0);
+    ensure!(usize::try_from(left) == Ok(KEYS.0), "{left} of {} keys remain", KEYS.0);
     context.say(format_args!(
         "with {LARGE} instead of {SMALL}: two shards after {:.1} s",
         began.elapsed().as_secs_f64()
@@ -73,7 +73,7 @@ async fn check_low_memory_limit(cluster: &Cluster) -> Result<()> {
             .is_some_and(|s| s.reason == "WouldNotFit" && s.message.contains("limits.memory is 32 MiB"))
     };
     cluster.wait_for_status("the status to say that the data does not fit", LIMIT, is_rejected).await?;
-    ensure!(cluster.uids().await? == before, "Pods were made or replaced");
+    ensure!(cluster.uids().await? == before, "no Pod should be created or replaced");
     Ok(())
 }
 

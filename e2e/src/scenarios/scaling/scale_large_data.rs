@@ -19,7 +19,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "the operator's own time in a scale, and a scale with a lot of data under a write load",
+    about: "the operator adds little overhead to scaling, and a large dataset scales under write load",
     run: |context| run(context).boxed_local(),
 };
 
@@ -66,10 +66,12 @@ async fn key_by_key(context: &TestContext) -> Result<()> {
 async fn scale_out_and_in(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let before = count_keys(cluster).await?;
     for shards in [4, 3] {
-        scale_under_load(context, cluster, shards).await.with_context(|| format!("to {shards} shards"))?;
+        scale_under_load(context, cluster, shards)
+            .await
+            .with_context(|| format!("scaling to {shards} shards"))?;
     }
     let after = count_keys(cluster).await?;
-    ensure!(after == before, "{before} keys became {after}");
+    ensure!(after == before, "the key count changed from {before} to {after}");
     Ok(())
 }
 
@@ -88,7 +90,7 @@ async fn measure_overhead(context: &TestContext, cluster: &Cluster, shards: u16)
             let new: Vec<SocketAddr> =
                 cluster.addresses().await?.into_values().filter(|a| !known.contains(a)).collect();
             let answered = cluster.check_nodes(&new).await?.answered().count();
-            ensure!(answered == 2, "{answered} answer");
+            ensure!(answered == 2, "{answered} of 2 servers replied");
             Ok(Instant::now() + WRITABLE_DELAY)
         })
         .await
@@ -101,10 +103,11 @@ async fn measure_overhead(context: &TestContext, cluster: &Cluster, shards: u16)
     let overhead = whole.saturating_duration_since(started);
     let all = whole.saturating_duration_since(began).as_secs_f64();
     context.say(format_args!(
-        "empty, to {shards} shards: {all:.2} s in all, {:.2} s of them the operator's own",
+        "empty cluster scaled to {shards} shards in {all:.2} s, including {:.2} s of operator \
+         overhead",
         overhead.as_secs_f64()
     ));
-    ensure!(overhead < context.bound(MAX_OVERHEAD), "the operator's own time is {overhead:?}");
+    ensure!(overhead < context.bound(MAX_OVERHEAD), "the operator's overhead is {overhead:?}");
     cluster.ready(began, LIMIT).await?;
     Ok(())
 }
@@ -119,7 +122,7 @@ async fn scale_under_load(context: &TestContext, cluster: &Cluster, shards: u16)
     load.flowing().await?;
     cluster.ready(scaled, LIMIT).await?;
     check_even_slots(cluster, shards).await?;
-    let (report, _) = load.end(context, &format!("to {shards} shards")).await?;
+    let (report, _) = load.end(context, &format!("scaling to {shards} shards")).await?;
     ensure!(report.lost() == 0, "acknowledged writes are lost: {}", report.summary());
     ensure!(report.longest_gap() < context.bound(GAP), "the longest gap is {:?}", report.longest_gap());
     Ok(())

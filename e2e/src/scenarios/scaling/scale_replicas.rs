@@ -12,7 +12,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "replicas are added and removed while an application writes: nothing lost, no gap",
+    about: "adding and removing replicas neither loses nor interrupts writes",
     run: |context| run(context).boxed_local(),
 };
 

@@ -73,7 +73,7 @@ async fn change_shards(
         // key.
         if new_image.is_none() && shards == 3 {
             other_db_keys = functions_and_databases::write_to_other_database(&cluster).await?;
-            ensure!(other_db_keys > 0, "no key is in another database");
+            ensure!(other_db_keys > 0, "no keys were written to the non-default database");
         }
         let load = Load::start(context, &cluster).await?;
         load.mark("scale");
@@ -96,7 +96,8 @@ async fn change_shards(
         let ready = cluster.ready(began, LIMIT).await?;
         let (report, history) = load.end(context, &format!("{method}, to {shards} shards")).await?;
         context.say(format_args!(
-            "{method}, to {shards} shards: whole after {:.1} s, Ready after {:.1} s, longest gap {} ms",
+            "{method}, to {shards} shards: healthy after {:.1} s, Ready after {:.1} s, longest gap {} \
+             ms",
             whole.as_secs_f64(),
             ready.as_secs_f64(),
             report.longest_gap().as_millis()
@@ -159,14 +160,14 @@ pub(crate) async fn check_even_slots(cluster: &Cluster, shards: u16) -> Result<(
     let share = SLOTS / shards..=SLOTS.div_ceil(shards);
     ensure!(
         sizes.len() == usize::from(shards) && sizes.values().all(|n| share.contains(n)),
-        "the slots are not even: {sizes:?}"
+        "the slots are unevenly distributed: {sizes:?}"
     );
     Ok(())
 }
 
 /// Waits until the scale subresource's selector matches exactly one Pod per shard.
 pub(crate) async fn check_scale_selector(cluster: &Cluster, shards: u16) -> Result<()> {
-    eventually("the scale's selector to find one Pod a shard", LIMIT, async || {
+    eventually("the scale selector to match one Pod per shard", LIMIT, async || {
         let scale = cluster.api().get_scale(&cluster.name).await?;
         let status = scale.status.unwrap_or_default();
         let selector = status.selector.unwrap_or_default();
@@ -174,7 +175,7 @@ pub(crate) async fn check_scale_selector(cluster: &Cluster, shards: u16) -> Resu
         let names: Vec<String> = found.items.iter().map(ResourceExt::name_any).collect();
         ensure!(
             names.len() == usize::from(shards) && status.replicas == i32::from(shards),
-            "{selector} finds {names:?}, and the scale says {} shards",
+            "{selector} matches {names:?}, and the scale subresource reports {} shards",
             status.replicas
         );
         Ok(())

@@ -18,7 +18,8 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "kubectl scale 1 to 3 to 1, with replicas in the same change, a change of mind, a cordoned worker",
+    about: "scaling under load works from one shard, with a replica change, with a new target in \
+            mid-migration, and with a cordoned worker",
     run: |context| run(context).boxed_local(),
 };
 
@@ -40,7 +41,7 @@ async fn run(context: &TestContext) -> Result<()> {
     }
     retarget_during_migration(context, &cluster, &load).await?;
     while_cordoned(context, &cluster, &load).await?;
-    let (report, _) = load.end(context, "changes of shape").await?;
+    let (report, _) = load.end(context, "shard and replica changes").await?;
     for line in watching.end()? {
         context.say(line);
     }
@@ -72,7 +73,7 @@ async fn settled(
     cluster
         .wait_healthy(usize::from(shards), usize::from(replicas), LIMIT)
         .await
-        .with_context(|| format!("to {shards}x{replicas}"))?;
+        .with_context(|| format!("scaling to {shards}x{replicas}"))?;
     let whole = began.elapsed();
     load.follow(cluster).await?;
     load.flowing().await?;
@@ -80,7 +81,9 @@ async fn settled(
     check_even_slots(cluster, shards).await?;
     check_scale_selector(cluster, shards).await?;
     let (whole, ready) = (whole.as_secs_f64(), ready.as_secs_f64());
-    context.say(format_args!("to {shards}x{replicas}: whole after {whole:.1} s, Ready after {ready:.1} s"));
+    context.say(format_args!(
+        "scaled to {shards}x{replicas}: healthy after {whole:.1} s, Ready after {ready:.1} s"
+    ));
     Ok(())
 }
 
@@ -88,14 +91,16 @@ async fn settled(
 async fn retarget_during_migration(context: &TestContext, cluster: &Cluster, load: &Load) -> Result<()> {
     kubectl_scale(context, cluster, 6).await?;
     cluster
-        .wait_for_status("slots to be on their way", LIMIT, |cr| {
+        .wait_for_status("slot migration to start", LIMIT, |cr| {
             let operation = cr.status.as_ref().and_then(|s| s.operation.as_ref());
             operation.is_some_and(|o| o.stage == "MovingSlots")
         })
         .await?;
     let began = Instant::now();
     kubectl_scale(context, cluster, 4).await?;
-    settled(context, cluster, load, (4, 1), began).await.context("3 to 6, and to 4 in the middle")
+    settled(context, cluster, load, (4, 1), began)
+        .await
+        .context("changing the target from 6 to 4 shards in mid-migration")
 }
 
 /// Scales out and in while Pods are moving off a cordoned worker.
@@ -116,7 +121,7 @@ async fn scale_out_and_in(context: &TestContext, cluster: &Cluster, load: &Load,
             .with_context(|| format!("{worker} is cordoned"))?;
         // The cluster can be Ready before the last members have left, since they wait for their
         // replacements.
-        eventually("everybody to leave the cordoned worker", LIMIT, async || {
+        eventually("all members to leave the cordoned worker", LIMIT, async || {
             let here = cluster.workers().await?.into_iter().find(|(_, on)| on == worker);
             ensure!(here.is_none(), "{here:?} is on {worker}");
             Ok(())

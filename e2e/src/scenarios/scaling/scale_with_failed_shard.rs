@@ -21,7 +21,8 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "a shard is added while the only server of another hangs: the others go on, and it is even when that one is back",
+    about: "a scale-out proceeds on the healthy shards while one shard hangs, and completes when that \
+            shard recovers",
     run: |context| run(context).boxed_local(),
 };
 
@@ -34,7 +35,7 @@ const HUNG_SHARD: u16 = 1;
 const SLOTS_PER_SHARD: usize = 4096;
 
 async fn run(context: &TestContext) -> Result<()> {
-    let sandbox = context.sandbox("stops a server where it stands")?;
+    let sandbox = context.sandbox("suspends a server")?;
     let config = json!({ "cluster-node-timeout": "2000" });
     let cluster = context.cluster(json!({ "shards": 3, "replicas": 0, "config": config })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
@@ -45,44 +46,45 @@ async fn run(context: &TestContext) -> Result<()> {
     let stopped = suspend_server(sandbox, running_server(context, &cluster, &hung).await?)?;
     let lost = |cr: &ValkeyCluster| cr.status.as_ref().is_some_and(|s| s.reason == "PrimaryLost");
     cluster.wait_for_status("the status to say that a shard has no primary", LIMIT, lost).await?;
-    load.mark("a shard more");
+    load.mark("scale-out");
     let began = Instant::now();
     kubectl_scale(context, &cluster, 4).await?;
     wait_for_partial_migration(&cluster).await?;
     let others = began.elapsed();
-    load.mark("it goes on");
+    load.mark("server resumed");
     let back = Instant::now();
     stopped.repair()?;
-    cluster.wait_healthy(4, 0, LIMIT).await.context("the server goes on")?;
+    cluster.wait_healthy(4, 0, LIMIT).await.context("after the server resumed")?;
     load.follow(&cluster).await?;
     load.flowing().await?;
     cluster.ready(back, LIMIT).await?;
     check_even_slots(&cluster, 4).await?;
-    ensure!(self::uid(&cluster, &hung).await? == uid, "{hung} was replaced, and it had the only copy");
+    ensure!(self::uid(&cluster, &hung).await? == uid, "{hung} was replaced although it had the only copy");
     context.say(format_args!(
-        "what could move had moved {:.1} s after the change, all was even {:.1} s after the server went on",
+        "the healthy shards migrated their slots in {:.1} s; scaling completed {:.1} s after the \
+         server resumed",
         others.as_secs_f64(),
         back.elapsed().as_secs_f64()
     ));
-    let (report, _) = load.end(context, "a shard more while another hangs").await?;
+    let (report, _) = load.end(context, "scale-out with a hung shard").await?;
     ensure!(report.lost() == 0, "acknowledged writes are lost: {}", report.summary());
     let gap = gap_outside(&report, &Slots::share(HUNG_SHARD, 3));
     context.say(format_args!("longest gap of the other shards: {} ms", gap.as_millis()));
-    ensure!(gap < context.bound(GAP), "no write for {gap:?} to a shard that serves: {}", report.summary());
+    ensure!(gap < context.bound(GAP), "a healthy shard accepted no writes for {gap:?}: {}", report.summary());
     Ok(())
 }
 
 /// Waits until the two healthy shards report that they have migrated their surplus slots to the new
 /// shard.
 async fn wait_for_partial_migration(cluster: &Cluster) -> Result<()> {
-    eventually("the slots of the others to be where they belong", LIMIT, async || {
+    eventually("the healthy shards to migrate their slots", LIMIT, async || {
         let check = cluster.check().await?;
         let mut owned: Vec<usize> =
             check.shards().iter().filter(|s| s.primary_addr.is_some()).map(|s| s.slots).collect();
         owned.sort_unstable();
         ensure!(
             matches!(owned[..], [new, SLOTS_PER_SHARD, SLOTS_PER_SHARD] if new > 0 && new < SLOTS_PER_SHARD),
-            "those that answer own {owned:?} slots"
+            "the responsive shards own {owned:?} slots"
         );
         Ok(())
     })

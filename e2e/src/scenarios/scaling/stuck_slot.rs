@@ -22,7 +22,8 @@ use crate::scenarios::transfer::steps::{back_up, patch};
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "a slot with a value of 70 MB stays closed or is rolled back, and blocks no backup and no upgrade",
+    about: "a slot with a 70 MB value stays on its shard or is rolled back, and blocks neither \
+            backups nor upgrades",
     run: |context| run(context).boxed_local(),
 };
 
@@ -51,14 +52,14 @@ async fn run(context: &TestContext) -> Result<()> {
     back_up(&cluster).await?;
     let backup = cluster.get().await?.status.and_then(|status| status.backup);
     let stored = backup.and_then(|backup| Some(backup.recent.first()?.keys));
-    ensure!(stored == Some(3), "the backup of the open slot has {stored:?} of 3 keys");
+    ensure!(stored == Some(3), "the backup of the half-migrated slot has {stored:?} of 3 keys");
 
     let mut target = Server::primary(&cluster, 1).await?;
     target.call(&["ASKING"]).await?;
     target.call(&["DEL", &heavy]).await?;
     eventually("the rollback", LIMIT, async || ensure_no_open_slots(&cluster).await).await?;
     let value = Server::primary(&cluster, 0).await?.number(&["STRLEN", &small]).await?;
-    ensure!(value == 4, "the key that had moved has {value} bytes");
+    ensure!(value == 4, "the rolled-back key should have 4 bytes, but has {value}");
     back_up(&cluster).await?;
 
     patch(&cluster, json!({ "spec": { "image": NEW_IMAGE } })).await?;
@@ -91,7 +92,7 @@ async fn open_with_keys_on_target(cluster: &Cluster, small: &str, heavy: &str) -
 async fn ensure_no_open_slots(cluster: &Cluster) -> Result<()> {
     for pod in cluster.addresses().await?.keys() {
         let line = own_line(&mut Server::of_pod(cluster, pod).await?).await?;
-        ensure!(!line.contains('['), "{pod} has an open slot: {line}");
+        ensure!(!line.contains('['), "{pod} has a half-migrated slot: {line}");
     }
     Ok(())
 }

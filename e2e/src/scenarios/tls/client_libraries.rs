@@ -19,7 +19,8 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "valkey-py, go-redis and ioredis verify host names, and notice no error while roles, slots and Pods change",
+    about: "valkey-py, go-redis and ioredis verify host names and see no errors during a failover, a \
+            scale-out and a rolling update",
     run: |context| run(context).boxed_local(),
 };
 
@@ -30,7 +31,7 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
 const WRITES: u64 = 200;
 
 async fn run(context: &TestContext) -> Result<()> {
-    let sandbox = context.sandbox("runs applications in the network of a worker")?;
+    let sandbox = context.sandbox("runs applications in a worker's network")?;
     let cache = Cache::open()?;
     let mut programs = Vec::new();
     for library in &LIBRARIES {
@@ -88,7 +89,11 @@ impl<'s> Report<'s> {
             let name = application.name;
             self.add("last read", name, application.end().await?);
         }
-        ensure!(self.faults.is_empty(), "applications noticed faults:\n{}", self.faults.join("\n"));
+        ensure!(
+            self.faults.is_empty(),
+            "applications saw errors or lost writes:\n{}",
+            self.faults.join("\n")
+        );
         Ok(())
     }
 

@@ -24,7 +24,8 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "clients, replication and bus by TLS: certificate and CA change under load, and no Pod is replaced",
+    about: "with TLS on all connections, the certificate and CA rotate under load without replacing \
+            Pods",
     run: |context| run(context).boxed_local(),
 };
 
@@ -39,7 +40,7 @@ fn spec(shards: u16, image: &str, pki: &Pki) -> Value {
 }
 
 async fn run(context: &TestContext) -> Result<()> {
-    context.sandbox("speaks TLS to nodes from outside of their Kubernetes")?;
+    context.sandbox("connects to nodes over TLS from outside Kubernetes")?;
     let namespace = context.namespace().await?;
     let pki = Arc::new(Pki::new(&namespace, "demo")?);
     let mut cluster = Cluster::existing(context.kubernetes(), &context.client, &namespace, "demo");
@@ -65,7 +66,7 @@ async fn run(context: &TestContext) -> Result<()> {
         load.follow(&cluster).await?;
         context.say(format_args!("{what}: {:.1} s", began.elapsed().as_secs_f64()));
     }
-    load.stop_and_check(context, "changes by TLS", 2, GAP).await?;
+    load.stop_and_check(context, "changes with TLS enabled", 2, GAP).await?;
     check_primary_crash(context, &cluster).await?;
     secrets::check_no_secret_leaks(context, &cluster, &pki.keys()?).await
 }
@@ -76,12 +77,12 @@ async fn check_wrong_secret(context: &TestContext, cluster: &Cluster, pki: &Pki)
     wait_for_certificate_error(cluster, "there is no Secret demo-tls").await?;
     pki.write(&context.client, json!({ "tls.crt": "x", "tls.key": "x" })).await?;
     wait_for_certificate_error(cluster, "it has no ca.crt").await?;
-    ensure!(cluster.pods().await?.is_empty(), "no Pod is made before there is a certificate for it");
+    ensure!(cluster.pods().await?.is_empty(), "no Pod should be created without a valid certificate");
     let began = Instant::now();
     pki.issue(&context.client, pki.first()).await?;
     let took = cluster.ready(began, LIMIT).await?;
     cluster.wait_healthy(3, 1, LIMIT).await?;
-    context.say(format_args!("from the right Secret to Ready: {:.1} s", took.as_secs_f64()));
+    context.say(format_args!("Ready {:.1} s after the Secret was fixed", took.as_secs_f64()));
     Ok(())
 }
 
@@ -115,14 +116,14 @@ async fn answers(access: &Access, addr: std::net::SocketAddr) -> bool {
 async fn rotation(context: &TestContext, cluster: &Cluster, pki: &Pki) -> Result<()> {
     let load = Load::start(context, cluster).await?;
     let failures = Failures::snapshot(context).await?;
-    for (what, ca) in [("another certificate", pki.first()), ("another CA", pki.second())] {
+    for (what, ca) in [("certificate rotation", pki.first()), ("CA rotation", pki.second())] {
         load.mark(what);
         let before = node_secret(context, cluster).await?.resource_version();
         pki.issue(&context.client, ca).await?;
         check_secret_propagates(context, cluster, what, before).await?;
         check_new_certificate(context, cluster, pki, what).await?;
     }
-    let what = "another certificate and another CA";
+    let what = "certificate and CA rotation";
     // These failures are expected. A node rejects the new files until the kubelet has mounted them, and
     // the operator retries to find out when that has happened.
     failures.none_since(context, what, Some(r#"step="Configure""#)).await?;
@@ -150,13 +151,16 @@ async fn check_secret_propagates(
         async || {
             ensure!(
                 node_secret(context, cluster).await?.resource_version() != before,
-                "the nodes' Secret is the same"
+                "the nodes' Secret has not changed"
             );
             Ok(())
         },
     )
     .await?;
-    context.say(format_args!("{what}: on its way to the nodes after {:.2} s", began.elapsed().as_secs_f64()));
+    context.say(format_args!(
+        "{what}: the nodes' Secret was updated after {:.2} s",
+        began.elapsed().as_secs_f64()
+    ));
     Ok(())
 }
 
@@ -169,7 +173,7 @@ async fn check_new_certificate(
 ) -> Result<()> {
     let (before, began) = (cluster.uids().await?, Instant::now());
     let connector = context.kubernetes().access(&cluster.namespace).connector;
-    eventually("every node to show the new certificate", LIMIT, async || {
+    eventually("every node to present the new certificate", LIMIT, async || {
         for addr in cluster.addresses().await?.into_values() {
             pki.ensure_presented(&connector, addr).await?;
         }
@@ -177,7 +181,7 @@ async fn check_new_certificate(
     })
     .await?;
     let shown = began.elapsed();
-    eventually("the former certificates to be gone", LIMIT, async || {
+    eventually("the old certificates to be removed", LIMIT, async || {
         let files: Vec<String> =
             node_secret(context, cluster).await?.data.unwrap_or_default().into_keys().collect();
         // The four files are the settings, the CA, the certificate and its key.
@@ -190,7 +194,8 @@ async fn check_new_certificate(
     ensure!(cluster.uids().await? == before, "{what}: Pods were replaced");
     let (shown, all) = (shown.as_secs_f64(), began.elapsed().as_secs_f64());
     context.say(format_args!(
-        "{what}: shown by every node after {shown:.1} s, all done after {all:.1} s, no Pod replaced"
+        "{what}: presented by every node after {shown:.1} s, complete after {all:.1} s, no Pod \
+         replaced"
     ));
     Ok(())
 }
@@ -209,9 +214,9 @@ async fn check_unusable_certificate(context: &TestContext, cluster: &Cluster, pk
     }
     let began = Instant::now();
     pki.issue(&context.client, pki.second()).await?;
-    check_new_certificate(context, cluster, pki, "after a Secret that was spoilt and gone").await?;
+    check_new_certificate(context, cluster, pki, "recovery from an invalid and then deleted Secret").await?;
     cluster.ready(began, LIMIT).await?;
-    ensure!(cluster.uids().await? == before, "Pods were replaced for a certificate that cannot be used");
+    ensure!(cluster.uids().await? == before, "an unusable certificate should not cause Pods to be replaced");
     Ok(())
 }
 
@@ -222,10 +227,14 @@ async fn check_mutual_tls(context: &TestContext, cluster: &Cluster, pki: &Pki, l
     // Use the last Pod: the primary of the first shard is replaced below.
     let last = *cluster.addresses().await?.values().last().context("there is no Pod")?;
     let served = async |expected: bool| {
-        eventually(&format!("such clients to be served: {expected}"), LIMIT, async || {
-            ensure!(answers(&access, last).await == expected, "a client is served: {}", !expected);
-            Ok(())
-        })
+        eventually(
+            &format!("clientAuth to take effect (client should be accepted: {expected})"),
+            LIMIT,
+            async || {
+                ensure!(answers(&access, last).await == expected, "client accepted: {}", !expected);
+                Ok(())
+            },
+        )
         .await
     };
     cluster.change(with_client_auth(pki, "Required")?).await?;
@@ -238,7 +247,7 @@ async fn check_mutual_tls(context: &TestContext, cluster: &Cluster, pki: &Pki, l
     cluster.ready(Instant::now(), LIMIT).await?;
     pki.clear_client_certificate()?;
     served(true).await.context("without a certificate again")?;
-    context.say("clientAuth Required refuses clients without a certificate, and is taken back live");
+    context.say("clientAuth Required rejects clients without a certificate, and can be turned off live");
     Ok(())
 }
 
@@ -278,10 +287,7 @@ async fn check_primary_crash(context: &TestContext, cluster: &Cluster) -> Result
         Ok(())
     })
     .await?;
-    context.say(format_args!(
-        "a killed primary is replaced as such within {:.2} s",
-        began.elapsed().as_secs_f64()
-    ));
+    context.say(format_args!("failover from the killed primary took {:.2} s", began.elapsed().as_secs_f64()));
     cluster.ready(began, LIMIT).await?;
     cluster.wait_healthy(3, 1, LIMIT).await?;
     let (report, _) = load.end(context, "crash").await?;

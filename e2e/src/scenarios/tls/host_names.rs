@@ -32,7 +32,8 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "clients are referred to host names and verify them, while roles and Pods change; nothing is lost",
+    about: "clients follow and verify announced host names through a failover and a Pod replacement, \
+            without losing writes",
     run: |context| run(context).boxed_local(),
 };
 
@@ -43,7 +44,7 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(20);
 
 async fn run(context: &TestContext) -> Result<()> {
-    context.sandbox("asks the DNS server of Kubernetes from outside")?;
+    context.sandbox("queries the cluster DNS server from outside Kubernetes")?;
     let namespace = context.namespace().await?;
     let pki = Arc::new(Pki::new(&namespace, "demo")?);
     pki.issue(&context.client, pki.first()).await?;
@@ -78,23 +79,23 @@ async fn switch_to_hostnames_and_back(
     replace_primary(context, cluster, &load).await?;
     drop(stop);
     let mut client = client.await?;
-    eventually("the client to reach every node by the name that it had before", LIMIT, async || {
+    eventually("the client to reach every node by its original host name", LIMIT, async || {
         let found = client.ping_all_nodes().await?;
-        ensure!(found == names, "it was referred to {found:?} instead of {names:?}");
+        ensure!(found == names, "the nodes announce {found:?} instead of {names:?}");
         Ok(())
     })
     .await?;
     let HostnameClient { written, refused, non_hostnames, .. } = client;
-    context.say(format_args!("{written} writes by host names, {} failed verifications", refused.len()));
+    context.say(format_args!("{written} writes via host names, {} failed verifications", refused.len()));
     ensure!(refused.is_empty(), "certificates did not match: {refused:?}");
-    ensure!(non_hostnames.is_empty(), "nodes referred a client to {non_hostnames:?}");
+    ensure!(non_hostnames.is_empty(), "nodes announced endpoints that are not host names: {non_hostnames:?}");
     load.mark("probe");
     // The plugin runs outside the cluster, where no DNS server knows the names.
     let probed = plugin.run(&["probe", &cluster.name, "--for", "1s"])?;
     ensure!(probed.contains("  0 lost  "), "{probed}");
     load.mark("addresses");
     switch_endpoint_type(context, cluster, pki, "IP").await?;
-    load.stop_and_check(context, "host names and back", 2, GAP).await
+    load.stop_and_check(context, "switching to host names and back", 2, GAP).await
 }
 
 fn spec(pki: &Pki, endpoints: &str) -> Value {
@@ -121,28 +122,25 @@ async fn switch_endpoint_type(
     let (pods, began, by_name) = (cluster.uids().await?, Instant::now(), endpoints == "Hostname");
     let mut unknown = 0;
     cluster.change(spec(pki, endpoints)).await?;
-    eventually("all nodes to refer clients as the spec says", LIMIT, async || {
+    eventually("all nodes to announce the configured endpoint type", LIMIT, async || {
         let access = cluster.open_access();
         for (name, at) in cluster.addresses().await? {
             let mut node = Connection::open(&access, at, TIMEOUT).await?;
             let hosts = hosts(&node.call(&["CLUSTER", "SLOTS"], TIMEOUT).await?);
             unknown += hosts.iter().filter(|host| *host == "?").count();
             let has_expected_type = |host: &String| host.parse::<IpAddr>().is_err() == by_name;
-            ensure!(
-                !hosts.is_empty() && hosts.iter().all(has_expected_type),
-                "{name} refers clients to {hosts:?}"
-            );
+            ensure!(!hosts.is_empty() && hosts.iter().all(has_expected_type), "{name} announces {hosts:?}");
         }
         Ok(())
     })
     .await?;
     ensure!(unknown == 0, "nodes answered \"?\" {unknown} times");
     context.say(format_args!(
-        "clients are referred to {endpoints} after {:.1} s",
+        "nodes announce {endpoints} endpoints after {:.1} s",
         began.elapsed().as_secs_f64()
     ));
     cluster.ready(began, LIMIT).await?;
-    ensure!(cluster.uids().await? == pods, "what clients are referred to replaces no Pod");
+    ensure!(cluster.uids().await? == pods, "changing the endpoint type should not replace Pods");
     Ok(())
 }
 

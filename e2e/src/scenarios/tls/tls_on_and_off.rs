@@ -29,7 +29,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "TLS on and off on a cluster that runs and is written to: nothing is lost, and clients wait a moment at the switch",
+    about: "turning TLS on and off under write load loses no writes and pauses clients only briefly",
     run: |context| run(context).boxed_local(),
 };
 
@@ -47,7 +47,7 @@ const KEYS: u16 = 60;
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 async fn run(context: &TestContext) -> Result<()> {
-    context.sandbox("speaks TLS to nodes from outside of their Kubernetes")?;
+    context.sandbox("connects to nodes over TLS from outside Kubernetes")?;
     let namespace = context.namespace().await?;
     let plain = Cluster::existing(context.kubernetes(), &context.client, &namespace, "demo");
     let pki = Arc::new(Pki::new(&namespace, "demo")?);
@@ -78,7 +78,7 @@ async fn run(context: &TestContext) -> Result<()> {
         context.say(format_args!("TLS {what}: {:.1} s", began.elapsed().as_secs_f64()));
         // Otherwise TLS could be disabled again while the client is still waiting on a handshake.
         eventually("the client to write over the new transport", LIMIT, async || {
-            ensure!(*last_transport.borrow() == usize::from(tls), "its last write used the other one");
+            ensure!(*last_transport.borrow() == usize::from(tls), "the last write used the old transport");
             Ok(())
         })
         .await?;
@@ -93,7 +93,11 @@ async fn run(context: &TestContext) -> Result<()> {
         stats.acked, stats.lost, stats.switches, stats.longest
     ));
     ensure!(stats.lost == 0, "{} acknowledged writes are lost", stats.lost);
-    ensure!(stats.switches.len() == 2, "the client changed its way {} times", stats.switches.len());
+    ensure!(
+        stats.switches.len() == 2,
+        "the client should switch transport twice, but did so {} times",
+        stats.switches.len()
+    );
     let longest = stats.switches.iter().max().copied().unwrap_or_default();
     ensure!(longest < context.bound(MAX_SWITCH_GAP), "a client had to wait for {longest:?}");
     let degraded = history.longest_below(2).into_values().max().unwrap_or_default();
@@ -147,7 +151,7 @@ async fn wait_for_transport(
     tls: bool,
 ) -> Result<()> {
     let all = usize::from(SHARDS) * 2;
-    eventually("all Pods to be of the kind that is wanted", LIMIT, async || {
+    eventually("all Pods to match the TLS setting", LIMIT, async || {
         let nodes: Vec<SocketAddr> = cluster.addresses().await?.into_values().collect();
         seeds.send_replace(nodes.iter().map(SocketAddr::ip).collect());
         sampler.set_nodes(nodes);
@@ -161,7 +165,7 @@ async fn wait_for_transport(
     let idle = |cr: &valkey_cluster_operator::api::ValkeyCluster| {
         cr.status.as_ref().is_some_and(|s| s.operation.is_none())
     };
-    cluster.wait_for_status("the operator to have no more to do", LIMIT, idle).await?;
+    cluster.wait_for_status("the operation to finish", LIMIT, idle).await?;
     context.say(format_args!("{all} Pods, {} with certificates", pods_with_certificates(cluster).await?));
     Ok(())
 }

@@ -19,7 +19,8 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "the backup from before a loss stays, stops a restore of latest, and brings the keys back",
+    about: "the last backup before a data loss is retained, blocks restoring `latest`, and recovers \
+            the keys",
     run: |context| run(context).boxed_local(),
 };
 
@@ -47,7 +48,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let mentions_both = |cr: &ValkeyCluster| {
         condition(cr, "Degraded").is_some_and(|c| c.message.contains(&good) && c.message.contains(&damaged))
     };
-    cluster.wait_for_status("latest to stop", LIMIT, mentions_both).await?;
+    cluster.wait_for_status("the restore of `latest` to be blocked", LIMIT, mentions_both).await?;
     context.say(plugin.run(&["status", "demo"])?);
     patch(&cluster, json!({ "spec": { "restore": { "backup": { "name": good } } } })).await?;
     before.equal(&contents_when_ready(&cluster).await?)?;
@@ -62,7 +63,7 @@ async fn run(context: &TestContext) -> Result<()> {
     context.kubectl(&["delete", "secret", "backup-key", "-n", &namespace]).await?;
     let is_reported =
         |cr: &ValkeyCluster| condition(cr, "BackupReady").is_some_and(|c| c.message.contains("backup-key"));
-    cluster.wait_for_status("the deleted key to be named", LIMIT, is_reported).await?;
+    cluster.wait_for_status("the status to report the missing encryption key", LIMIT, is_reported).await?;
     expect_failure(&plugin, &["check", "demo"], "no encrypted backup can be made or read")
 }
 
@@ -71,15 +72,15 @@ async fn lose_shard(context: &TestContext, cluster: &Cluster) -> Result<String> 
     kill_server(context, cluster, &cluster.primary_of(0).await?).await?;
     let backup_before_loss = |cr: &ValkeyCluster| cr.status.as_ref()?.last_loss.as_ref()?.backup.clone();
     cluster
-        .wait_for_status("the loss to name a backup", LIMIT, |cr| backup_before_loss(cr).is_some())
+        .wait_for_status("status.lastLoss to name a backup", LIMIT, |cr| backup_before_loss(cr).is_some())
         .await?;
     cluster.ready(Instant::now(), LIMIT).await?;
-    backup_before_loss(&cluster.get().await?).context("the loss is gone from the status")
+    backup_before_loss(&cluster.get().await?).context("status.lastLoss no longer names a backup")
 }
 
 fn expect(plugin: &Plugin, words: &[&str], text: &str) -> Result<()> {
     let output = plugin.run(words)?;
-    ensure!(output.contains(text), "{words:?} does not say {text:?}:\n{output}");
+    ensure!(output.contains(text), "{words:?} should print {text:?}:\n{output}");
     Ok(())
 }
 
@@ -88,7 +89,7 @@ fn expect_failure(plugin: &Plugin, words: &[&str], text: &str) -> Result<()> {
     let printed = String::from_utf8([output.stdout, output.stderr].concat())?;
     ensure!(
         output.status.code() == Some(1) && printed.contains(text),
-        "{words:?} does not fail with {text:?}:\n{printed}"
+        "{words:?} should fail with {text:?}:\n{printed}"
     );
     Ok(())
 }

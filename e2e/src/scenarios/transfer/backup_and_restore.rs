@@ -20,7 +20,8 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "a backup under writes brings every key of a deleted cluster into other numbers of shards",
+    about: "a backup taken under write load restores every key into clusters with different shard \
+            counts",
     run: |context| run(context).boxed_local(),
 };
 
@@ -28,7 +29,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const OLDEST_IMAGE: &str = "docker.io/valkey/valkey:8.0";
 
 async fn run(context: &TestContext) -> Result<()> {
-    context.sandbox("runs an S3 server, and gives a worker a volume")?;
+    context.sandbox("runs an S3 server and creates a local volume")?;
     let namespace = context.namespace().await?;
     let bucket = context.unless_skipped("the bucket", BackupStorage::bucket(context, &namespace).await)?;
     if let Some(bucket) = &bucket {
@@ -74,7 +75,7 @@ async fn round_trip(
         before.are_in(&contents_when_ready(&restored).await?).with_context(|| name.clone())?;
         function_is_everywhere(&restored).await?;
         context.say(format_args!(
-            "{} keys are equal in {shards}×{replicas}, Ready {took:.1} s after the apply",
+            "{} keys match after restoring into {shards}×{replicas}, Ready after {took:.1} s",
             before.count()
         ));
     }
@@ -90,12 +91,12 @@ async fn back_up_under_writes(
     let (pods, load) = (cluster.uids().await?, Load::start(context, cluster).await?);
     let made = plugin.run(&["backup", "now", &cluster.name])?;
     load.stop_and_check_data(context, "a backup", 2).await?;
-    ensure!(cluster.uids().await? == pods, "the backup has replaced a member");
+    ensure!(cluster.uids().await? == pods, "a member was replaced during the backup");
     let newest = storage.backups()?.pop().context("the storage has no backup")?;
     let listed = plugin.run(&["backup", "list", &cluster.name])?;
     ensure!(
         made.contains(&newest) && listed.contains(&newest),
-        "{newest} is not named in:\n{made}\n{listed}"
+        "both outputs should mention {newest}:\n{made}\n{listed}"
     );
     context.say(made.trim_end().lines().next_back().unwrap_or_default());
     Ok(())
@@ -113,7 +114,7 @@ async fn ensure_protected(context: &TestContext, cluster: &Cluster) -> Result<()
         let refusal = format!("{:#}", deletion.err().context("a protected cluster was deleted")?);
         ensure!(
             refusal.contains("spec.deletionProtection"),
-            "the refusal does not say what to do: {refusal}"
+            "the error should mention spec.deletionProtection: {refusal}"
         );
     }
     Ok(())

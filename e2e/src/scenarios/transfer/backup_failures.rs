@@ -23,7 +23,8 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "a wrong storage is named within seconds, and backups outlast kills, failovers and a scale-in",
+    about: "misconfigured storage is reported within seconds, and backups survive kills, failovers \
+            and a scale-in",
     run: |context| run(context).boxed_local(),
 };
 
@@ -83,7 +84,7 @@ async fn check_misconfigured_storage(
                 let ready = condition(&cr, "BackupReady").context("there is no such condition")?;
                 ensure!(
                     ready.status == "False" && ready.message.contains(words),
-                    "it says {}",
+                    "the condition's message is: {}",
                     ready.message
                 );
                 Ok(ready.message.clone())
@@ -133,7 +134,10 @@ async fn schedule_and_retention(cluster: &Cluster, bucket: &BackupStorage) -> Re
     patch(cluster, json!({ "spec": { "backup": { "schedule": "* * * * *" } } })).await?;
     eventually("two scheduled backups to replace the others", LIMIT, async || {
         let now = bucket.backups()?;
-        ensure!(now.len() == 2 && !now.iter().any(|name| before.contains(name)), "there are {now:?}");
+        ensure!(
+            now.len() == 2 && !now.iter().any(|name| before.contains(name)),
+            "the stored backups are {now:?}"
+        );
         Ok(())
     })
     .await
@@ -143,7 +147,10 @@ async fn ensure_no_secret_is_shown(context: &TestContext, namespace: &str) -> Re
     let objects = context.kubectl(&["get", "vkc,pods,events", "-n", namespace, "-o", "yaml"]).await?;
     let logs = context.kubectl(&["logs", "-n", NAMESPACE, "-l", SELECTOR, "--tail=-1"]).await?;
     for secret in SECRETS {
-        ensure!(!objects.contains(secret) && !logs.contains(secret), "{secret} is shown");
+        ensure!(
+            !objects.contains(secret) && !logs.contains(secret),
+            "{secret} leaked into an object or the operator's log"
+        );
     }
     Ok(())
 }

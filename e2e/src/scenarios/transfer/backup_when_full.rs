@@ -45,7 +45,7 @@ async fn round_trip(context: &TestContext, namespace: &str, replicas: u16, value
     patch(&cluster, json!({ "spec": { "backup": { "storage": volume.spec } } })).await?;
     let took = back_up(&cluster).await?.as_secs_f64();
     let rate = writer.stop().await?;
-    ensure!(cluster.uids().await? == pods, "the backup has replaced a member");
+    ensure!(cluster.uids().await? == pods, "a member was replaced during the backup");
     delete_cluster(context, &cluster).await?;
 
     let restore = json!({ "backup": { "storage": volume.spec } });

@@ -90,7 +90,9 @@ async fn run(context: &TestContext) -> Result<()> {
     drop(bucket);
     for (shard, key) in KEYS {
         expect_timeouts(&mut recipes, key).await?;
-        interrupt_writes(&mut recipes, &cluster, shard, key).await.context("when its connection broke")?;
+        interrupt_writes(&mut recipes, &cluster, shard, key)
+            .await
+            .context("when the connection is closed")?;
         expect_timeouts(&mut recipes, key).await.context("for a repeated write on a new connection")?;
     }
     Ok(())
@@ -114,7 +116,7 @@ async fn fail_over(cluster: &Cluster) -> Result<()> {
     let replica = cluster.replica_of(0, &cluster.primary_of(0).await?).await?;
     Server::of_pod(cluster, &replica).await?.call(&["CLUSTER", "FAILOVER"]).await?;
     eventually(&format!("{replica} to take over"), LIMIT, async || {
-        ensure!(cluster.primary_of(0).await? == replica, "it is still a replica");
+        ensure!(cluster.primary_of(0).await? == replica, "the node is still a replica");
         Ok(())
     })
     .await

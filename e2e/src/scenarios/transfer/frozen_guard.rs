@@ -1,5 +1,5 @@
 //! Freezes the backup Pod, and then the operator, while each is running the fork guard for a shard's
-//! only copy.
+//! only copy. The fork guard pauses writes so that copy-on-write cannot exhaust a forked node's memory.
 
 use std::time::Instant;
 
@@ -24,7 +24,8 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "a full node under the fastest writer survives a backup Pod and an operator that freeze in its fork",
+    about: "a full node under heavy writes survives when the backup Pod or the operator freezes \
+            during a fork",
     run: |context| run(context).boxed_local(),
 };
 
@@ -55,7 +56,7 @@ async fn freeze_both(context: &TestContext, namespace: &str) -> Result<()> {
     request_backup(&cluster).await?;
     let pod = running_pod(&cluster, "backup").await?;
     let containers = cluster.pod_api().get(&pod).await?.spec.unwrap_or_default().containers;
-    let name = &containers.first().context("it has no container")?.name;
+    let name = &containers.first().context("the backup Pod has no container")?.name;
     freeze_during_fork(context, &cluster, &Container { namespace, pod: &pod, name }).await?;
     back_up(&cluster).await?;
 
@@ -84,7 +85,7 @@ async fn freeze_during_fork(context: &TestContext, cluster: &Cluster, guard: &Co
     let wait_for_child = async |runs: u64| {
         eventually("the fork to begin or end", LIMIT, async || {
             let [children, writes] = state().await?;
-            ensure!(children == runs, "{children} children run");
+            ensure!(children == runs, "rdb_bgsave_in_progress is {children}");
             Ok(writes)
         })
         .await
@@ -93,13 +94,13 @@ async fn freeze_during_fork(context: &TestContext, cluster: &Cluster, guard: &Co
     let (frozen, began) = (suspend_server(sandbox, sandbox.find(guard).await?)?, Instant::now());
     let at_end = wait_for_child(0).await?;
     let fork_ended = began.elapsed();
-    eventually("writes to go on", LIMIT, async || {
-        ensure!(state().await?[1] > at_end + 1000, "they are paused");
+    eventually("writes to resume", LIMIT, async || {
+        ensure!(state().await?[1] > at_end + 1000, "writes are still paused");
         Ok(())
     })
     .await?;
     context.say(format_args!(
-        "{}: fork ended after {fork_ended:.1?}, writes after {:.1?}",
+        "{}: fork ended after {fork_ended:.1?}, writes resumed after {:.1?}",
         guard.pod,
         began.elapsed()
     ));

@@ -28,7 +28,8 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "a running Redis or Valkey is imported under writes or from its RDB files, and is equal afterwards",
+    about: "importing from a live Redis or Valkey, or from its RDB files, reproduces the source's \
+            data",
     run: |context| run(context).boxed_local(),
 };
 
@@ -82,7 +83,7 @@ async fn redis(context: &TestContext, count: u16) -> Result<Source> {
     if count > 1 {
         form_cluster(&access, &nodes, &writer).await?;
     }
-    let name = if count > 1 { "a cluster of Redis" } else { "standalone Redis" };
+    let name = if count > 1 { "Redis Cluster" } else { "standalone Redis" };
     Ok(Source { name, access, primaries: nodes.clone(), nodes, writer, servers })
 }
 
@@ -149,12 +150,16 @@ async fn import(context: &TestContext, mut source: Source) -> Result<()> {
     tokio::try_join!(write, disturb)?;
     let stopped = Instant::now();
     let printed = plugin.run(&["import", "cut", &cluster.name])?;
-    ensure!(printed.contains("sampled keys are equal"), "the cut-over has printed no comparison: {printed}");
+    ensure!(
+        printed.contains("sampled keys are equal"),
+        "the cutover should print a key comparison: {printed}"
+    );
     let without_writes = stopped.elapsed().as_secs_f64();
     let expected = Contents::at(&source.access, source.primaries.clone()).await?;
     expected.equal(&contents_when_ready(&cluster).await?).context(source.name)?;
     context.say(format_args!(
-        "{}: {} keys are equal after {writes} later writes; {without_writes:.1} s without writes",
+        "{}: {} keys match after {writes} writes during the import; writes were stopped for \
+         {without_writes:.1} s",
         source.name,
         expected.count()
     ));
@@ -182,7 +187,7 @@ async fn load_files(
         storage.put(&format!("export-{at}.rdb"), &std::fs::read(server.folder.join("dump.rdb"))?)?;
     }
     let mut location = storage.spec.clone();
-    location.as_object_mut().context("a storage is an object")?.remove("encryption");
+    location.as_object_mut().context("the storage spec should be an object")?.remove("encryption");
     let restore = json!({ "rdb": { "files": ["export-*.rdb"], "storage": location } });
     let cluster =
         context.apply(namespace, "files", json!({ "shards": 1, "replicas": 0, "restore": restore })).await?;
@@ -197,7 +202,7 @@ fn ensure_cutover_rejected(plugin: &Plugin) -> Result<()> {
     let message = String::from_utf8_lossy(&cut.stderr);
     ensure!(
         cut.status.code() == Some(1) && message.contains("still being written to"),
-        "import cut has said: {message}"
+        "`import cut` should fail while the source is being written to: {message}"
     );
     Ok(())
 }
@@ -218,8 +223,8 @@ async fn disconnect_twice(cluster: &Cluster, access: &Access, nodes: &[SocketAdd
         cr.status.as_ref().and_then(|status| status.restore.as_ref()?.lag_bytes).is_some()
     };
     for _ in 0..2 {
-        cluster.wait_for_status("the import to follow", LIMIT, follows).await?;
-        eventually("a link to cut", LIMIT, async || {
+        cluster.wait_for_status("the import to follow the source", LIMIT, follows).await?;
+        eventually("a replication link to disconnect", LIMIT, async || {
             let mut cut = 0;
             for node in nodes {
                 cut += call(access, *node, &["CLIENT", "KILL", "TYPE", "replica"])

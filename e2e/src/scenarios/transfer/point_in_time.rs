@@ -33,7 +33,8 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "the journal has no gap through a failover, an upgrade, scaling and a drain, and restores any time",
+    about: "a continuous backup can restore any point in time across a failover, an upgrade, scaling \
+            and a drain",
     run: |context| run(context).boxed_local(),
 };
 
@@ -72,11 +73,15 @@ async fn run(context: &TestContext) -> Result<()> {
         let changes = change(context, &cluster, last_image).inspect(|_| is_changing.set(false));
         let (result, periods) = futures::join!(changes, write_history(&cluster, &is_changing));
         let periods = result.and(periods)?;
-        let status = continuous_status(&cluster.get().await?).context("it has no journal")?;
-        ensure!(status.gaps.is_empty() && bucket.backups()?.len() == 1, "there was a gap: {status:?}");
+        let status =
+            continuous_status(&cluster.get().await?).context("the status has no continuous backup")?;
+        ensure!(status.gaps.is_empty() && bucket.backups()?.len() == 1, "the journal has a gap: {status:?}");
         undo_flush(context, &cluster, &bucket, last_image).await?;
         compare_random_times(context, (&namespace, &bucket, last_image), &periods).await?;
-        context.say(format_args!("{last_image}: 10 random times of {} steps equal the model", periods.len()));
+        context.say(format_args!(
+            "{last_image}: restores to 10 random points among {} steps match the model",
+            periods.len()
+        ));
         context.clean().await?;
     }
     Ok(())
@@ -103,7 +108,7 @@ async fn change(context: &TestContext, cluster: &Cluster, image: &str) -> Result
     let members = cluster.uids().await?;
     patch(cluster, json!({ "spec": upgrade })).await?;
     eventually("all members to be replaced", LIMIT, async || {
-        ensure!(cluster.uids().await?.is_disjoint(&members), "some are left");
+        ensure!(cluster.uids().await?.is_disjoint(&members), "some old members remain");
         Ok(())
     })
     .await?;
@@ -115,12 +120,18 @@ async fn change(context: &TestContext, cluster: &Cluster, image: &str) -> Result
         settle(shards).await?;
     }
     patch(cluster, json!({ "metadata": { "annotations": { ROTATE: "1" } } })).await?;
-    let pod = eventually("the next Pod of the journal", LIMIT, async || {
+    let pod = eventually("the replacement journal Pod", LIMIT, async || {
         let name = continuous_status(&cluster.get().await?)
             .and_then(|status| status.pod)
-            .context("there is none")?;
-        ensure!(name.ends_with("-b"), "it is {name}");
-        cluster.pod_api().get(&name).await?.spec.and_then(|spec| spec.node_name).context("it has no worker")
+            .context("the status names no journal Pod")?;
+        ensure!(name.ends_with("-b"), "the journal Pod is still {name}");
+        cluster
+            .pod_api()
+            .get(&name)
+            .await?
+            .spec
+            .and_then(|spec| spec.node_name)
+            .context("the journal Pod is not scheduled")
     });
     let worker = pod.await?;
     let cordon = cordon_worker(context, &worker).await?;
@@ -182,7 +193,7 @@ async fn undo_flush(
     }
     let flush = |cr: &ValkeyCluster| continuous_status(cr)?.flushes.pop();
     cluster.wait_for_status("the flush to be listed", LIMIT, |cr| flush(cr).is_some()).await?;
-    let time = flush(&cluster.get().await?).context("the flush is gone")?.before;
+    let time = flush(&cluster.get().await?).context("the status no longer lists the flush")?.before;
     let plugin = Plugin::new(context, context.sandbox("runs the plugin")?, &cluster.namespace).await?;
     let (list, verified) =
         (plugin.run(&["backup", "list", "demo"])?, plugin.run(&["backup", "verify", "demo"])?);
@@ -194,7 +205,7 @@ async fn undo_flush(
     let lists_windows = |cr: &ValkeyCluster| {
         condition(cr, "Degraded").is_some_and(|c| c.message.contains("to a time from 20"))
     };
-    past.wait_for_status("the windows to be named", LIMIT, lists_windows).await?;
+    past.wait_for_status("the status to list the restorable time ranges", LIMIT, lists_windows).await?;
     patch(&past, json!({ "spec": { "restore": { "backup": { "pointInTime": time } } } })).await?;
     before.equal(&contents_when_ready(&past).await?)?;
     delete_cluster(context, &past).await

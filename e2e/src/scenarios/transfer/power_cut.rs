@@ -23,7 +23,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "all workers lose their power, and the cluster returns with every write that WAITAOF has confirmed",
+    about: "after all workers lose power, the cluster recovers every write that WAITAOF confirmed",
     run: |context| run(context).boxed_local(),
 };
 
@@ -59,7 +59,7 @@ async fn run_power_outage(
     cluster: &Cluster,
     is_durable_until_outage: bool,
 ) -> Result<()> {
-    let (sandbox, workers) = (context.sandbox("takes the power from all workers")?, context.workers().await?);
+    let (sandbox, workers) = (context.sandbox("powers off all workers")?, context.workers().await?);
     let last_restore = |cr: &ValkeyCluster| cr.status.as_ref()?.last_restore.clone();
     let before = last_restore(&cluster.get().await?);
     let counters: Vec<(String, bool, Acknowledged)> = (TAGS
@@ -76,7 +76,7 @@ async fn run_power_outage(
             let has_written = |(_, is_durable, seen): &(_, bool, Acknowledged)| {
                 seen.borrow().len() >= if *is_durable { 10 } else { 300 }
             };
-            ensure!(counters.iter().all(has_written), "some have not");
+            ensure!(counters.iter().all(has_written), "some writers have too few acknowledged writes");
             Ok(())
         })
         .await?;
@@ -96,7 +96,7 @@ async fn run_power_outage(
     cluster.ready(began, LIMIT).await?;
     let took = began.elapsed().as_secs_f64();
     let restore = last_restore(&cluster.get().await?).context("the restore is gone from the status")?;
-    ensure!(restore.warning.is_none(), "the refill warns: {restore:?}");
+    ensure!(restore.warning.is_none(), "the refill finished with a warning: {restore:?}");
     let (confirmed, lost) = compare(cluster, &counters).await?;
     context.say(format_args!(
         "Ready {took:.1} s after the power returned; all {confirmed} confirmed writes are there, and {:.2} s of other writes were lost",
@@ -118,7 +118,7 @@ async fn count_up(cluster: &Cluster, key: &str, durable: Option<usize>, seen: &A
             pipelines.send(&[Command { slot: key_slot(key), words: vec!["INCR", key] }]).await?
         };
         seen.borrow_mut()
-            .push((replies.first().and_then(Reply::number).context("it was refused")?, Instant::now()));
+            .push((replies.first().and_then(Reply::number).context("INCR was rejected")?, Instant::now()));
     }
     Ok(())
 }

@@ -19,7 +19,8 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "a shard that has lost all copies is loaded from the newest backup, and no other is touched",
+    about: "a shard that loses all its copies is reloaded from the newest backup, without affecting \
+            other shards",
     run: |context| run(context).boxed_local(),
 };
 

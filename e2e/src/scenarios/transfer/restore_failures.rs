@@ -23,7 +23,8 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "a damaged backup, too little memory or a kill never gives a Ready cluster with fewer keys",
+    about: "a damaged backup, too little memory or a crash never results in a Ready cluster with \
+            missing keys",
     run: |context| run(context).boxed_local(),
 };
 
@@ -48,7 +49,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let mut small = spec.clone();
     small
         .as_object_mut()
-        .context("a spec")?
+        .context("the spec should be an object")?
         .insert("resources".into(), json!({ "limits": { "memory": "128Mi" } }));
     expect_restore_failure(context, &namespace, small, "raise spec.resources.limits.memory").await?;
 
@@ -63,8 +64,8 @@ async fn run(context: &TestContext) -> Result<()> {
         }
         before
             .equal(&contents_when_ready(&restored).await?)
-            .with_context(|| format!("after the end of {victim}"))?;
-        context.say(format_args!("after the end of {victim}, all {} keys are equal", before.count()));
+            .with_context(|| format!("after killing {victim}"))?;
+        context.say(format_args!("after killing {victim}, all {} keys match", before.count()));
         delete_cluster(context, &restored).await?;
     }
     Ok(())
@@ -87,7 +88,10 @@ async fn expect_restore_failure(
     context.say(cluster.get().await?.status.unwrap_or_default().message);
     ensure_closed(&cluster).await?;
     for pod in cluster.primaries().await? {
-        ensure!(Server::of_pod(&cluster, &pod).await?.number(&["DBSIZE"]).await? == 0, "{pod} has keys");
+        ensure!(
+            Server::of_pod(&cluster, &pod).await?.number(&["DBSIZE"]).await? == 0,
+            "{pod} should have no keys"
+        );
     }
     delete_cluster(context, &cluster).await
 }
@@ -97,7 +101,7 @@ async fn wait_for_first_keys(cluster: &Cluster) -> Result<String> {
     let primary = cluster.primary_of(0).await?;
     let mut server = Server::of_pod(cluster, &primary).await?;
     eventually("the first key", LIMIT, async || {
-        ensure!(server.number(&["DBSIZE"]).await? > 0, "there is none");
+        ensure!(server.number(&["DBSIZE"]).await? > 0, "the primary is still empty");
         Ok(())
     })
     .await?;

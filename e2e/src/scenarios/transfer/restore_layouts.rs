@@ -1,5 +1,5 @@
-//! Tests that refills and restores work with any slot layout, and that adding shards fixes a restore
-//! that does not fit.
+//! Tests that restores and refills (reloading a lost shard from a backup) work with any slot layout,
+//! and that adding shards fixes a restore that does not fit.
 
 use anyhow::Result;
 use futures::FutureExt;

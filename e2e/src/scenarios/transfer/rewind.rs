@@ -1,5 +1,6 @@
-//! An application keeps writing through a `FLUSHALL`, a rewind to one second before the flush, and
-//! another rewind that undoes the first.
+//! Tests rewinds, which restore a running cluster in place to an earlier time. An application keeps
+//! writing through a `FLUSHALL`, a rewind to one second before the flush, and another rewind that
+//! undoes the first.
 
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
@@ -33,7 +34,7 @@ use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "one command undoes a FLUSHALL under load, and a second one undoes the first",
+    about: "a rewind undoes a FLUSHALL under load, and a second rewind undoes the first",
     run: |context| run(context).boxed_local(),
 };
 
@@ -121,11 +122,12 @@ pub(crate) async fn wait_for_rewind(cluster: &Cluster, number: i64) -> Result<Mo
         (rewind.number == number && rewind.has_ended() && condition(cr, "Ready")?.status == "True")
             .then_some(rewind)
     };
-    let rewind =
-        eventually("the rewind to end", LIMIT, async || ended(&cluster.get().await?).context("it has not"))
-            .await?;
-    ensure!(rewind.phase == RewindState::Done, "it was refused: {}", rewind.message);
-    rewind.undo_to.as_deref().and_then(Moment::from_rfc_3339).context("it cannot be undone")
+    let rewind = eventually("the rewind to end", LIMIT, async || {
+        ended(&cluster.get().await?).context("the rewind is still in progress")
+    })
+    .await?;
+    ensure!(rewind.phase == RewindState::Done, "the rewind was rejected: {}", rewind.message);
+    rewind.undo_to.as_deref().and_then(Moment::from_rfc_3339).context("the status has no valid undo time")
 }
 
 /// Requests a rewind without the plugin.
@@ -153,7 +155,7 @@ impl Trial<'_> {
         let flushed = now();
         self.write_for(Duration::from_secs(1)).await?;
         let unconfirmed = self.plugin.output(&["rewind", "demo", "--to", &before.rfc_3339()])?;
-        ensure!(unconfirmed.status.code() == Some(2), "it did not ask: {unconfirmed:?}");
+        ensure!(unconfirmed.status.code() == Some(2), "rewind should require confirmation: {unconfirmed:?}");
 
         let first_closed = self.rewind(1, before).await?;
         contents.are_in(&Contents::of(cluster).await?)?;
@@ -182,7 +184,10 @@ impl Trial<'_> {
     async fn write_for(&self, duration: Duration) -> Result<()> {
         let until = now().plus_ms(duration.as_millis().try_into()?);
         eventually("the application to write", LIMIT, async || {
-            ensure!(self.writes.borrow().last().is_some_and(|last| last.sent > until), "it has not");
+            ensure!(
+                self.writes.borrow().last().is_some_and(|last| last.sent > until),
+                "no recent write was acknowledged"
+            );
             Ok(())
         })
         .await

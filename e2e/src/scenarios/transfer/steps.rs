@@ -91,7 +91,7 @@ pub(crate) async fn write_durably(
     let copies = replies.pop().and_then(|reply| reply.items()?.last()?.number());
     let mut nested = replies.iter().flat_map(|reply| reply.items().unwrap_or(std::slice::from_ref(reply)));
     ensure!(nested.all(|reply| reply.error().is_none()), "{replies:?}");
-    ensure!(copies > Some(0), "WAITAOF has returned {copies:?}");
+    ensure!(copies > Some(0), "WAITAOF did not confirm the write: {copies:?}");
     Ok(replies)
 }
 
@@ -100,7 +100,7 @@ pub(super) async fn running_pod(cluster: &Cluster, kind: &str) -> Result<String>
     let name = format!("valkey-{}-{kind}", cluster.name);
     eventually(&format!("{name} to run"), LIMIT, async || {
         let phase = cluster.pod_api().get(&name).await?.status.and_then(|status| status.phase);
-        ensure!(phase.as_deref() == Some("Running"), "it is {phase:?}");
+        ensure!(phase.as_deref() == Some("Running"), "the Pod's phase is {phase:?}");
         Ok(())
     })
     .await?;
@@ -110,8 +110,8 @@ pub(super) async fn running_pod(cluster: &Cluster, kind: &str) -> Result<String>
 /// Deletes a cluster, and waits until its Pods are gone.
 pub(crate) async fn delete_cluster(context: &TestContext, cluster: &Cluster) -> Result<()> {
     context.kubectl(&["delete", "vkc", "-n", &cluster.namespace, &cluster.name]).await?;
-    eventually("its Pods to be gone", LIMIT, async || {
-        ensure!(cluster.pods().await?.is_empty(), "some are left");
+    eventually("the cluster's Pods to be gone", LIMIT, async || {
+        ensure!(cluster.pods().await?.is_empty(), "some Pods remain");
         Ok(())
     })
     .await
@@ -120,11 +120,14 @@ pub(crate) async fn delete_cluster(context: &TestContext, cluster: &Cluster) -> 
 /// Checks that the cluster is not Ready and that every node rejects application reads.
 pub(super) async fn ensure_closed(cluster: &Cluster) -> Result<()> {
     let cr = cluster.get().await?;
-    ensure!(condition(&cr, "Ready").context("it has no condition Ready")?.status == "False", "it is Ready");
+    ensure!(
+        condition(&cr, "Ready").context("the cluster has no Ready condition")?.status == "False",
+        "the cluster should not be Ready"
+    );
     for (pod, address) in cluster.addresses().await? {
         let reply = Server::at(cluster, address).await?.attempt(&["GET", "any"]).await?;
         if !reply.error().is_some_and(|error| error.starts_with("NOPERM")) {
-            bail!("{pod} answers an application with {reply:?}");
+            bail!("{pod} should reject application reads, but returned {reply:?}");
         }
     }
     Ok(())
