@@ -146,7 +146,7 @@ mod tests {
             given = next;
             assert!(states.len() < 9, "{states:?}");
         }
-        assert_eq!(given.previous, None, "unused certificates are removed");
+        assert_eq!(given.previous, None, "unused certificates should be removed");
         states.dedup();
         states
     }

@@ -166,7 +166,11 @@ mod tests {
         };
         assert_eq!(tripped(&[]), (1, 2));
         assert_eq!(tripped(&[(MIN_REPLICAS, "2"), (MAX_LAG, "1")]), (2, 1));
-        assert_eq!(tripped(&[(MIN_REPLICAS, "2"), (MAX_LAG, "0")]), (1, 2), "a lag of 0 switches it off");
+        assert_eq!(
+            tripped(&[(MIN_REPLICAS, "2"), (MAX_LAG, "0")]),
+            (1, 2),
+            "a lag of 0 should disable the spec's condition"
+        );
     }
 
     #[test]

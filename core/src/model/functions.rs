@@ -164,7 +164,7 @@ mod tests {
         assert_eq!(after("a=1", &["a=2", "a=2"]), "a=2");
         assert_eq!(after("a=1", &["", ""]), "");
         assert_eq!(after("a=1", &["a=1", ""]), "a=1");
-        assert_eq!(after("a=1", &[]), "a=1", "no node was asked");
+        assert_eq!(after("a=1", &[]), "a=1", "the state should be kept if no node was queried");
     }
 
     #[test]

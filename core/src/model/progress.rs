@@ -81,8 +81,8 @@ mod tests {
     #[test]
     fn only_new_items_count_as_progress() {
         assert_eq!(standstill_s(&["a", "a", "a", "a"]), Some(3));
-        assert_eq!(standstill_s(&["a", "b", "a", "b", "a"]), Some(3), "a loop is not progress");
+        assert_eq!(standstill_s(&["a", "b", "a", "b", "a"]), Some(3), "a loop should not count as progress");
         assert_eq!(standstill_s(&["3 left", "3 left", "2 left"]), None);
-        assert_eq!(standstill_s(&["a", "a", "", "a", "a"]), Some(1), "an idle plan resets the timer");
+        assert_eq!(standstill_s(&["a", "a", "", "a", "a"]), Some(1), "an idle plan should reset the timer");
     }
 }

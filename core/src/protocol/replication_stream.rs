@@ -180,7 +180,7 @@ mod tests {
             for piece in STREAM.chunks(size) {
                 scanner.scan(piece, |kind, end| found.push((kind, end))).unwrap();
             }
-            assert_eq!(found, expected, "pieces of {size}");
+            assert_eq!(found, expected, "with {size}-byte chunks");
         }
     }
 

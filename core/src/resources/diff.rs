@@ -82,7 +82,7 @@ mod tests {
         assert!(live(json!({"a": 2, "labels": {"x": "1"}, "list": [{"name": "p"}]})), "changed value");
         assert!(live(json!({"a": 1, "labels": {}, "list": [{"name": "p"}]})), "removed label");
         assert!(live(json!({"a": 1, "labels": {"x": "1"}, "list": []})), "removed entry");
-        assert!(!has_drifted(&json!({"flag": false}), &json!({})), "the API server leaves it out");
+        assert!(!has_drifted(&json!({"flag": false}), &json!({})), "an omitted field should equal false");
         assert!(has_drifted(&json!({"flag": false}), &json!({"flag": true})));
         assert!(
             live(json!({"a": 1, "labels": {"x": "1"}, "list": [{"name": "p"}, {"name": "q"}]})),
@@ -99,7 +99,7 @@ mod tests {
         let rule = |from: Value| json!({"ingress": [{"ports": [{"port": 1}], "from": from}]});
         assert!(
             has_drifted(&rule(json!(null)), &rule(json!([{"podSelector": {}}]))),
-            "an open port was closed"
+            "restricting an open port should count as drift"
         );
         let everywhere = rule(json!([{"namespaceSelector": {"matchLabels": {}}, "podSelector": {}}]));
         assert!(!has_drifted(&everywhere, &rule(json!([{"namespaceSelector": {}, "podSelector": {}}]))));

@@ -357,6 +357,6 @@ mod tests {
         assert!(pod_name(&cluster, Shard(999), u16::MAX).as_str().len() <= 63);
         assert!(common_name(&cluster).len() <= 63);
         assert!(nodes_name(&cluster).len() <= 63);
-        assert!(secret_name(&cluster).len() <= 253, "Secret names may exceed 63 characters");
+        assert!(secret_name(&cluster).len() <= 253, "the Secret name should fit in 253 characters");
     }
 }

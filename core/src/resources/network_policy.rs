@@ -198,7 +198,11 @@ mod tests {
         let template = deployment["spec"]["template"]["metadata"]["labels"].as_object().unwrap();
         let mut selected = Vec::new();
         for peer in operator_peers(&Desired::default()) {
-            assert_eq!(peer.namespace_selector, Some(LabelSelector::default()), "in any namespace");
+            assert_eq!(
+                peer.namespace_selector,
+                Some(LabelSelector::default()),
+                "the peer should match any namespace"
+            );
             let labels = peer.pod_selector.unwrap().match_labels.unwrap();
             assert!(labels.iter().all(|(key, value)| template[key] == *value), "{labels:?}");
             selected.push(labels.into_keys().collect::<Vec<_>>());

@@ -301,7 +301,7 @@ mod tests {
             let next = found.renewed(false, || "new0000000000000".to_owned());
             assert!(next.missing.is_empty());
             let former = (user == OPERATOR_USER).then(|| known().operator);
-            assert_eq!(next.former, former, "{user}: nodes still require the previous password");
+            assert_eq!(next.former, former, "{user}: only the operator's previous password should be kept");
             assert_eq!(Credentials::from_secret(&secret(next.secret_data(true))).unwrap(), next);
         }
     }

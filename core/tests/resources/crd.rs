@@ -27,7 +27,7 @@ fn cel_test_schema() -> Value {
     while let Some((_, rest)) = text.split_once("type(") {
         let (value, _) = rest.split_once(')').unwrap();
         let rule = format!("type({value}) == int || isQuantity({value})");
-        assert!(text.contains(&rule), "another rule asks for the type of {value}");
+        assert!(text.contains(&rule), "an unexpected rule calls type({value})");
         text = text.replace(&rule, &format!("isQuantity(string({value}))"));
     }
     serde_json::from_str(&text).unwrap()
@@ -80,15 +80,15 @@ fn rules_have_valid_and_invalid_examples() {
     for entry in fs::read_dir(&dir).unwrap() {
         let path = entry.unwrap().path();
         let id = path.file_stem().unwrap().to_str().unwrap().to_owned();
-        assert!(rules.remove(&id), "{id} is no rule, or has two examples");
+        assert!(rules.remove(&id), "{id} is not a rule, or has two example files");
         let (text, documents) = documents(&path);
         let sentence = text.lines().next().unwrap().strip_prefix("# refused with: ").unwrap();
-        let [accepted, refused] = documents.as_slice() else { panic!("{id}: two documents") };
+        let [accepted, refused] = documents.as_slice() else { panic!("{id}: expected two documents") };
         assert_eq!(admission_errors(accepted), Vec::<String>::new(), "{id}");
         // Validate the second document as an update of the first, so that transition rules apply too.
         let messages = update_errors(Some(accepted), refused);
-        assert_eq!(messages.len(), 1, "{id}: one refusal, not {messages:?}");
-        assert!(messages[0].contains(sentence), "{id}: {messages:?} does not say {sentence:?}");
+        assert_eq!(messages.len(), 1, "{id}: expected one error, got {messages:?}");
+        assert!(messages[0].contains(sentence), "{id}: {messages:?} should contain {sentence:?}");
     }
     assert!(rules.is_empty(), "rules without examples: {rules:?}");
 }
@@ -129,7 +129,12 @@ fn rejects_unsupported_fields_with_advice() {
         if field.within.ends_with(&["tls"]) {
             holder["certificates"] = json!({"server": {"secretName": "a"}});
         }
-        assert_eq!(admission_errors(&object), Vec::<String>::new(), "{}: without it", field.path());
+        assert_eq!(
+            admission_errors(&object),
+            Vec::<String>::new(),
+            "the object should be valid without {}",
+            field.path()
+        );
         field.within.iter().fold(&mut object, |at, name| &mut at[name])[field.field] = value;
         assert_eq!(admission_errors(&object), [field.sentence], "{}", field.path());
     }
@@ -146,7 +151,7 @@ fn list_items_have_no_defaults() {
     }
     let (spec, mut found) = (schema()["properties"]["spec"].clone(), Vec::new());
     items(&spec, &mut found);
-    assert!(found.len() > 10, "{} lists", found.len());
+    assert!(found.len() > 10, "found only {} lists", found.len());
     let with: Vec<_> = found.into_iter().filter(|item| item.to_string().contains("\"default\":")).collect();
     assert!(with.is_empty(), "{with:?}");
 }
@@ -193,9 +198,9 @@ fn coerces_yaml_numbers_and_nulls() {
     assert_eq!(given, meant);
     let value = &schema()["properties"]["spec"]["properties"]["config"]["additionalProperties"];
     assert_eq!(value["x-kubernetes-int-or-string"], true);
-    assert_eq!(value["pattern"], r"^[^\x00-\x1f\x7f]*$", "one line of text");
+    assert_eq!(value["pattern"], r"^[^\x00-\x1f\x7f]*$", "values should be limited to one line");
     let null = &schema()["properties"]["spec"]["properties"]["maxDisruptedShards"]["nullable"];
-    assert!(null.is_null(), "the API server writes the default over a null that may not be");
+    assert!(null.is_null(), "the field should not be nullable, so that null gets the default");
 }
 
 #[test]
@@ -239,7 +244,7 @@ fn schema_declares_defaults() {
         assert_eq!(spec[field]["default"], value, "{field}");
     }
     let image = spec["image"]["description"].as_str().unwrap();
-    assert!(image.contains(api::DEFAULT_IMAGE), "kubectl explain names the default: {image}");
+    assert!(image.contains(api::DEFAULT_IMAGE), "the description should name the default image: {image}");
 }
 
 #[test]
@@ -276,7 +281,7 @@ fn walk(path: &str, node: &Value, faults: &mut Vec<String>) {
     }
     let ours = !path.contains("podSecurityContext");
     if ours && node["type"] == "array" && node["x-kubernetes-list-type"].is_null() {
-        fault("a list that server-side apply can only replace as a whole without saying so");
+        fault("a list without x-kubernetes-list-type");
     }
     for (name, property) in node["properties"].as_object().into_iter().flatten() {
         if !name.chars().next().is_some_and(|c| c.is_ascii_lowercase()) || name.contains(['_', '-']) {

@@ -13,10 +13,10 @@ fn is_admitted(spec: &Value) -> bool {
 
 fn assert_admission(spec: impl Fn(&str) -> Value, working: &[&str], impossible: &[&str]) {
     for value in working {
-        assert!(is_admitted(&spec(value)), "{value} is refused");
+        assert!(is_admitted(&spec(value)), "{value} should be accepted");
     }
     for value in impossible {
-        assert!(!is_admitted(&spec(value)), "{value} is admitted");
+        assert!(!is_admitted(&spec(value)), "{value} should be rejected");
     }
 }
 

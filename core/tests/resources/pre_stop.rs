@@ -105,7 +105,7 @@ fn run_modified_hook(
 fn wait_for_exit(child: &mut Child, began: Instant, limit: Duration) -> Option<Duration> {
     while began.elapsed() < limit {
         if let Some(status) = child.try_wait().unwrap() {
-            assert!(status.success(), "a failed hook causes a Warning event: {status}");
+            assert!(status.success(), "the hook should succeed, to avoid a Warning event: {status}");
             return Some(began.elapsed());
         }
         std::thread::sleep(Duration::from_millis(50));
@@ -124,7 +124,7 @@ fn waits_until_released() {
     assert_eq!(
         hook_duration("another", ANSWERS, COREUTILS, &other_pod_released, limit),
         None,
-        "another Pod's release marker"
+        "the hook should ignore another Pod's release marker"
     );
     let released = format!("{}{PEER_LINE}", myself_line("released:u-1", ""));
     assert!(hook_duration("released", ANSWERS, COREUTILS, &released, limit).is_some());
@@ -137,7 +137,7 @@ fn exits_for_lone_node_without_slots() {
     assert_eq!(
         hook_duration("sole", ANSWERS, COREUTILS, &myself_line("valkey-c-0-0", "0-16383"), limit),
         None,
-        "the node holds all the data"
+        "the hook should wait for a lone node that owns slots"
     );
 }
 
@@ -149,7 +149,7 @@ fn waits_for_starting_server() {
         assert_eq!(
             hook_duration(name, "exit 1", COREUTILS, nodes, limit),
             None,
-            "{name}: SIGTERM would be dropped"
+            "{name}: the hook should wait until the server can handle SIGTERM"
         );
     }
 }
@@ -199,7 +199,7 @@ fn keeps_waiting_after_error_replies() {
         }
         threads.spawn(|| {
             let took = hook_duration("no-cli", "exit 127", NEVER_EXPIRES, &serving, limit);
-            assert_eq!(took, None, "a missing valkey-cli does not mean that the server is hung");
+            assert_eq!(took, None, "a missing valkey-cli should not count as a hung server");
         });
     });
 }
@@ -294,7 +294,7 @@ fn startup_fails_without_required_binaries() {
         assert!(!output.status.success() && output.stdout.is_empty(), "{name}: {error_output}");
         assert!(
             error_output.lines().last().unwrap().contains(words),
-            "{name}: the status shows the last line of {error_output}"
+            "{name}: the last line should name the cause: {error_output}"
         );
     }
 }

@@ -163,7 +163,7 @@ fn secret() {
         writeln!(text, "--- {key}\n{}", String::from_utf8(value.0.clone()).unwrap()).unwrap();
     }
     golden::check("core/tests/golden/secret.txt", &text);
-    assert!(secret.metadata.owner_references.is_none(), "it outlives the cluster object");
+    assert!(secret.metadata.owner_references.is_none(), "the Secret should outlive the cluster object");
     assert_eq!(Credentials::from_secret(&secret).unwrap(), credentials());
 }
 
@@ -173,8 +173,12 @@ fn reports_damaged_secret() {
     let data = secret.data.as_mut().unwrap();
     data.get_mut("_operator").unwrap().0 = b"two\nlines".to_vec();
     let altered = Credentials::from_secret(&secret).unwrap();
-    assert_eq!(altered.operator, credentials().operator, "the former entry is a copy");
-    assert!(altered.missing.contains("_operator"), "a new one is to be made");
+    assert_eq!(
+        altered.operator,
+        credentials().operator,
+        "the password should be recovered from _operator.previous"
+    );
+    assert!(altered.missing.contains("_operator"), "the damaged password should be marked as missing");
     secret.data.as_mut().unwrap().remove("_operator.previous");
     let missing = Credentials::from_secret(&secret).unwrap_err();
     assert!(missing.contains("internal-c-system-passwords has no _operator password"), "{missing}");
@@ -327,7 +331,11 @@ fn mounted_files_omit_operator_password() {
     let items = volumes[1].secret.clone().unwrap().items.unwrap();
     for item in items {
         let text = String::from_utf8(secret.data.as_ref().unwrap()[&item.key].0.clone()).unwrap();
-        assert!(!text.contains(&credentials().operator), "{} reaches the pod", item.key);
+        assert!(
+            !text.contains(&credentials().operator),
+            "{} exposes the operator's password to the Pod",
+            item.key
+        );
     }
 }
 
@@ -361,7 +369,7 @@ fn merges_user_and_operator_scheduling() {
         priority_class_name: Some("important".into()),
         ..Scheduling::default()
     };
-    assert_ne!(resources::pod_revision(&desired), before, "new demands need new pods");
+    assert_ne!(resources::pod_revision(&desired), before, "new constraints should change the revision");
     let plan = PodPlan {
         name: "valkey-c-0-0".into(),
         shard: Shard(0),
@@ -375,7 +383,7 @@ fn merges_user_and_operator_scheduling() {
     assert_eq!(spec.priority_class_name.as_deref(), Some("important"));
     let affinity = spec.affinity.unwrap();
     let apart = affinity.pod_anti_affinity.unwrap().preferred_during_scheduling_ignored_during_execution;
-    assert_eq!(apart.unwrap().len(), 3, "that of the spec and ours, over workers and zones");
+    assert_eq!(apart.unwrap().len(), 3, "expected the spec's term plus the worker and zone terms");
     let chosen = affinity.node_affinity.unwrap().preferred_during_scheduling_ignored_during_execution;
     assert_eq!(chosen.unwrap().len(), 1);
 }
@@ -393,7 +401,7 @@ fn required_spread_uses_hard_constraints() {
             { "matchExpressions": [{ "key": "old", "operator": "Exists" }] }] } } }))
     .unwrap();
     let affinity = desired.template.scheduling.affinity.take();
-    assert_eq!(resources::pod_revision(&desired), before, "a mode is changed live");
+    assert_eq!(resources::pod_revision(&desired), before, "spread modes should not change the revision");
     desired.template.scheduling.affinity = affinity;
     let beside = PodPlan {
         constraints: PlacementConstraints {
@@ -412,7 +420,7 @@ fn required_spread_uses_hard_constraints() {
     let counted = |plan: &PodPlan| of(plan).metadata.labels.unwrap().contains_key(labels::APART);
     assert!(
         counted(&plan()) && !counted(&beside),
-        "beside a member that leaves it is born without the label"
+        "only a replacement should start without the anti-affinity label"
     );
 }
 
@@ -438,7 +446,7 @@ fn defaults_to_namespace_ids() {
         (context.run_as_user, context.run_as_group, context.fs_group)
     };
     assert_eq!(of(&minimal()), (Some(5000), None, Some(7000)));
-    assert_eq!(of(&full()), (Some(1001), None, Some(7000)), "the spec sets the user");
+    assert_eq!(of(&full()), (Some(1001), None, Some(7000)), "the spec should override the user ID");
 }
 
 #[test]
@@ -478,6 +486,6 @@ fn applies_sidecars_and_overrides() {
     let none = resources::build_client_service(&minimal());
     assert!(
         resources::has_drifted(&none, &resources::build_client_service(&desired)),
-        "what is not wanted any more is seen"
+        "a label removed from the spec should count as drift"
     );
 }

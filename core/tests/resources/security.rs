@@ -159,12 +159,12 @@ fn restricts_bus_and_client_ports() {
         ("same-name cluster", &SAME_NAME_CLUSTER, 16379, false, false),
     ];
     for (who, from, port, without, with) in cases {
-        assert_eq!(allows_ingress(&open, from, port), without, "{who} {port}, clients from anywhere");
-        assert_eq!(allows_ingress(&closed, from, port), with, "{who} {port}, clients named");
+        assert_eq!(allows_ingress(&open, from, port), without, "{who} {port}, without allowedClients");
+        assert_eq!(allows_ingress(&closed, from, port), with, "{who} {port}, with allowedClients");
     }
     let member = resources::build_pod(&desired(&json!({ "shards": 3 })), &"r".into(), &first_member());
     let selects = open.spec.unwrap().pod_selector.unwrap();
-    assert!(matches(&selects, &member.metadata.labels.unwrap()), "the policy covers the members");
+    assert!(matches(&selects, &member.metadata.labels.unwrap()), "the policy should select the members");
 }
 
 #[test]
@@ -192,7 +192,7 @@ fn network_defaults_preserve_default_deny() {
     with.allowed_clients = serde_json::from_value(json!([{ "podSelector": {} }])).unwrap();
     assert!(
         !allows_ingress(&resources::build_network_policy(&with), &APPLICATION, 6379),
-        "the spec replaces the default"
+        "the spec should replace the default clients"
     );
 }
 

@@ -83,38 +83,53 @@ fn rejects_summary_contradicting_peer_list() {
         summary.infer_report(&last(u8::from(summary.primary_link.is_some()) + 1), 0, &lines).is_none()
     };
     assert!(!is_rejected(summary(1, "0-99", None)) && !is_rejected(summary(2, "", Some(1))));
-    assert!(is_rejected(summary(1, "0-98", None)), "other slots");
-    assert!(is_rejected(summary(1, "", None)), "no slots any more");
-    assert!(is_rejected(summary(2, "", Some(3))), "another primary");
-    assert!(is_rejected(NodeSummary { primary_link: None, ..summary(2, "", None) }), "another role");
-    assert!(is_rejected(NodeSummary { epoch: 8, ..summary(1, "0-99", None) }), "another epoch");
+    assert!(is_rejected(summary(1, "0-98", None)), "should reject different slots");
+    assert!(is_rejected(summary(1, "", None)), "should reject a primary that lost its slots");
+    assert!(is_rejected(summary(2, "", Some(3))), "should reject a different primary");
+    assert!(
+        is_rejected(NodeSummary { primary_link: None, ..summary(2, "", None) }),
+        "should reject a different role"
+    );
+    assert!(
+        is_rejected(NodeSummary { epoch: 8, ..summary(1, "0-99", None) }),
+        "should reject a different epoch"
+    );
     assert!(
         is_rejected(NodeSummary { state_ok: false, ..summary(1, "0-99", None) }),
-        "the cluster is down for it"
+        "should reject a node that reports the cluster as down"
     );
     assert!(
         is_rejected(NodeSummary {
             primary_link: Some((ip(1), ReplicationLink { up: false, ..UP })),
             ..summary(2, "", None)
         }),
-        "its link"
+        "should reject a replica whose link is down"
     );
-    assert!(is_rejected(NodeSummary { id: id(3), ..summary(1, "100-16383", None) }), "another process");
+    assert!(
+        is_rejected(NodeSummary { id: id(3), ..summary(1, "100-16383", None) }),
+        "should reject a different node ID"
+    );
     let stranger = NodeSummary { id: id(9), ..summary(1, "0-99", None) };
-    assert!(stranger.infer_report(&last(9), 0, &lines).is_none(), "no node lists it");
+    assert!(stranger.infer_report(&last(9), 0, &lines).is_none(), "should reject an unlisted node");
     let promoted = NodeReport { role: last(2).role, ..last(1) };
-    assert!(summary(1, "0-99", None).infer_report(&promoted, 0, &lines).is_none(), "it was a replica");
+    assert!(
+        summary(1, "0-99", None).infer_report(&promoted, 0, &lines).is_none(),
+        "should reject a newly promoted replica"
+    );
     let moving = NodeReport {
         open_slots: OpenSlots { outgoing: BTreeMap::from([(id(3), Slots::all())]), ..OpenSlots::default() },
         ..last(1)
     };
-    assert!(summary(1, "0-99", None).infer_report(&moving, 0, &lines).is_none(), "slots were half way");
+    assert!(
+        summary(1, "0-99", None).infer_report(&moving, 0, &lines).is_none(),
+        "should reject a node with partly migrated slots"
+    );
 }
 
 #[test]
 fn conflicting_entries_become_unknown() {
     let a = Arc::new(lines());
-    assert!(Arc::ptr_eq(&common_entries(&a, &Arc::new(lines())), &a), "equal lists stay shared");
+    assert!(Arc::ptr_eq(&common_entries(&a, &Arc::new(lines())), &a), "equal lists should stay shared");
     let other = [line(1, "0-49", None), line(2, "", Some(3)), line(4, "", None)];
     let both = common_entries(&a, &Arc::new(BTreeMap::from(other)));
     assert_eq!(both.keys().map(NodeId::as_str).collect::<Vec<_>>(), ["n1", "n2"]);

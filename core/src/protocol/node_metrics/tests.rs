@@ -45,18 +45,18 @@ fn families(text: &str) -> BTreeMap<String, (String, BTreeSet<String>)> {
             let (name, kind) = family.split_once(' ').unwrap();
             assert!(
                 all.insert(name.to_owned(), (kind.to_owned(), BTreeSet::new())).is_none(),
-                "{name} twice"
+                "{name} appears twice"
             );
             name.clone_into(&mut current);
             continue;
         }
         let (name, value) = line.rsplit_once(' ').unwrap();
         assert!(value.parse::<f64>().unwrap().is_finite(), "{line}");
-        assert!(series.insert(name.to_owned()), "{name} twice");
+        assert!(series.insert(name.to_owned()), "{name} appears twice");
         let (name, labels) = name.split_once('{').unwrap_or((name, "}"));
         assert!(
             ["", "_sum", "_count"].contains(&name.strip_prefix(&current).unwrap()),
-            "{line} in {current}"
+            "{line} does not belong to the family {current}"
         );
         let mut rest = labels;
         while let Some((label, value)) = rest.split_once("=\"") {

@@ -54,14 +54,14 @@ fn copies_exact_snapshot_at_any_buffer_size() {
 fn detects_truncation_and_bit_flips() {
     let bytes = snapshot("REDIS0011", b"\x04\x01k\x01\x01f\x01v");
     for at in 0..bytes.len() {
-        assert!(entries(&bytes[..at]).is_err(), "cut at {at}");
+        assert!(entries(&bytes[..at]).is_err(), "truncation at byte {at} should be detected");
         for bit in 0..8 {
             let mut changed = bytes.clone();
             changed[at] ^= 1 << bit;
             // Version 1 has no checksum. The caller would notice the trailing bytes instead.
             assert!(
                 entries(&changed).is_err() || changed.starts_with(b"REDIS0001"),
-                "bit {bit} of byte {at}"
+                "flipping bit {bit} of byte {at} should be detected"
             );
         }
     }

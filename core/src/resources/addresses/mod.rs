@@ -78,11 +78,11 @@ mod tests {
         let member = Some(ServiceTarget::Member(Shard(0), 0));
         assert_eq!(choice(None, &RecordedState::default(), None), service);
         assert_eq!(choice(pod, &RecordedState::default(), None), pod);
-        assert_eq!(choice(None, &formed(None), None), pod, "of an earlier release");
+        assert_eq!(choice(None, &formed(None), None), pod, "for a cluster created by an earlier release");
         assert_eq!(choice(None, &formed(None), Some(ServiceTarget::Primary)), pod);
         assert_eq!(choice(service, &formed(pod), None), service);
-        assert_eq!(choice(None, &formed(None), member), service, "its status was lost");
-        assert_eq!(choice(None, &formed(service), None), service, "its Services were deleted");
-        assert_eq!(choice(None, &formed(pod), member), pod, "its Services are about to go");
+        assert_eq!(choice(None, &formed(None), member), service, "after the status was lost");
+        assert_eq!(choice(None, &formed(service), None), service, "after the Services were deleted");
+        assert_eq!(choice(None, &formed(pod), member), pod, "while obsolete Services still exist");
     }
 }

@@ -328,7 +328,7 @@ mod tests {
         assert_eq!(selector.insert(NODE_INDEX.to_owned(), "2".to_owned()).as_deref(), Some("0"));
         assert!(
             !observed_service(&desired, MEMBER, &live, &KubernetesState::default()).is_current,
-            "changed by hand"
+            "a manually edited selector should count as drift"
         );
     }
 

@@ -145,7 +145,7 @@ mod tests {
     fn rejects_low_limit_and_suggests_minimum() {
         for before in [None, Some(2048 * MIB)] {
             let (revision, refused) = apply_limit(&target(Some(64 * MIB)), (before, before), 332 * MIB);
-            assert_eq!(revision, pod_revision(&target(before)), "its members are as they should be");
+            assert_eq!(revision, pod_revision(&target(before)), "the Pod revision should not change");
             let refused = refused.unwrap();
             for words in ["is 64 MiB", "shard 0 holds 332 MiB", "at least 511Mi"] {
                 assert!(refused.contains(words), "{words}: {refused}");

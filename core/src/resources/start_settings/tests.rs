@@ -72,7 +72,7 @@ fn initial_file_has_known_startup_settings() {
     let settled = with_start_settings(desired_state.clone(), None, running);
     assert_eq!(settings(&settled), of(&[("databases", "4"), ("io-threads", "2")]));
     let good = Desired { config: settings(&settled).into_iter().collect(), ..desired_state };
-    assert_eq!(pod_revision(&settled), pod_revision(&good), "as the released operator has it");
+    assert_eq!(pod_revision(&settled), pod_revision(&good), "the revision should match earlier releases");
 }
 
 fn settings(desired: &Desired) -> Vec<(String, String)> {
@@ -128,14 +128,14 @@ fn omits_unsupported_settings() {
     let now = [("cluster-databases", "2")];
     let mut old = Cluster::new("8.0.1", &[]);
     assert_eq!(old.after(&[], &now), of(&[]));
-    assert_eq!(old.after(&now, &now), of(&[]), "an earlier operator has put it there");
+    assert_eq!(old.after(&now, &now), of(&[]), "an unsupported setting should be removed from the file");
     assert_eq!(Cluster::new("9.1.2", &[("cluster-databases", "1")]).after(&[], &now), of(&now));
     for report in old.nodes.values_mut() {
         *report = Observed::NotProbed;
     }
-    assert_eq!(old.after(&[], &now), of(&[]), "no node was probed");
+    assert_eq!(old.after(&[], &now), of(&[]), "the setting should be omitted until a node responds");
     old.pods.values_mut().for_each(|p| p.image = "valkey:8".to_owned());
-    assert_eq!(old.after(&[], &now), of(&now), "the new image may know it");
+    assert_eq!(old.after(&[], &now), of(&now), "the setting should be written for a new image");
 }
 
 #[test]
@@ -158,7 +158,11 @@ fn keeps_databases_until_empty() {
     let Some(Observed::Reported(node)) = cluster.nodes.get_mut(&PodUid::new("b")) else { panic!() };
     node.memory = Some(Memory { databases: 8, ..Memory::default() });
     assert_eq!(cluster.after(&before, &now), of(&before));
-    assert_eq!(cluster.after(&now, &now), of(&before), "keys came after new Pods had begun to be made");
+    assert_eq!(
+        cluster.after(&now, &now),
+        of(&before),
+        "keys written during the rolling update should restore the database count"
+    );
     assert_eq!(cluster.after(&before, &[]), of(&before));
     assert_eq!(cluster.after(&before, &[("cluster-databases", "8")]), of(&[("cluster-databases", "8")]));
 }

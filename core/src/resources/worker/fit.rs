@@ -183,7 +183,7 @@ mod tests {
             open(json!([{ "matchFields": [{ "key": "metadata.name", "operator": "In", "values": [name] }] }]))
         };
         assert!(by_name("w1") && !by_name("w2"));
-        assert!(!open(json!([{}])), "an empty term matches nothing");
+        assert!(!open(json!([{}])), "an empty term should match nothing");
     }
 
     #[test]
@@ -224,7 +224,7 @@ mod tests {
         assert_eq!(
             exclusion_reason(&node(), &Scheduling::default(), &[&state]),
             None,
-            "state taints are not blamed on the spec"
+            "state taints should not be blamed on the spec"
         );
     }
 

@@ -78,7 +78,11 @@ fn splits_unattributed_script_time_by_traffic() {
         [0, 1, 2].map(|slot| load.weights.of(slot))
     };
     assert_eq!(weights(200), [200_000, 600_000, 200_000]);
-    assert_eq!(weights(1000), [1_000_000, 0, 0], "the script time is already attributed to a slot");
+    assert_eq!(
+        weights(1000),
+        [1_000_000, 0, 0],
+        "script time that a slot already accounts for should not be added again"
+    );
 }
 
 #[test]

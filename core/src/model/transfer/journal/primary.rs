@@ -141,7 +141,11 @@ mod tests {
         let own = &Fingerprint::default();
         assert_eq!(replicas(&[], &[], 0).confirmable(own), u64::MAX);
         assert_eq!(replicas(&[(100, 0), (70, 1), (0, 0)], &[1, 2], 0).confirmable(own), 70);
-        assert_eq!(replicas(&[(100, 0)], &[1, 2], 0).confirmable(own), 0, "one has disconnected");
+        assert_eq!(
+            replicas(&[(100, 0)], &[1, 2], 0).confirmable(own),
+            0,
+            "a disconnected in-sync replica should block confirmation"
+        );
         assert_eq!(Replicas { terms: None, ..replicas(&[(100, 0)], &[], 0) }.confirmable(own), 0);
     }
 

@@ -48,7 +48,7 @@ fn accepts_cert_manager_secret() {
     assert_eq!(trust.authorities.len(), 1);
     // 2027-01-01, before the CA expires.
     assert_eq!(loaded.earliest_expiry(&trust), Some(Moment(1_798_761_600_000)));
-    assert!(!format!("{loaded:?}").contains("PRIVATE"), "the key is never printed");
+    assert!(!format!("{loaded:?}").contains("PRIVATE"), "the private key should not be printed");
 }
 
 #[test]
@@ -148,7 +148,7 @@ fn adds_client_cas() {
         let added = add_client_authorities((&mut store, &mut trust), &source, &text).unwrap();
         assert_eq!((added.len(), trust.authorities.len()), (1, 2), "{text}");
         let again = add_client_authorities((&mut store, &mut trust), &source, &own.pem).unwrap();
-        assert!(again.is_empty(), "the nodes' CA is already trusted");
+        assert!(again.is_empty(), "the nodes' CA should already be trusted");
     }
     for text in ["", "{}", "{"] {
         let (mut store, mut trust) = held();
