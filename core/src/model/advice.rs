@@ -65,7 +65,7 @@ pub enum Remedy {
     ResolveStaleCopy {
         /// The value for either annotation.
         node: NodeId,
-        /// Whether a refill is on offer.
+        /// Whether the shard can be reloaded from a backup.
         can_refill: bool,
     },
 }

@@ -1,5 +1,5 @@
-//! Full syncs: what a primary reports about them, the state of its fork guard, and their history across
-//! reconciliations.
+//! Full syncs: what a primary reports about them, their history across reconciliations, and the state
+//! of the fork guard that throttles writes while they run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;

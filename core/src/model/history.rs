@@ -102,7 +102,8 @@ pub struct ObservationHistory {
     pub repeats: Repeats,
     /// Workers that a member could not move to because its Pod was not scheduled there.
     pub refused_workers: BTreeMap<WorkerName, RefusedWorker>,
-    /// When a prestarted Pod was last rejected, unschedulable, or terminated before entering service.
+    /// When a replacement Pod that was started ahead of its turn was last rejected, unschedulable, or
+    /// terminated before entering service.
     pub prestart_given_up: Option<Moment>,
     /// The latest series of quota rejections for member Pods.
     pub quota_refusals: Option<QuotaRefusals>,

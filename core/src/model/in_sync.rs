@@ -1,8 +1,9 @@
 //! The in-sync set of a shard: the members that may be promoted, as recorded in `status.inSync`.
 //!
-//! The fences on the nodes are always at least as strict as the record says. A change therefore first
-//! raises fences, then writes the record conditionally, and finally lowers fences. It can safely be
-//! interrupted after any step. See `docs/contribute/design/in-sync.md`.
+//! A *fence* is a node's `min-replicas-to-write` setting. The fences are always at least as strict as
+//! the record says. A change therefore first raises fences, then writes the record conditionally, and
+//! finally lowers fences. It can safely be interrupted after any step. See
+//! `docs/contribute/design/in-sync.md`.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

@@ -1,6 +1,6 @@
-//! The commands that arm a [fence](crate::model::fence). They rely on Valkey discarding the commands
-//! queued behind a blocking command when the connection closes (measured on Valkey 8.0.1, 8.1.1 and
-//! 9.1.2).
+//! The commands that arm a [fence](crate::model::fence), which makes an isolated primary reject writes.
+//! They rely on Valkey discarding the commands queued behind a blocking command when the connection
+//! closes (measured on Valkey 8.0.1, 8.1.1 and 9.1.2).
 
 use super::guard_commands::{Burst, burst, switch_key_in, wait};
 use crate::model::Slots;

@@ -1,4 +1,5 @@
-//! Observations from earlier reconciliations about how clients reach the nodes.
+//! Observations from earlier reconciliations about how clients reach the nodes. A *stable address* is a
+//! Service IP that a node announces instead of its Pod IP.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

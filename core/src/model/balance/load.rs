@@ -87,8 +87,8 @@ pub struct Load {
     pub keys: PerSlot,
     /// The slot layout while the samples were taken.
     pub owners: Layout,
-    /// Per-shard load in up to [`super::SAMPLES_PER_WINDOW`] recent samples, oldest first. Cleared by a failed
-    /// sample, a failover or a slot migration.
+    /// The samples: per-shard load in up to [`super::SAMPLES_PER_WINDOW`] recent intervals, oldest
+    /// first. Cleared by a failed sample, a failover or a slot migration.
     pub looks: Vec<BTreeMap<Shard, u64>>,
 }
 

@@ -1,4 +1,5 @@
-//! The fork guard's inputs (readings) and outputs (actions).
+//! Inputs (readings) and outputs (actions) of the fork guard, which throttles writes so that a forking
+//! node stays within its memory limit.
 
 use crate::model::full_sync::FullSyncs;
 use crate::model::pacing::ForkSample;
@@ -72,6 +73,6 @@ pub enum Action {
     Disarm,
     /// Disconnects the fork's receivers and cancels slot migrations, so that the node terminates its child.
     EndCopy,
-    /// Reports that the order is in force.
+    /// Reports that the guard's latest [`Order`](super::Order) has taken effect.
     Confirm,
 }

@@ -1,4 +1,5 @@
-//! Turns a [`Pace`] into the actions that pause and admit writes.
+//! Turns a [`Pace`] into the fork guard's actions. Writes are throttled by pausing them and letting
+//! them through in short *admissions*.
 //!
 //! A guard normally lifts or renews each pause long before it expires, so the length is chosen to
 //! protect the node if the guard dies. The exception is a backup that yields to one of the operator's

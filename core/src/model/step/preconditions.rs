@@ -1,7 +1,7 @@
-//! Preconditions for forced failovers and Pod deletions. The executor's guards recheck them immediately
-//! before the step runs.
+//! Preconditions for forced failovers and Pod deletions. The executor rechecks them immediately before
+//! the step runs.
 
-/// Why a failover may be forced. The guard checks it again.
+/// Why a failover may be forced.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum FailoverBasis {
     /// The primary's address refuses connections, and all its replicas and at least one other node
@@ -60,7 +60,7 @@ pub enum DeathEvidence {
     GivenUp,
 }
 
-/// Why a Pod is safe to delete. The guard checks it again.
+/// Why a Pod is safe to delete.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum DeletionPrecondition {
     /// The node never started or has exited.

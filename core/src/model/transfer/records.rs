@@ -1,4 +1,4 @@
-//! Transfer state that is recorded in the status for later reconciliations.
+//! Backup and restore state that is recorded in the status for later reconciliations.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! The result of a transfer, which its Pod reports to the operator as JSON.
+//! The result of a transfer (a backup, restore or import), which its Pod reports to the operator as
+//! JSON.
 
 use serde::{Deserialize, Serialize};
 

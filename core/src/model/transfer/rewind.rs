@@ -1,4 +1,5 @@
-//! A rewind: the request, and the record of its progress. See `docs/contribute/design/transfers.md`.
+//! The request and progress record for a *rewind*, which restores a running cluster to an earlier time.
+//! See `docs/contribute/design/transfers.md`.
 
 use std::collections::BTreeMap;
 use std::fmt;

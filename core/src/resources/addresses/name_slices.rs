@@ -1,4 +1,5 @@
-//! Builds the `EndpointSlices` that provide hostnames for stable addresses.
+//! Builds the `EndpointSlices` that provide hostnames for stable addresses (the Service IPs that nodes
+//! announce to clients).
 //!
 //! They belong to the headless Service that lists all nodes, so the hostnames share the Pods' domain,
 //! which certificates already cover. Only DNS reads them.

@@ -19,8 +19,8 @@ const SERVER_OVERHEAD: u64 = 16 << 20;
 /// The resource name for memory in limits and requests.
 const MEMORY: &str = "memory";
 
-/// Returns the desired state with the current limit of the members, if that is higher and the limit
-/// of the spec does not hold the data of a shard. It then also returns a message for the user.
+/// If the spec lowers the memory limit below what a shard's data needs, returns the desired state with
+/// the members' current limit, and a message for the user.
 ///
 /// There are two exceptions:
 ///

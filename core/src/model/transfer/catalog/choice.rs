@@ -1,4 +1,4 @@
-//! Decides which backup is restored.
+//! Decides which backup is restored. A *lineage* is a series of backups with no data loss between them.
 
 use super::{Backup, Catalog};
 use crate::model::ids::ClusterKey;

@@ -1,4 +1,5 @@
-//! Combines a cluster's backups with its journal to find the restorable time windows.
+//! Combines a cluster's backups with its journal (the continuous backup's write log) to find the
+//! restorable time windows.
 
 use super::{Backup, Catalog};
 use crate::model::ids::ClusterKey;

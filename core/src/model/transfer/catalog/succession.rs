@@ -1,4 +1,5 @@
-//! Decides whether a new backup continues the current lineage or starts a new lineage.
+//! Decides whether a new backup continues the current lineage (a series of backups with no data loss
+//! between them) or starts a new one.
 
 use std::collections::BTreeSet;
 

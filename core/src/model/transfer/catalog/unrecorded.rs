@@ -1,4 +1,5 @@
-//! Infers lineages for backups from the earliest releases, whose manifests do not record any.
+//! Infers lineages (series of backups with no data loss between them) for backups from the earliest
+//! releases, whose manifests do not record any.
 //!
 //! Their names sort chronologically, and their key counts are the only evidence of data loss between
 //! them. The next manifest records the result, so that it stays the same when backups are deleted.

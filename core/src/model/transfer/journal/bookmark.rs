@@ -1,4 +1,5 @@
-//! Journal positions, as recorded in segments and manifests.
+//! Positions in the journal (the continuous backup's write log), as recorded in its segment files and
+//! in backup manifests.
 
 use std::fmt;
 

@@ -54,7 +54,7 @@ pub struct Replicas {
     pub online: Vec<Replica>,
     /// The number of replicas in the primary's `CLUSTER NODES`, including failed replicas.
     pub listed: usize,
-    /// The operator's terms, which name the replicas that may be promoted.
+    /// The operator's confirmation policy, which names the replicas that may be promoted.
     pub terms: Option<Terms>,
     /// The replicas that the primary needs to accept writes, as set by `spec.config` or its fence.
     pub condition: WriteCondition,
@@ -93,7 +93,7 @@ impl Replicas {
     }
 
     /// Returns the highest offset that a Pod writing to `storage` may confirm, which is the lowest
-    /// offset among the promotable replicas. Until the operator has set the terms, every listed replica
+    /// offset among the promotable replicas. Until the operator has set a policy, every listed replica
     /// counts as promotable.
     pub fn confirmable(&self, storage: &Fingerprint) -> u64 {
         let are_all_online = match &self.terms {

@@ -1,5 +1,8 @@
-//! Builds segment headers. It decides where to resume each stream, which claims to include, and which
-//! writes are durable once the segment is stored. The caller reads and buffers the streams.
+//! Builds the journal's segment headers. It decides where to resume each stream, which claims to
+//! include, and which writes are durable once the segment is stored. The caller reads and buffers the
+//! streams.
+//!
+//! A *claim* states that replaying a stream up to an offset reproduces certain slots at a given time.
 
 mod claims;
 mod confirmations;

@@ -1,6 +1,6 @@
-//! Plans a replay. It reads the segment headers in order and finds, for each slot, the stream ranges
-//! that lead from a snapshot to the slot's last claim. Memory usage does not grow with the number of
-//! segments.
+//! Plans a journal replay. It reads the segment headers in order and finds, for each slot, the stream
+//! ranges that lead from a snapshot to the slot's last [`Claim`] (restore point). Memory usage does not
+//! grow with the number of segments.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,9 @@
-//! The conditions, or *terms*, under which the journal may confirm a node's writes.
+//! The policy under which the journal may *confirm* a node's writes, that is, report them to clients as
+//! durable.
 //!
-//! The journal Pod has no API access, so the operator stores the terms in a setting on each in-sync
-//! member. The Pod reads them in the same packet as the offsets, and they stay in force while the
-//! operator is down.
+//! The journal Pod has no API access, so the operator stores the policy in a setting on each in-sync
+//! member. The Pod reads it in the same packet as the offsets, and it stays in force while the operator
+//! is down.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -11,8 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::ids::Fingerprint;
 
-/// The setting that holds the terms, as JSON. Valkey 8.0 to 9.1 accept any text and only print it in crash
-/// reports.
+/// The setting that holds the policy, as JSON. Valkey 8.0 to 9.1 accept any text and only print it in
+/// crash reports.
 pub const TERMS: &str = "debug-context";
 
 /// What must hold before a write to this node is confirmed.
@@ -21,17 +22,17 @@ pub const TERMS: &str = "debug-context";
 pub struct Terms {
     /// The Pod IPs of the other in-sync members, all of which must have the write.
     pub in_sync: BTreeSet<IpAddr>,
-    /// Identifies the storage and encryption keys that a refill would use. Only a Pod with a matching
-    /// fingerprint may confirm writes.
+    /// Identifies the storage and encryption keys that a lost shard would be reloaded from. Only a Pod
+    /// with a matching fingerprint may confirm writes.
     pub storage: Fingerprint,
-    /// The replication id of a confirmed branch that the node need not descend from, because it was refilled or
-    /// the user has accepted the loss.
+    /// The replication ID of a stream whose confirmed writes the node is allowed to lack, because the
+    /// shard was reloaded from a backup or the user has accepted the loss.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waived: Option<String>,
 }
 
 impl Terms {
-    /// Parses the terms from a node's settings. Returns `None` if the operator has not set them yet.
+    /// Parses the policy from a node's settings. Returns `None` if the operator has not set one yet.
     pub fn in_settings(config: &BTreeMap<String, String>) -> Option<Self> {
         serde_json::from_str(config.get(TERMS)?).ok()
     }

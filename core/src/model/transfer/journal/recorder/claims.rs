@@ -1,4 +1,6 @@
-//! Turns observations into claims, and emits each claim once its stream data is in a segment.
+//! Turns observations of the primaries into claims, and emits each claim once its stream data is in a
+//! segment. A *claim* states that replaying a stream up to an offset reproduces certain slots at a
+//! given time.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! Decides which writes a segment confirms. A write is only confirmed if every recovery path can
-//! restore it.
+//! Decides which writes a journal segment *confirms*, so that clients are told they are durable. A
+//! write is only confirmed if every recovery path can restore it.
 
 use std::collections::BTreeMap;
 
@@ -101,7 +101,7 @@ impl Recorder {
             .collect()
     }
 
-    /// Drops the confirmed branch that the operator has waived for this primary.
+    /// Drops the confirmed writes that the operator allows this primary to lack.
     pub(super) fn apply_waiver(&mut self, primary: &Primary) {
         let Some(id) = primary.waived.as_ref().filter(|_| self.is_stale(primary)) else { return };
         self.confirmed.forget(id);
