@@ -42,9 +42,9 @@ async fn accepts_formed_cluster_and_flags_unjoined_node() {
             assert_eq!(shard.slots, usize::from(last - first) + 1);
             assert_eq!(shard.replicas[0].addr, processes.addr(THREE.replica(number, 0)));
         }
-        let lone = processes.add();
+        let unjoined = processes.add();
         let problems = ClusterCheck::run(&access, &processes.addrs()).await.problems();
-        let unknown_peer = format!("{} does not know {}", processes.addr(0), processes.addr(lone));
+        let unknown_peer = format!("{} does not know {}", processes.addr(0), processes.addr(unjoined));
         assert!(problems.contains(&unknown_peer), "Valkey {}: {problems:?}", root.version);
     }
 }
@@ -71,23 +71,24 @@ async fn sampler_tracks_failover_and_crash() {
     let all = processes.addrs();
     ClusterCheck::wait(&access, &all, &HEALTHY, Duration::from_secs(10)).await.unwrap();
     // The latest sample may have been taken during the failover.
-    let whole = || sampler.latest().formed() && sampler.latest().shards().len() == 3;
-    wait_until("the sampler sees three shards again", async || whole()).await;
+    let has_all_shards = || sampler.latest().formed() && sampler.latest().shards().len() == 3;
+    wait_until("the sampler sees three shards again", async || has_all_shards()).await;
     let steady = sampler.latest().shards();
-    let alive = sampler.elapsed();
+    let before_kill = sampler.elapsed();
     processes.server(THREE.replica(1, 0)).kill();
-    let dead = sampler.elapsed();
-    let hit = steady.iter().find(|shard| shard.primary_addr == Some(processes.addr(1))).unwrap().id.clone();
+    let after_kill = sampler.elapsed();
+    let affected_shard =
+        steady.iter().find(|shard| shard.primary_addr == Some(processes.addr(1))).unwrap().id.clone();
     wait_until("the sampler sees the loss", async || {
-        sampler.latest().shards().iter().any(|shard| shard.id == hit && shard.copies() == 1)
+        sampler.latest().shards().iter().any(|shard| shard.id == affected_shard && shard.copies() == 1)
     })
     .await;
     tokio::time::sleep(Duration::from_secs(1)).await;
     let history = sampler.stop().await.unwrap();
 
     let below = history.below(2);
-    let reported = below[&hit];
-    let (most, least) = (history.end.saturating_sub(alive), history.end.saturating_sub(dead));
+    let reported = below[&affected_shard];
+    let (most, least) = (history.end.saturating_sub(before_kill), history.end.saturating_sub(after_kill));
     assert!(
         reported <= most + Duration::from_millis(200),
         "{reported:?} below two copies, dead for {most:?}"
@@ -97,7 +98,7 @@ async fn sampler_tracks_failover_and_crash() {
     // Nodes are not sampled at exactly the same time, so during the failover both or neither may claim
     // the slots.
     assert!(history.uncovered() < Duration::from_millis(200), "{}", history.summary());
-    assert_eq!(history.by_second().last().unwrap().copies[&hit], 1, "{}", history.summary());
+    assert_eq!(history.by_second().last().unwrap().copies[&affected_shard], 1, "{}", history.summary());
     assert!(history.first_formed().is_some());
 }
 
@@ -107,8 +108,8 @@ async fn authenticates_with_credentials() {
     let acl = "user default off\nuser judge on >open ~* &* +@all\n";
     let config = node_config().with_acl(acl);
     let processes = Processes::start(common::newest_version(), 1, config);
-    let silent = ClusterCheck::run(&access_with_long_timeout(), &processes.addrs()).await.problems();
-    assert!(silent[0].contains("NOAUTH"), "{silent:?}");
+    let unauthenticated = ClusterCheck::run(&access_with_long_timeout(), &processes.addrs()).await.problems();
+    assert!(unauthenticated[0].contains("NOAUTH"), "{unauthenticated:?}");
     let login = |password: &str| {
         let credentials = Credentials { user: Some("judge".into()), password: Some(password.into()) };
         access_with_long_timeout().with_login(credentials)

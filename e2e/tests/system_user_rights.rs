@@ -35,9 +35,9 @@ use common::{REPLY, all_versions, call_node, run_alone, wait_until};
 const LIMIT: Duration = Duration::from_secs(1);
 const PASSWORD: &str = "0123456789abcdef";
 
-/// Starts two servers on which `user` has all its permissions except `without`.
-fn servers(root: &ValkeyRoot, user: &str, without: &str, lines: &str) -> Processes {
-    let rules: Vec<&str> = user_permissions(user).filter(|permission| *permission != without).collect();
+/// Starts two servers on which `user` has all its permissions except `omitted`.
+fn servers(root: &ValkeyRoot, user: &str, omitted: &str, lines: &str) -> Processes {
+    let rules: Vec<&str> = user_permissions(user).filter(|permission| *permission != omitted).collect();
     let acl = format!("user default on nopass ~* &* +@all\nuser {user} on >{PASSWORD} {}\n", rules.join(" "));
     let config = node_config().with_acl(&acl).with_lines(lines);
     Processes::start(root, 2, config)
@@ -104,24 +104,25 @@ async fn operator_needs_every_permission() {
     let all: Vec<&str> = [""].into_iter().chain(all).collect();
     for root in all_versions() {
         for batch in all.chunks(CONCURRENCY) {
-            join_all(batch.iter().map(|without| operator_without(root, without))).await;
+            join_all(batch.iter().map(|omitted| operator_without(root, omitted))).await;
         }
     }
 }
 
-async fn operator_without(root: &ValkeyRoot, without: &str) {
-    let servers = servers(root, OPERATOR_USER, without, "");
-    let (here, there) = (servers.addr(0), servers.addr(1));
-    call_node(here, &["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]).await;
+async fn operator_without(root: &ValkeyRoot, omitted: &str) {
+    let servers = servers(root, OPERATOR_USER, omitted, "");
+    let (first_node, second_node) = (servers.addr(0), servers.addr(1));
+    call_node(first_node, &["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]).await;
     wait_until("the cluster state to be ok", async || {
-        call_node(here, &["CLUSTER", "INFO"]).await.text().unwrap().contains("cluster_state:ok")
+        call_node(first_node, &["CLUSTER", "INFO"]).await.text().unwrap().contains("cluster_state:ok")
     })
     .await;
-    call_node(here, &["SET", "key", "value"]).await;
-    run_operator_commands(&*operator(here).await, there).await;
-    let found = [refused(here, OPERATOR_USER).await, refused(there, OPERATOR_USER).await].concat();
-    let what = format!("Valkey {} without {without:?}: refused {found:?}", root.version);
-    match without.split_at_checked(1) {
+    call_node(first_node, &["SET", "key", "value"]).await;
+    run_operator_commands(&*operator(first_node).await, second_node).await;
+    let found =
+        [refused(first_node, OPERATOR_USER).await, refused(second_node, OPERATOR_USER).await].concat();
+    let what = format!("Valkey {} without {omitted:?}: refused {found:?}", root.version);
+    match omitted.split_at_checked(1) {
         None => assert!(found.is_empty(), "{what}"),
         Some(("~", _)) => assert!(found.iter().any(|f| f.starts_with("key ")), "{what}"),
         Some((_, command)) => {
@@ -174,14 +175,14 @@ async fn exporter_needs_every_permission() {
             granted.iter().all(|permission| permission.starts_with('+')),
             "the exporter should have no key or channel permissions: {granted:?}"
         );
-        for without in granted {
-            let servers = servers(root, EXPORTER_USER, without, "");
+        for omitted in granted {
+            let servers = servers(root, EXPORTER_USER, omitted, "");
             let found = denied_to_exporter(servers.addr(0), &SCRAPE).await;
-            let expected = without.trim_start_matches('+');
+            let expected = omitted.trim_start_matches('+');
             let is_expected = |f: &String| f == expected || f.split('|').next() == Some(expected);
             assert!(
                 found.len() == 1 && found.iter().all(is_expected),
-                "Valkey {} without {without}: {found:?}",
+                "Valkey {} without {omitted}: {found:?}",
                 root.version
             );
         }
@@ -247,12 +248,12 @@ impl MigrationPair {
     }
 
     /// Gives the replication user all its permissions except one.
-    async fn grant(&self, without: &str) {
+    async fn grant(&self, omitted: &str) {
         let password = format!(">{PASSWORD}");
         let user = ["ACL", "SETUSER", REPLICATION_USER, "reset", "on", password.as_str()];
         let all = user_permissions(REPLICATION_USER).chain(IMPORT_PERMISSIONS);
         let rules =
-            [&user[..], &all.filter(|permission| *permission != without).collect::<Vec<_>>()].concat();
+            [&user[..], &all.filter(|permission| *permission != omitted).collect::<Vec<_>>()].concat();
         for end in self.servers.addrs() {
             call_node(end, &rules).await;
             call_node(end, &["ACL", "LOG", "RESET"]).await;
@@ -277,7 +278,7 @@ impl MigrationPair {
             let mut client = Connection::open(&Login::default(), from, REPLY).await.unwrap();
             let publish: &[&str] = &["PUBLISH", "news", "x"];
             // `PFCOUNT` writes its result to the key if elements were added since the last count.
-            let count: [&[&str]; 2] = [&["PFADD", &set, &unique()], &["PFCOUNT", &set]];
+            let count: [&[&str]; 2] = [&["PFADD", &set, &unique_value()], &["PFCOUNT", &set]];
             let written: [&[&str]; 5] = [&["MULTI"], &["INCR", &key], publish, &["EXEC"], publish];
             let _ = client.pipeline(&[&count[..], &written[..]].concat(), LIMIT).await;
         }
@@ -285,13 +286,13 @@ impl MigrationPair {
 
     /// Returns the replication user's ACL denials on both servers.
     async fn refused(&self) -> Vec<String> {
-        let [here, there] = [0, 1].map(|at| refused(self.servers.addr(at), REPLICATION_USER));
-        [here.await, there.await].concat()
+        let [first_node, second_node] = [0, 1].map(|at| refused(self.servers.addr(at), REPLICATION_USER));
+        [first_node.await, second_node.await].concat()
     }
 }
 
 /// Returns a different string on each call.
-fn unique() -> String {
+fn unique_value() -> String {
     static NEXT: AtomicU64 = AtomicU64::new(0);
     NEXT.fetch_add(1, Ordering::Relaxed).to_string()
 }
@@ -309,15 +310,15 @@ async fn slot_migration_needs_every_permission() {
     let _alone = run_alone().await;
     for root in all_versions().iter().filter(|root| !root.version.starts_with('8')) {
         let mut pair = MigrationPair::new(root).await;
-        for without in IMPORT_PERMISSIONS {
-            pair.grant(without).await;
-            let is_expected = |found: &String| match without {
+        for omitted in IMPORT_PERMISSIONS {
+            pair.grant(omitted).await;
+            let is_expected = |found: &String| match omitted {
                 "~*" => found.starts_with("key "),
                 // The target writes the value of a key with SET.
                 "+@write" => found == "command set",
                 command => *found == format!("command {}", command.trim_start_matches('+')),
             };
-            wait_until(&format!("Valkey {} to refuse {without}", root.version), async || {
+            wait_until(&format!("Valkey {} to refuse {omitted}", root.version), async || {
                 pair.migrate().await;
                 pair.refused().await.iter().any(is_expected)
             })

@@ -55,12 +55,12 @@ fn certificates(dir: &Path) -> (String, Tls) {
     (lines, Tls::new(&authorities, &leaves, &["valkey".to_owned()], (&leaves, &private)).unwrap())
 }
 
-struct World {
+struct TestCluster {
     ips: Vec<IpAddr>,
     access: ConnectOptions,
 }
 
-impl World {
+impl TestCluster {
     fn at(&self, i: usize) -> SocketAddr {
         SocketAddr::new(self.ips[i], CLIENT_PORT)
     }
@@ -71,9 +71,9 @@ impl World {
         FredConnector.connect(self.at(i), &self.access).await.unwrap()
     }
 
-    async fn switch(&self, which: &[usize], to: TlsMode) {
+    async fn switch(&self, indexes: &[usize], to: TlsMode) {
         let mut nodes = Vec::new();
-        for i in which {
+        for i in indexes {
             nodes.push(self.node(*i).await);
         }
         for result in
@@ -86,17 +86,17 @@ impl World {
 
     /// Returns each node's view of the slot owners and the total number of full syncs, for detecting
     /// failovers and full syncs.
-    async fn history(&self) -> (Vec<BTreeSet<String>>, usize) {
-        let (mut owners, mut full) = (Vec::new(), 0);
+    async fn owners_and_full_syncs(&self) -> (Vec<BTreeSet<String>>, usize) {
+        let (mut owners, mut full_syncs) = (Vec::new(), 0);
         for i in 0..self.ips.len() {
             let node = self.node(i).await;
             let lines = commands::cluster_nodes(node.as_ref()).await.unwrap();
             let owns = lines.iter().filter(|n| n.primary.is_none() && !n.slots.is_empty());
             owners.push(owns.map(|n| n.id.to_string()).collect());
             let info = commands::info(node.as_ref(), &["stats"]).await.unwrap();
-            full += info.number::<usize>("sync_full").unwrap();
+            full_syncs += info.number::<usize>("sync_full").unwrap();
         }
-        (owners, full)
+        (owners, full_syncs)
     }
 
     async fn state_is_ok(&self) -> bool {
@@ -124,7 +124,7 @@ impl World {
     }
 }
 
-async fn plain(at: SocketAddr) -> Option<Connection> {
+async fn connect_plaintext(at: SocketAddr) -> Option<Connection> {
     let mut open = Connection::open(&Client::default(), at, LIMIT).await.ok()?;
     let answer = open.call(&["PING"], LIMIT).await.ok()?;
     answer.error().is_none().then_some(open)
@@ -150,13 +150,13 @@ async fn switches_to_tls_and_back() {
             exceptions: TransportExceptions { separate_port_first, ..TransportExceptions::default() },
             ..ConnectOptions::default()
         };
-        let w = World { ips, access };
-        let all: Vec<usize> = (0..w.ips.len()).collect();
-        wait_until("the cluster to be healthy in plaintext", async || w.is_healthy().await).await;
-        let before = w.history().await;
+        let cluster = TestCluster { ips, access };
+        let all: Vec<usize> = (0..cluster.ips.len()).collect();
+        wait_until("the cluster to be healthy in plaintext", async || cluster.is_healthy().await).await;
+        let before = cluster.owners_and_full_syncs().await;
 
-        let mut client = plain(w.at(0)).await.expect("plaintext should be accepted");
-        w.switch(&all[..3], TlsMode::Tls).await;
+        let mut client = connect_plaintext(cluster.at(0)).await.expect("plaintext should be accepted");
+        cluster.switch(&all[..3], TlsMode::Tls).await;
         assert!(
             client.call(&["PING"], LIMIT).await.is_err(),
             "{}: a plaintext client survived",
@@ -165,25 +165,29 @@ async fn switches_to_tls_and_back() {
         let began = Instant::now();
         while began.elapsed() < INTERRUPTION {
             assert!(
-                w.state_is_ok().await,
+                cluster.state_is_ok().await,
                 "{}: a node reported the cluster down halfway through the switch",
                 root.version
             );
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
         assert_eq!(
-            w.history().await.0,
+            cluster.owners_and_full_syncs().await.0,
             before.0,
             "{}: roles changed halfway through the switch",
             root.version
         );
         let began = Instant::now();
-        w.switch(&all, TlsMode::Tls).await;
-        wait_until("the cluster to be healthy with TLS", async || w.is_healthy().await).await;
+        cluster.switch(&all, TlsMode::Tls).await;
+        wait_until("the cluster to be healthy with TLS", async || cluster.is_healthy().await).await;
         println!("Valkey {}: healthy with TLS after {:?}", root.version, began.elapsed());
         for i in &all {
-            assert!(plain(w.at(*i)).await.is_none(), "{}: plaintext is still accepted", root.version);
-            let node = w.node(*i).await;
+            assert!(
+                connect_plaintext(cluster.at(*i)).await.is_none(),
+                "{}: plaintext is still accepted",
+                root.version
+            );
+            let node = cluster.node(*i).await;
             wait_until("all nodes to announce the client port", async || {
                 let lines = commands::cluster_nodes(node.as_ref()).await.unwrap();
                 lines.iter().all(|line| line.port == CLIENT_PORT)
@@ -191,17 +195,21 @@ async fn switches_to_tls_and_back() {
             .await;
         }
         assert_eq!(
-            w.history().await,
+            cluster.owners_and_full_syncs().await,
             before,
             "{}: the switch caused a failover or a full sync",
             root.version
         );
 
-        w.switch(&all, TlsMode::Plain).await;
-        wait_until("the cluster to be healthy in plaintext again", async || w.is_healthy().await).await;
-        assert!(plain(w.at(0)).await.is_some(), "{}: plaintext should be accepted again", root.version);
+        cluster.switch(&all, TlsMode::Plain).await;
+        wait_until("the cluster to be healthy in plaintext again", async || cluster.is_healthy().await).await;
+        assert!(
+            connect_plaintext(cluster.at(0)).await.is_some(),
+            "{}: plaintext should be accepted again",
+            root.version
+        );
         assert_eq!(
-            w.history().await,
+            cluster.owners_and_full_syncs().await,
             before,
             "{}: the switch caused a failover or a full sync",
             root.version

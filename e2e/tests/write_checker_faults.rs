@@ -133,14 +133,14 @@ async fn flush_reports_exact_loss() {
                   end\n\
                   server.call('FLUSHALL')\n\
                   return sum";
-    let held = call_node(processes.addr(1), &["EVAL", script, "0"]).await.number().unwrap();
+    let stored = call_node(processes.addr(1), &["EVAL", script, "0"]).await.number().unwrap();
     handle.wait_flowing().await.unwrap();
     sleep(Duration::from_millis(500)).await;
     let seen_live = handle.counters(LaneKind::Plain).regressed;
     let report = handle.stop().await.unwrap();
-    assert!(held > 100, "only {held} writes were stored before the flush");
+    assert!(stored > 100, "only {stored} writes were stored before the flush");
     let client = report.client.as_ref().unwrap();
-    assert_eq!(report.lost(), u64::try_from(held).unwrap(), "{}", report.summary());
+    assert_eq!(report.lost(), u64::try_from(stored).unwrap(), "{}", report.summary());
     assert_eq!((report.judged.lost_at_most, client.lost_at_most), (report.judged.lost, client.lost));
     assert!(client.lost > 0, "client lane losses must be counted too: {}", report.summary());
     assert_eq!(seen_live, 4, "the loss should be detected while the write checker runs");
@@ -260,12 +260,12 @@ async fn stale_replica_takeover_loses_unreplicated_writes() {
         info.text().unwrap().contains("master_link_status:down")
     })
     .await;
-    let kept = sum_counters(replica, &lanes).await;
+    let replicated = sum_counters(replica, &lanes).await;
     sleep(Duration::from_millis(500)).await;
-    assert_eq!(sum_counters(replica, &lanes).await, kept, "the replica should receive no more writes");
+    assert_eq!(sum_counters(replica, &lanes).await, replicated, "the replica should receive no more writes");
     // Pause writes, so that the primary holds exactly the writes it has acknowledged.
     call_node(primary, &["CLIENT", "PAUSE", "3000", "WRITE"]).await;
-    let held = sum_counters(primary, &lanes).await;
+    let stored = sum_counters(primary, &lanes).await;
     call_node(replica, &["CLUSTER", "FAILOVER", "TAKEOVER"]).await;
     handle.wait_flowing().await.unwrap();
     wait_until("the old primary is a replica", async || {
@@ -275,8 +275,8 @@ async fn stale_replica_takeover_loses_unreplicated_writes() {
     .await;
     let report = handle.stop().await.unwrap();
     let summary = report.summary();
-    assert!(held > kept + 100, "the replica should lag: it has {kept} of {held} writes");
-    assert_eq!(report.lost(), held - kept, "{summary}");
+    assert!(stored > replicated + 100, "the replica should lag: it has {replicated} of {stored} writes");
+    assert_eq!(report.lost(), stored - replicated, "{summary}");
     assert!(
         shard_reports(&report, THREE, 0).iter().all(|lane| lane.lost > 0 && !lane.regressions.is_empty()),
         "{summary}"
@@ -303,10 +303,10 @@ async fn dead_shard_is_reported_as_unread() {
         affected.iter().all(|lane| lane.errors.of(ErrorKind::Refused) > 50),
         "refused connections should be retried frequently\n{summary}"
     );
-    let at_stake: u64 = affected.iter().map(|lane| lane.acked).sum();
-    assert_eq!((report.lost(), report.judged.unread), (0, at_stake), "{summary}");
-    let broken = report.verdict(&Limits { max_lost: Some(0), ..Limits::default() });
-    assert_eq!(broken.len(), 4, "{broken:?}");
+    let unverifiable: u64 = affected.iter().map(|lane| lane.acked).sum();
+    assert_eq!((report.lost(), report.judged.unread), (0, unverifiable), "{summary}");
+    let violations = report.verdict(&Limits { max_lost: Some(0), ..Limits::default() });
+    assert_eq!(violations.len(), 4, "{violations:?}");
     assert_others_untouched(&report, shape, 1);
 }
 

@@ -40,18 +40,18 @@ fn report(output: &Output) -> WriteReport {
     serde_json::from_slice(&output.stdout).unwrap_or_else(|why| panic!("{why}: {errors}"))
 }
 
-/// Reads standard error until a line begins with `what`.
-async fn wait_for_stderr(child: &mut Child, what: &'static str) {
+/// Reads standard error until a line begins with `prefix`.
+async fn wait_for_stderr(child: &mut Child, prefix: &'static str) {
     let mut lines = BufReader::new(child.stderr.take().unwrap()).lines();
-    let said = async {
+    let find_line = async {
         while let Some(line) = lines.next_line().await.unwrap() {
-            if line.starts_with(what) {
+            if line.starts_with(prefix) {
                 return;
             }
         }
-        panic!("the write checker exited before printing {what:?}");
+        panic!("the write checker exited before printing {prefix:?}");
     };
-    timeout(Duration::from_secs(30), said)
+    timeout(Duration::from_secs(30), find_line)
         .await
         .expect("the write checker should print the line within 30 s");
     // Drain the rest of the output, so that the program does not block.
@@ -92,7 +92,10 @@ async fn stops_on_duration_signal_or_command() {
 async fn unreachable_seed_exits_with_error() {
     let _alone = run_alone().await;
     let output = output(program(&["--seeds", "127.0.0.1:1"]).spawn().unwrap()).await;
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(1), "{said}");
-    assert!(said.contains("no seed returned a slot map") && said.contains("connection refused"), "{said}");
+    let stderr_output = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(1), "{stderr_output}");
+    assert!(
+        stderr_output.contains("no seed returned a slot map") && stderr_output.contains("connection refused"),
+        "{stderr_output}"
+    );
 }

@@ -74,10 +74,10 @@ pub(crate) async fn counter_sum(addr: SocketAddr, key: &str) -> u64 {
     values.iter().map(|value| u64::try_from(value.number().unwrap()).unwrap()).sum()
 }
 
-/// Waits until `met` returns true, for 30 s at most.
-pub(crate) async fn wait_until(what: &str, mut met: impl AsyncFnMut() -> bool) {
+/// Waits until `condition` returns true, for 30 s at most.
+pub(crate) async fn wait_until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
     let deadline = tokio::time::Instant::now() + Duration::from_secs(30);
-    while !met().await {
+    while !condition().await {
         assert!(tokio::time::Instant::now() < deadline, "timed out after 30 s: {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }

@@ -72,8 +72,8 @@ async fn wait_for_spec(context: &TestContext, cluster: &Cluster, memory: &str, c
         for (name, pod) in cluster.pods().await? {
             let teams: Vec<&String> = pod.labels().keys().filter(|k| k.starts_with("team-")).collect();
             ensure!(teams == [&format!("team-{colour}")], "{name} has the labels {teams:?}");
-            let shown = pod.annotations().get("example.com/colour");
-            ensure!(shown.is_some_and(|c| c == colour), "{name} has the colour {shown:?}");
+            let actual = pod.annotations().get("example.com/colour");
+            ensure!(actual.is_some_and(|c| c == colour), "{name} has the colour {actual:?}");
             let found = scenario_variable(&pod);
             ensure!(found.as_deref() == Some(memory), "{name} has SCENARIO={found:?}");
         }
@@ -83,8 +83,8 @@ async fn wait_for_spec(context: &TestContext, cluster: &Cluster, memory: &str, c
             "the Service has {:?}",
             service.labels()
         );
-        let shown = service.annotations().get("example.com/colour");
-        ensure!(shown.is_some_and(|c| c == colour), "the Service has the colour {shown:?}");
+        let actual = service.annotations().get("example.com/colour");
+        ensure!(actual.is_some_and(|c| c == colour), "the Service has the colour {actual:?}");
         Ok(())
     })
     .await
@@ -112,10 +112,10 @@ async fn check_maxmemory(cluster: &Cluster, limit: u64) -> Result<()> {
     for (pod, addr) in cluster.addresses().await? {
         let mut node = Connection::open(&access, addr, REPLY).await?;
         let reply = node.call(&["CONFIG", "GET", "maxmemory"], REPLY).await?;
-        let shown = reply.items().and_then(|pair| pair.last()?.text()?.parse::<u64>().ok());
+        let actual = reply.items().and_then(|pair| pair.last()?.text()?.parse::<u64>().ok());
         ensure!(
-            shown == Some(limit * MAXMEMORY_PERCENT / 100),
-            "{pod} has the wrong maxmemory {shown:?} for a limit of {limit} bytes"
+            actual == Some(limit * MAXMEMORY_PERCENT / 100),
+            "{pod} has the wrong maxmemory {actual:?} for a limit of {limit} bytes"
         );
     }
     Ok(())
@@ -142,9 +142,9 @@ async fn check_container_change(context: &TestContext, cluster: &Cluster) -> Res
 pub(crate) async fn run_planned_failover(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let before = cluster.primary_of(0).await?;
     let replica = cluster.replica_of(0, &before).await?;
-    let (what, request) = (format!("vkc/{}", cluster.name), format!("valkey.io/hand-over={replica}"));
+    let (resource, request) = (format!("vkc/{}", cluster.name), format!("valkey.io/hand-over={replica}"));
     let began = Instant::now();
-    context.kubectl(&["annotate", "-n", &cluster.namespace, &what, &request]).await?;
+    context.kubectl(&["annotate", "-n", &cluster.namespace, &resource, &request]).await?;
     eventually("the requested Pod to become the primary", LIMIT, async || {
         let primary = cluster.primary_of(0).await?;
         ensure!(primary == replica, "the primary is {primary}, not {replica}");
@@ -184,18 +184,21 @@ async fn check_zone_pinning(context: &TestContext, zones: &[String]) -> Result<(
     let cluster = context.cluster(pinning).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     ensure_pinned_zones(&cluster, zones).await?;
-    let gone = cluster.primary_of(1).await?;
-    cluster.delete_pod(&gone).await?;
+    let deleted_pod = cluster.primary_of(1).await?;
+    cluster.delete_pod(&deleted_pod).await?;
     let began = Instant::now();
     eventually("the deleted Pod to be replaced", LIMIT, async || {
-        ensure!(!cluster.pods().await?.contains_key(&gone), "{gone} still exists");
+        ensure!(!cluster.pods().await?.contains_key(&deleted_pod), "{deleted_pod} still exists");
         Ok(())
     })
     .await?;
     cluster.wait_healthy(3, 1, LIMIT).await?;
     cluster.ready(began, LIMIT).await?;
     ensure_pinned_zones(&cluster, zones).await?;
-    context.say(format_args!("copies pinned to {} zones; {gone} was replaced within its zone", zones.len()));
+    context.say(format_args!(
+        "copies pinned to {} zones; {deleted_pod} was replaced within its zone",
+        zones.len()
+    ));
     Ok(())
 }
 
@@ -208,10 +211,10 @@ async fn ensure_pinned_zones(cluster: &Cluster, zones: &[String]) -> Result<()> 
         let shard = shard.with_context(|| format!("{name} has no shard"))?;
         found.entry(shard).or_default().insert(format!("zone-of-{worker}"));
     }
-    for (shard, here) in &found {
+    for (shard, actual_zones) in &found {
         let expected = (*shard..*shard + 2).filter_map(|i| zones.get(i % zones.len().max(1)).cloned());
         let expected: BTreeSet<String> = expected.collect();
-        ensure!(*here == expected, "shard {shard} is in {here:?} but pinned to {expected:?}");
+        ensure!(*actual_zones == expected, "shard {shard} is in {actual_zones:?} but pinned to {expected:?}");
     }
     ensure!(found.len() == 3, "{} shards have Pods", found.len());
     Ok(())

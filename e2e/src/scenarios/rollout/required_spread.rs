@@ -43,10 +43,10 @@ fn spec(image: &str) -> Value {
 }
 
 /// Returns the spec with additional scheduling constraints.
-fn spec_with_scheduling(image: &str, more: &Value) -> Value {
+fn spec_with_scheduling(image: &str, constraints: &Value) -> Value {
     let mut scheduling = json!({ "node": { "spread": { "shard": { "mode": "Required" } } } });
-    if let (Some(all), Some(more)) = (scheduling.as_object_mut(), more.as_object()) {
-        all.extend(more.clone());
+    if let (Some(all), Some(constraints)) = (scheduling.as_object_mut(), constraints.as_object()) {
+        all.extend(constraints.clone());
     }
     json!({
         "shards": 3, "replicas": 2, "image": image, "terminationGracePeriodSeconds": SHORT_GRACE,
@@ -75,10 +75,10 @@ async fn run(context: &TestContext) -> Result<()> {
     let Some(worker) = workers.first() else { return Ok(()) };
     load.mark("cordoned without a spare worker");
     context.kubectl(&["cordon", worker]).await?;
-    let emptied = check_cordon_without_spare(context, &cluster, worker).await;
+    let cordon_result = check_cordon_without_spare(context, &cluster, worker).await;
     let uncordoned_at = Instant::now();
     context.kubectl(&["uncordon", worker]).await?;
-    emptied?;
+    cordon_result?;
     cluster.ready(uncordoned_at, LIMIT).await?;
     cluster.wait_healthy(3, 2, LIMIT).await?;
     check_spread(&cluster).await?;
@@ -89,16 +89,16 @@ async fn run(context: &TestContext) -> Result<()> {
 /// Checks that the status names the field with an unsatisfiable constraint, and that no member moves.
 async fn check_unsatisfiable_constraints(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let before = cluster.uids().await?;
-    for (more, words) in [
+    for (constraints, expected_text) in [
         (
             json!({ "nodeSelector": { "disk": "scenario" } }),
             "spec.scheduling.nodeSelector requires disk=scenario",
         ),
         (json!({ "zone": { "pinning": { "zones": ["scenario"] } } }), "spec.scheduling.zone.pinning"),
     ] {
-        cluster.change(spec_with_scheduling(FROM, &more)).await?;
+        cluster.change(spec_with_scheduling(FROM, &constraints)).await?;
         let is_reported = |cr: &ValkeyCluster| {
-            cr.status.as_ref().is_some_and(|s| s.reason == "NoWorker" && s.message.contains(words))
+            cr.status.as_ref().is_some_and(|s| s.reason == "NoWorker" && s.message.contains(expected_text))
         };
         cluster
             .wait_for_status("the status to name the field", context.bound(REPORT_TIMEOUT), is_reported)
@@ -169,18 +169,18 @@ async fn check_cordon_without_spare(context: &TestContext, cluster: &Cluster, wo
     let reported_after =
         cluster.wait_for_status("the status to say that a worker is missing", LIMIT, is_reported).await?;
     let moved = eventually("the primaries to leave the worker", LIMIT, async || {
-        let on = cluster.workers().await?;
+        let placement = cluster.workers().await?;
         for shard in 0..3 {
             let primary = cluster.primary_of(shard).await?;
-            ensure!(on.get(&primary).is_some_and(|w| w != worker), "{primary} is on {worker}");
+            ensure!(placement.get(&primary).is_some_and(|w| w != worker), "{primary} is on {worker}");
         }
         Ok(())
     });
     moved.await?;
-    let here = cluster.workers().await?.into_values().filter(|w| w == worker).count();
+    let remaining = cluster.workers().await?.into_values().filter(|w| w == worker).count();
     ensure!(
-        here == 3,
-        "{here} copies are on {worker} instead of 3: none may leave before another is in sync"
+        remaining == 3,
+        "{remaining} copies are on {worker} instead of 3: none may leave before another is in sync"
     );
     context.say(format_args!(
         "no spare worker: reported after {:.1} s, primaries moved",

@@ -53,15 +53,16 @@ async fn run(context: &TestContext) -> Result<()> {
 /// Checks that a removal candidate keeps its members, and gets no new members while other workers are
 /// available.
 async fn check_removal_candidate(context: &TestContext, cluster: &Cluster) -> Result<()> {
-    let on = by_worker(context, cluster).await?;
+    let placement = pods_by_worker(context, cluster).await?;
     // Without the taint, this worker would be the first to get a new member.
-    let (worker, before) = on.iter().min_by_key(|(_, pods)| pods.len()).context("there is no worker")?;
+    let (worker, before) =
+        placement.iter().min_by_key(|(_, pods)| pods.len()).context("there is no worker")?;
     let tainted = taint_worker(context, worker, CANDIDATE).await?;
     let began = Instant::now();
     kubectl_scale(context, cluster, 3).await?;
     cluster.wait_healthy(3, 1, LIMIT).await?;
     cluster.ready(began, LIMIT).await?;
-    let after = by_worker(context, cluster).await?;
+    let after = pods_by_worker(context, cluster).await?;
     ensure!(
         after.get(worker) == Some(before),
         "the members on {worker} should still be {before:?}: {after:?}"
@@ -82,7 +83,7 @@ async fn check_removal(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let began = Instant::now();
     let tainted = taint_worker(context, &worker, REMOVED).await?;
     eventually("the worker to be empty", LIMIT, async || {
-        let left = by_worker(context, cluster).await?.remove(&worker).unwrap_or_default();
+        let left = pods_by_worker(context, cluster).await?.remove(&worker).unwrap_or_default();
         ensure!(left.is_empty(), "{left:?} are still on {worker}");
         Ok(())
     })
@@ -98,8 +99,9 @@ async fn check_removal(context: &TestContext, cluster: &Cluster) -> Result<()> {
 /// stay.
 async fn check_cancelled_removal(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let before = pods(cluster).await?;
-    let on = by_worker(context, cluster).await?;
-    let (worker, here) = on.iter().max_by_key(|(_, pods)| pods.len()).context("there is no worker")?;
+    let placement = pods_by_worker(context, cluster).await?;
+    let (worker, original_members) =
+        placement.iter().max_by_key(|(_, pods)| pods.len()).context("there is no worker")?;
     let load = Load::start(context, cluster).await?;
     load.mark(DISRUPTED);
     let began = Instant::now();
@@ -119,10 +121,17 @@ async fn check_cancelled_removal(context: &TestContext, cluster: &Cluster) -> Re
     .await?;
     cluster.wait_healthy(3, 1, LIMIT).await?;
     cluster.ready(began, LIMIT).await?;
-    let stayed = pods(cluster).await?.intersection(here).count();
+    let stayed = pods(cluster).await?.intersection(original_members).count();
     // Shards move one at a time, and some may already have moved when the taint is removed.
-    ensure!(stayed > 0, "all {} members left {worker} although its removal was cancelled", here.len());
-    context.say(format_args!("removal of {worker} cancelled: {stayed} of its {} members stayed", here.len()));
+    ensure!(
+        stayed > 0,
+        "all {} members left {worker} although its removal was cancelled",
+        original_members.len()
+    );
+    context.say(format_args!(
+        "removal of {worker} cancelled: {stayed} of its {} members stayed",
+        original_members.len()
+    ));
     load.stop_and_check(context, "cancelled worker removal", 2, GAP).await
 }
 
@@ -152,7 +161,10 @@ async fn pods(cluster: &Cluster) -> Result<BTreeSet<String>> {
 }
 
 /// Returns the UIDs of the cluster's Pods by worker, including terminating Pods.
-async fn by_worker(context: &TestContext, cluster: &Cluster) -> Result<BTreeMap<String, BTreeSet<String>>> {
+async fn pods_by_worker(
+    context: &TestContext,
+    cluster: &Cluster,
+) -> Result<BTreeMap<String, BTreeSet<String>>> {
     let mut out: BTreeMap<String, BTreeSet<String>> =
         context.workers().await?.into_iter().map(|w| (w, BTreeSet::new())).collect();
     for pod in cluster.pods().await?.into_values() {

@@ -57,7 +57,7 @@ async fn run(context: &TestContext) -> Result<()> {
     upgrades(context, (3, 2), 1, &[SAME_VERSION]).await?;
     upgrades(context, (6, 1), 1, &[SAME_VERSION]).await?;
     upgrades(context, (6, 1), 3, &[SAME_VERSION]).await?;
-    bad_image(context).await?;
+    check_bad_image(context).await?;
     check_downgrade(context).await
 }
 
@@ -149,7 +149,7 @@ async fn check_disruption_budgets(
 
 /// Upgrades to a nonexistent image. The upgrade stalls at the first new Pod, the existing members keep
 /// running, and the status reports why.
-async fn bad_image(context: &TestContext) -> Result<()> {
+async fn check_bad_image(context: &TestContext) -> Result<()> {
     let cluster = context.cluster(spec((3, 1), 1, SAME_VERSION.from)).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     let load = Load::start(context, &cluster).await?;
@@ -162,7 +162,7 @@ async fn bad_image(context: &TestContext) -> Result<()> {
     let pods = cluster.pods().await?.len();
     ensure!(pods == 7, "expected six members and one pending replacement, found {pods} Pods");
     match context.sandbox("uses an image without a shell") {
-        Ok(_) => no_shell(context, &cluster).await?,
+        Ok(_) => check_image_without_shell(context, &cluster).await?,
         Err(why) => context.skip_part("an image whose containers cannot be started", &why),
     }
     let began = Instant::now();
@@ -179,7 +179,7 @@ async fn bad_image(context: &TestContext) -> Result<()> {
 
 /// Checks that servers do not start from an image that has no shell for the preStop hook. Only one
 /// shard tries the image, with backoff.
-async fn no_shell(context: &TestContext, cluster: &Cluster) -> Result<()> {
+async fn check_image_without_shell(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let (before, began) = (cluster.uids().await?, Instant::now());
     cluster.change(spec((3, 1), 1, images::OPERATOR)).await?;
     // The wording and quoting depend on the container runtime.
@@ -199,10 +199,10 @@ async fn no_shell(context: &TestContext, cluster: &Cluster) -> Result<()> {
         ensure!(left >= 6, "only {left} of the original members remain");
         seen.extend(now);
     }
-    let (tried, watched) = (seen.difference(&before).count(), began.elapsed());
-    ensure!(tried <= 4, "retries should back off, but {tried} Pods were created in {watched:.0?}");
+    let (attempts, watched) = (seen.difference(&before).count(), began.elapsed());
+    ensure!(attempts <= 4, "retries should back off, but {attempts} Pods were created in {watched:.0?}");
     context.say(format_args!(
-        "no shell: reported after {:.1} s, {tried} Pods in {watched:.0?}",
+        "no shell: reported after {:.1} s, {attempts} Pods in {watched:.0?}",
         reported_after.as_secs_f64()
     ));
     Ok(())

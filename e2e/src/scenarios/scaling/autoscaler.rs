@@ -68,7 +68,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let began = Instant::now();
     burn.set(0);
     wait_for_shards(&cluster, MIN_SHARDS, DECISION_TIMEOUT).await.context("after the load")?;
-    settled(context, &cluster, &load, MIN_SHARDS, began).await?;
+    wait_until_scaled(context, &cluster, &load, MIN_SHARDS, began).await?;
     let (report, _) = load.end(context, "scaled by an autoscaler").await?;
     for line in watching.end()? {
         context.say(line);
@@ -93,20 +93,21 @@ async fn check_scale_out(
     burn.set(LOAD_MILLICORES);
     if context.suite == Suite::Ci {
         // On a busy machine the load gets less CPU than it asks for, so accept any scale-out.
-        let more = async || {
+        let scaled_out = async || {
             let shards = cluster.get().await?.spec.shards;
             ensure!(shards > i32::from(MIN_SHARDS), "spec.shards is {shards}");
             Ok(u16::try_from(shards)?)
         };
-        let asked = eventually("the autoscaler to ask for more shards", DECISION_TIMEOUT, more).await?;
+        let requested =
+            eventually("the autoscaler to ask for more shards", DECISION_TIMEOUT, scaled_out).await?;
         context.say(format_args!(
-            "the autoscaler requested {asked} shards after {:.0} s",
+            "the autoscaler requested {requested} shards after {:.0} s",
             began.elapsed().as_secs_f64()
         ));
         return Ok(());
     }
     wait_for_shards(cluster, SHARDS_UNDER_LOAD, DECISION_TIMEOUT).await.context("under load")?;
-    settled(context, cluster, load, SHARDS_UNDER_LOAD, began).await?;
+    wait_until_scaled(context, cluster, load, SHARDS_UNDER_LOAD, began).await?;
     let generation = cluster.get().await?.metadata.generation;
     tokio::time::sleep(STEADY_PERIOD).await;
     let after = cluster.get().await?;
@@ -132,7 +133,7 @@ async fn wait_for_shards(cluster: &Cluster, expected: u16, limit: Duration) -> R
     .await
 }
 
-async fn settled(
+async fn wait_until_scaled(
     context: &TestContext,
     cluster: &Cluster,
     load: &Load,

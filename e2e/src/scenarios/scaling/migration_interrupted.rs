@@ -52,17 +52,17 @@ pub(crate) async fn kill_during_migration(
         running_server(context, cluster, victim).await
     })
     .await?;
-    let mut on_source = open(cluster, &source).await?;
-    let mut on_target = open(cluster, &target).await?;
-    let until = Instant::now() + LIMIT;
-    while !is_migrating(&mut on_source).await? {
-        ensure!(Instant::now() < until, "no slot has left {source} within {} s", LIMIT.as_secs());
+    let mut source_connection = open(cluster, &source).await?;
+    let mut target_connection = open(cluster, &target).await?;
+    let deadline = Instant::now() + LIMIT;
+    while !is_migrating(&mut source_connection).await? {
+        ensure!(Instant::now() < deadline, "no slot has left {source} within {} s", LIMIT.as_secs());
     }
     let blocked_at = Instant::now();
     let blocker = tokio::spawn(async move {
         let seconds = BLOCK_DURATION.as_secs_f64().to_string();
         // Ignore the result, since the target may be killed during the call.
-        let _ = on_target.call(&["EVAL", SCRIPT, "0", &seconds], REPLY_TIMEOUT).await;
+        let _ = target_connection.call(&["EVAL", SCRIPT, "0", &seconds], REPLY_TIMEOUT).await;
     });
     sandbox.signal_running(&victim, nix::sys::signal::Signal::SIGKILL)?;
     let took = blocked_at.elapsed();
@@ -80,13 +80,13 @@ async fn new_shard_primary(cluster: &Cluster, shard: u16) -> Result<String> {
     let (pods, all, shard) = (cluster.pods().await?, cluster.addresses().await?, shard.to_string());
     let is_in_shard =
         |pod: &str| pods.get(pod).is_some_and(|p| p.labels().get(labels::SHARD_INDEX) == Some(&shard));
-    let (first, others): (Vec<_>, Vec<_>) =
+    let (shard_primaries, replicas): (Vec<_>, Vec<_>) =
         all.iter().filter(|(pod, _)| is_in_shard(pod)).partition(|(_, at)| primaries.contains(at));
     ensure!(
-        first.len() == 1 && !others.is_empty(),
-        "shard {shard} has primaries {first:?} and replicas {others:?}"
+        shard_primaries.len() == 1 && !replicas.is_empty(),
+        "shard {shard} has primaries {shard_primaries:?} and replicas {replicas:?}"
     );
-    let (pod, _) = first.first().context("the shard has no primary")?;
+    let (pod, _) = shard_primaries.first().context("the shard has no primary")?;
     Ok((*pod).clone())
 }
 

@@ -95,15 +95,15 @@ async fn measure_overhead(context: &TestContext, cluster: &Cluster, shards: u16)
         })
         .await
     };
-    let whole = async {
+    let healthy = async {
         cluster.wait_healthy(usize::from(shards), 1, LIMIT).await?;
         Ok::<_, anyhow::Error>(Instant::now())
     };
-    let (started, whole) = tokio::try_join!(started, whole)?;
-    let overhead = whole.saturating_duration_since(started);
-    let all = whole.saturating_duration_since(began).as_secs_f64();
+    let (started, healthy) = tokio::try_join!(started, healthy)?;
+    let overhead = healthy.saturating_duration_since(started);
+    let total = healthy.saturating_duration_since(began).as_secs_f64();
     context.say(format_args!(
-        "empty cluster scaled to {shards} shards in {all:.2} s, including {:.2} s of operator \
+        "empty cluster scaled to {shards} shards in {total:.2} s, including {:.2} s of operator \
          overhead",
         overhead.as_secs_f64()
     ));

@@ -46,10 +46,10 @@ async fn run(context: &TestContext) -> Result<()> {
     Ok(())
 }
 
-fn spec(shards: u16, more: &Value) -> Value {
+fn spec(shards: u16, extra_fields: &Value) -> Value {
     let mut spec = json!({ "shards": shards, "replicas": 1 });
-    if let (Some(spec), Some(more)) = (spec.as_object_mut(), more.as_object()) {
-        spec.extend(more.clone());
+    if let (Some(spec), Some(extra_fields)) = (spec.as_object_mut(), extra_fields.as_object()) {
+        spec.extend(extra_fields.clone());
     }
     spec
 }
@@ -59,11 +59,11 @@ fn spec(shards: u16, more: &Value) -> Value {
 async fn change_shards(
     context: &TestContext,
     method: &str,
-    more: Value,
+    extra_fields: Value,
     (first, next): (u16, &[u16]),
     new_image: Option<&str>,
 ) -> Result<()> {
-    let cluster = context.cluster(spec(first, &more)).await?;
+    let cluster = context.cluster(spec(first, &extra_fields)).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     check_scale_selector(&cluster, first).await?;
     functions_and_databases::load_function(&cluster).await?;
@@ -83,14 +83,14 @@ async fn change_shards(
                 Some(image) => scale_and_upgrade(&cluster, shards, image).await?,
                 None => kubectl_scale(context, &cluster, shards).await?,
             }
-            let whole = cluster.wait_healthy(usize::from(shards), 1, LIMIT).await;
-            whole.with_context(|| format!("{method}: to {shards} shards"))
+            let healthy = cluster.wait_healthy(usize::from(shards), 1, LIMIT).await;
+            healthy.with_context(|| format!("{method}: to {shards} shards"))
         };
         tokio::select! {
             changed = changed => drop(changed?),
             counted = increment_forever(&cluster) => counted?,
         }
-        let whole = began.elapsed();
+        let healthy = began.elapsed();
         load.follow(&cluster).await?;
         load.flowing().await?;
         let ready = cluster.ready(began, LIMIT).await?;
@@ -98,7 +98,7 @@ async fn change_shards(
         context.say(format_args!(
             "{method}, to {shards} shards: healthy after {:.1} s, Ready after {:.1} s, longest gap {} \
              ms",
-            whole.as_secs_f64(),
+            healthy.as_secs_f64(),
             ready.as_secs_f64(),
             report.longest_gap().as_millis()
         ));
@@ -110,8 +110,11 @@ async fn change_shards(
         check_scale_selector(&cluster, shards).await?;
         functions_and_databases::function_is_everywhere(&cluster).await?;
         if other_db_keys > 0 {
-            let kept = functions_and_databases::keys_in_other_database(&cluster).await?;
-            ensure!(kept == other_db_keys, "{kept} of {other_db_keys} keys are in the other database");
+            let remaining = functions_and_databases::keys_in_other_database(&cluster).await?;
+            ensure!(
+                remaining == other_db_keys,
+                "{remaining} of {other_db_keys} keys are in the other database"
+            );
         }
         if let Some(image) = new_image {
             ensure_image(&cluster, image).await?;
@@ -140,8 +143,8 @@ async fn scale_and_upgrade(cluster: &Cluster, shards: u16, image: &str) -> Resul
 /// Checks that every Pod that is not terminating runs `image`.
 async fn ensure_image(cluster: &Cluster, image: &str) -> Result<()> {
     for (name, pod) in cluster.pods().await?.iter().filter(|(_, p)| p.metadata.deletion_timestamp.is_none()) {
-        let runs = pod.spec.as_ref().and_then(|s| s.containers.first()).and_then(|c| c.image.as_deref());
-        ensure!(runs == Some(image), "{name} runs {runs:?}");
+        let actual = pod.spec.as_ref().and_then(|s| s.containers.first()).and_then(|c| c.image.as_deref());
+        ensure!(actual == Some(image), "{name} runs {actual:?}");
     }
     Ok(())
 }

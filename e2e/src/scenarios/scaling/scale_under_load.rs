@@ -37,7 +37,7 @@ async fn run(context: &TestContext) -> Result<()> {
     for (shards, replicas) in [(3, 2), (2, 0), (3, 1)] {
         let began = Instant::now();
         cluster.change(spec(shards, replicas)).await?;
-        settled(context, &cluster, &load, (shards, replicas), began).await?;
+        wait_until_scaled(context, &cluster, &load, (shards, replicas), began).await?;
     }
     retarget_during_migration(context, &cluster, &load).await?;
     while_cordoned(context, &cluster, &load).await?;
@@ -58,11 +58,11 @@ fn spec(shards: u16, replicas: u16) -> Value {
 async fn scale_and_wait(context: &TestContext, cluster: &Cluster, load: &Load, shards: u16) -> Result<()> {
     let began = Instant::now();
     kubectl_scale(context, cluster, shards).await?;
-    settled(context, cluster, load, (shards, 1), began).await
+    wait_until_scaled(context, cluster, load, (shards, 1), began).await
 }
 
 /// Waits until both the nodes and the status report the given shard and replica counts.
-async fn settled(
+async fn wait_until_scaled(
     context: &TestContext,
     cluster: &Cluster,
     load: &Load,
@@ -74,15 +74,15 @@ async fn settled(
         .wait_healthy(usize::from(shards), usize::from(replicas), LIMIT)
         .await
         .with_context(|| format!("scaling to {shards}x{replicas}"))?;
-    let whole = began.elapsed();
+    let healthy = began.elapsed();
     load.follow(cluster).await?;
     load.flowing().await?;
     let ready = cluster.ready(began, LIMIT).await?;
     check_even_slots(cluster, shards).await?;
     check_scale_selector(cluster, shards).await?;
-    let (whole, ready) = (whole.as_secs_f64(), ready.as_secs_f64());
+    let (healthy, ready) = (healthy.as_secs_f64(), ready.as_secs_f64());
     context.say(format_args!(
-        "scaled to {shards}x{replicas}: healthy after {whole:.1} s, Ready after {ready:.1} s"
+        "scaled to {shards}x{replicas}: healthy after {healthy:.1} s, Ready after {ready:.1} s"
     ));
     Ok(())
 }
@@ -98,7 +98,7 @@ async fn retarget_during_migration(context: &TestContext, cluster: &Cluster, loa
         .await?;
     let began = Instant::now();
     kubectl_scale(context, cluster, 4).await?;
-    settled(context, cluster, load, (4, 1), began)
+    wait_until_scaled(context, cluster, load, (4, 1), began)
         .await
         .context("changing the target from 6 to 4 shards in mid-migration")
 }
@@ -122,8 +122,8 @@ async fn scale_out_and_in(context: &TestContext, cluster: &Cluster, load: &Load,
         // The cluster can be Ready before the last members have left, since they wait for their
         // replacements.
         eventually("all members to leave the cordoned worker", LIMIT, async || {
-            let here = cluster.workers().await?.into_iter().find(|(_, on)| on == worker);
-            ensure!(here.is_none(), "{here:?} is on {worker}");
+            let remaining = cluster.workers().await?.into_iter().find(|(_, pod_worker)| pod_worker == worker);
+            ensure!(remaining.is_none(), "{remaining:?} is on {worker}");
             Ok(())
         })
         .await?;

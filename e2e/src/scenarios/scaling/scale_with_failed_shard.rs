@@ -44,27 +44,27 @@ async fn run(context: &TestContext) -> Result<()> {
     let load = Load::start(context, &cluster).await?;
     load.mark("a server hangs");
     let stopped = suspend_server(sandbox, running_server(context, &cluster, &hung).await?)?;
-    let lost = |cr: &ValkeyCluster| cr.status.as_ref().is_some_and(|s| s.reason == "PrimaryLost");
-    cluster.wait_for_status("the status to say that a shard has no primary", LIMIT, lost).await?;
+    let is_primary_lost = |cr: &ValkeyCluster| cr.status.as_ref().is_some_and(|s| s.reason == "PrimaryLost");
+    cluster.wait_for_status("the status to say that a shard has no primary", LIMIT, is_primary_lost).await?;
     load.mark("scale-out");
     let began = Instant::now();
     kubectl_scale(context, &cluster, 4).await?;
     wait_for_partial_migration(&cluster).await?;
-    let others = began.elapsed();
+    let partial_migration_time = began.elapsed();
     load.mark("server resumed");
-    let back = Instant::now();
+    let resumed_at = Instant::now();
     stopped.repair()?;
     cluster.wait_healthy(4, 0, LIMIT).await.context("after the server resumed")?;
     load.follow(&cluster).await?;
     load.flowing().await?;
-    cluster.ready(back, LIMIT).await?;
+    cluster.ready(resumed_at, LIMIT).await?;
     check_even_slots(&cluster, 4).await?;
     ensure!(self::uid(&cluster, &hung).await? == uid, "{hung} was replaced although it had the only copy");
     context.say(format_args!(
         "the healthy shards migrated their slots in {:.1} s; scaling completed {:.1} s after the \
          server resumed",
-        others.as_secs_f64(),
-        back.elapsed().as_secs_f64()
+        partial_migration_time.as_secs_f64(),
+        resumed_at.elapsed().as_secs_f64()
     ));
     let (report, _) = load.end(context, "scale-out with a hung shard").await?;
     ensure!(report.lost() == 0, "acknowledged writes are lost: {}", report.summary());

@@ -100,14 +100,14 @@ impl<'s> Report<'s> {
     /// Waits until all applications resume writing after a change, and records their statistics.
     pub(crate) async fn after(&mut self, what: &str, applications: &mut [Application]) -> Result<()> {
         for application in applications {
-            let noticed = application.stats_after(WRITES, RECOVERY_TIMEOUT).await?;
-            self.add(what, application.name, noticed);
+            let stats = application.stats_after(WRITES, RECOVERY_TIMEOUT).await?;
+            self.add(what, application.name, stats);
         }
         Ok(())
     }
 
-    fn add(&mut self, what: &str, name: &str, noticed: ClientStats) {
-        let ClientStats { writes, lost, errors, longest_ms } = noticed;
+    fn add(&mut self, what: &str, name: &str, stats: ClientStats) {
+        let ClientStats { writes, lost, errors, longest_ms } = stats;
         let count: u64 = errors.values().sum();
         let line = format!(
             "{what}, {name}: {writes} writes, {lost} lost, {count} errors, longest command {longest_ms} ms"

@@ -86,12 +86,15 @@ async fn check_wrong_secret(context: &TestContext, cluster: &Cluster, pki: &Pki)
     Ok(())
 }
 
-async fn wait_for_certificate_error(cluster: &Cluster, words: &str) -> Result<()> {
+async fn wait_for_certificate_error(cluster: &Cluster, expected_text: &str) -> Result<()> {
     let is_reported = |cr: &ValkeyCluster| {
         let degraded = cr.status.iter().flat_map(|s| &s.conditions).find(|c| c.type_ == "Degraded");
-        degraded.is_some_and(|c| c.reason == "CertificateRefused" && c.message.contains(words))
+        degraded.is_some_and(|c| c.reason == "CertificateRefused" && c.message.contains(expected_text))
     };
-    cluster.wait_for_status(&format!("the status to say {words:?}"), LIMIT, is_reported).await.map(drop)
+    cluster
+        .wait_for_status(&format!("the status to say {expected_text:?}"), LIMIT, is_reported)
+        .await
+        .map(drop)
 }
 
 /// Checks that no node replies in plain text, on either port.
@@ -100,13 +103,13 @@ pub(crate) async fn ensure_no_plaintext(context: &TestContext, cluster: &Cluster
     for (name, addr) in cluster.addresses().await? {
         for port in [6379, 16379] {
             let addr = std::net::SocketAddr::new(addr.ip(), port);
-            ensure!(!answers(&plain, addr).await, "{name} answers in plain text at port {port}");
+            ensure!(!responds_to_ping(&plain, addr).await, "{name} answers in plain text at port {port}");
         }
     }
     Ok(())
 }
 
-async fn answers(access: &Access, addr: std::net::SocketAddr) -> bool {
+async fn responds_to_ping(access: &Access, addr: std::net::SocketAddr) -> bool {
     let limit = Duration::from_secs(2);
     let Ok(mut node) = Connection::open(access, addr, limit).await else { return false };
     node.call(&["PING"], limit).await.is_ok()
@@ -180,7 +183,7 @@ async fn check_new_certificate(
         Ok(())
     })
     .await?;
-    let shown = began.elapsed();
+    let presented_after = began.elapsed();
     eventually("the old certificates to be removed", LIMIT, async || {
         let files: Vec<String> =
             node_secret(context, cluster).await?.data.unwrap_or_default().into_keys().collect();
@@ -192,9 +195,9 @@ async fn check_new_certificate(
     cluster.ready(began, LIMIT).await?;
     cluster.wait_healthy(3, 1, LIMIT).await?;
     ensure!(cluster.uids().await? == before, "{what}: Pods were replaced");
-    let (shown, all) = (shown.as_secs_f64(), began.elapsed().as_secs_f64());
+    let (presented_after, total) = (presented_after.as_secs_f64(), began.elapsed().as_secs_f64());
     context.say(format_args!(
-        "{what}: presented by every node after {shown:.1} s, complete after {all:.1} s, no Pod \
+        "{what}: presented by every node after {presented_after:.1} s, complete after {total:.1} s, no Pod \
          replaced"
     ));
     Ok(())
@@ -226,27 +229,27 @@ async fn check_mutual_tls(context: &TestContext, cluster: &Cluster, pki: &Pki, l
     let access = cluster.access().await?;
     // Use the last Pod: the primary of the first shard is replaced below.
     let last = *cluster.addresses().await?.values().last().context("there is no Pod")?;
-    let served = async |expected: bool| {
+    let wait_for_acceptance = async |expected: bool| {
         eventually(
             &format!("clientAuth to take effect (client should be accepted: {expected})"),
             LIMIT,
             async || {
-                ensure!(answers(&access, last).await == expected, "client accepted: {}", !expected);
+                ensure!(responds_to_ping(&access, last).await == expected, "client accepted: {}", !expected);
                 Ok(())
             },
         )
         .await
     };
     cluster.change(with_client_auth(pki, "Required")?).await?;
-    served(false).await.context("without a certificate")?;
+    wait_for_acceptance(false).await.context("without a certificate")?;
     pki.issue_client_certificate(pki.second())?;
-    served(true).await.context("with a certificate")?;
+    wait_for_acceptance(true).await.context("with a certificate")?;
     replace_primary(context, cluster, load).await.context("while clients need a certificate")?;
     cluster.change(with_client_auth(pki, "Optional")?).await?;
     // Until the cluster is Ready, the write checker still needs its certificate to reconnect.
     cluster.ready(Instant::now(), LIMIT).await?;
     pki.clear_client_certificate()?;
-    served(true).await.context("without a certificate again")?;
+    wait_for_acceptance(true).await.context("without a certificate again")?;
     context.say("clientAuth Required rejects clients without a certificate, and can be turned off live");
     Ok(())
 }

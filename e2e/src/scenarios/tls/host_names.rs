@@ -85,9 +85,12 @@ async fn switch_to_hostnames_and_back(
         Ok(())
     })
     .await?;
-    let HostnameClient { written, refused, non_hostnames, .. } = client;
-    context.say(format_args!("{written} writes via host names, {} failed verifications", refused.len()));
-    ensure!(refused.is_empty(), "certificates did not match: {refused:?}");
+    let HostnameClient { written, verification_errors, non_hostnames, .. } = client;
+    context.say(format_args!(
+        "{written} writes via host names, {} failed verifications",
+        verification_errors.len()
+    ));
+    ensure!(verification_errors.is_empty(), "certificates did not match: {verification_errors:?}");
     ensure!(non_hostnames.is_empty(), "nodes announced endpoints that are not host names: {non_hostnames:?}");
     load.mark("probe");
     // The plugin runs outside the cluster, where no DNS server knows the names.
@@ -210,7 +213,7 @@ struct HostnameClient {
     /// Acknowledged writes.
     written: u64,
     /// Certificate verification errors.
-    refused: Vec<String>,
+    verification_errors: Vec<String>,
     /// Announced endpoints that were not hostnames, such as IP addresses and `?`.
     non_hostnames: BTreeSet<String>,
 }
@@ -226,7 +229,7 @@ impl HostnameClient {
             open: BTreeMap::new(),
             stopped,
             written: 0,
-            refused: Vec::new(),
+            verification_errors: Vec::new(),
             non_hostnames: BTreeSet::new(),
         }
     }
@@ -298,7 +301,7 @@ impl HostnameClient {
         if let Err(why) = &node
             && why.to_string().contains("certificate")
         {
-            self.refused.push(format!("{host}: {why}"));
+            self.verification_errors.push(format!("{host}: {why}"));
         }
         node.with_context(|| host.to_owned())
     }

@@ -117,9 +117,9 @@ async fn sampler(plain: &Cluster, secured: &Cluster) -> Result<SamplerHandle> {
     let nodes = plain.addresses().await?.into_values().collect();
     let routes = plain.routes().await?;
     // Ignore the announced port, which briefly belongs to the other transport.
-    let follow: AddressMap =
+    let address_map: AddressMap =
         Arc::new(move |endpoint| Some(SocketAddr::new(routes.pod_behind(&endpoint.host)?, CLIENT_PORT)));
-    Ok(Sampler::start(Access { connector, ..access }, nodes, Some(follow), Sampler::INTERVAL))
+    Ok(Sampler::start(Access { connector, ..access }, nodes, Some(address_map), Sampler::INTERVAL))
 }
 
 /// Checks that a missing certificate leaves the cluster as it is, and that the status asks for it.
@@ -136,10 +136,10 @@ async fn check_missing_certificate(cluster: &Cluster) -> Result<()> {
 /// Returns the number of Pods with certificates.
 async fn pods_with_certificates(cluster: &Cluster) -> Result<usize> {
     let pods = cluster.pods().await?;
-    let has = |p: &&k8s_openapi::api::core::v1::Pod| {
+    let has_certificates = |p: &&k8s_openapi::api::core::v1::Pod| {
         p.spec.iter().flat_map(|s| s.volumes.iter().flatten()).any(|v| v.name == CERTIFICATES)
     };
-    Ok(pods.values().filter(has).count())
+    Ok(pods.values().filter(has_certificates).count())
 }
 
 /// Waits until all Pods match the `tls` setting, the cluster is fully replicated, and no operation is
@@ -150,13 +150,16 @@ async fn wait_for_transport(
     cluster: &Cluster,
     tls: bool,
 ) -> Result<()> {
-    let all = usize::from(SHARDS) * 2;
+    let expected_pods = usize::from(SHARDS) * 2;
     eventually("all Pods to match the TLS setting", LIMIT, async || {
         let nodes: Vec<SocketAddr> = cluster.addresses().await?.into_values().collect();
         seeds.send_replace(nodes.iter().map(SocketAddr::ip).collect());
         sampler.set_nodes(nodes);
-        let (have, pods) = (pods_with_certificates(cluster).await?, cluster.pods().await?.len());
-        ensure!(pods == all && have == if tls { all } else { 0 }, "{have} of {pods} Pods have certificates");
+        let (with_certificates, pods) = (pods_with_certificates(cluster).await?, cluster.pods().await?.len());
+        ensure!(
+            pods == expected_pods && with_certificates == if tls { expected_pods } else { 0 },
+            "{with_certificates} of {pods} Pods have certificates"
+        );
         Ok(())
     })
     .await?;
@@ -166,7 +169,10 @@ async fn wait_for_transport(
         cr.status.as_ref().is_some_and(|s| s.operation.is_none())
     };
     cluster.wait_for_status("the operation to finish", LIMIT, idle).await?;
-    context.say(format_args!("{all} Pods, {} with certificates", pods_with_certificates(cluster).await?));
+    context.say(format_args!(
+        "{expected_pods} Pods, {} with certificates",
+        pods_with_certificates(cluster).await?
+    ));
     Ok(())
 }
 
@@ -267,10 +273,10 @@ impl Writer {
         self.open.clear();
         let seeds = self.seeds.borrow().clone();
         let transports = self.transports.iter().enumerate();
-        let asked = transports.flat_map(|(transport, access)| {
+        let queries = transports.flat_map(|(transport, access)| {
             seeds.iter().map(move |ip| owners(transport, access, *ip).boxed())
         });
-        match select_ok(asked).await {
+        match select_ok(queries).await {
             Ok(((map, transport), _)) => (self.map, self.transport) = (Some(map), transport),
             Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
         }

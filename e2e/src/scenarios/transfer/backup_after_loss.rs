@@ -31,7 +31,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let spec = json!({ "shards": 1, "backup": { "storage": bucket.spec, "keep": { "last": 1 } },
         "restore": { "backup": { "name": "latest", "ifMissing": "StartEmpty" } } });
     let cluster = filled_cluster(context, &namespace, spec.clone()).await?;
-    expect(&plugin, &["status", "demo"], "s3://backups/demo has no backup")?;
+    expect_output(&plugin, &["status", "demo"], "s3://backups/demo has no backup")?;
     let before = Contents::of(&cluster).await?;
     back_up(&cluster).await?;
     let good = lose_shard(context, &cluster).await?;
@@ -39,8 +39,8 @@ async fn run(context: &TestContext) -> Result<()> {
     back_up(&cluster).await?;
     let damaged = bucket.backups()?.pop().context("there is no backup")?;
     ensure!(bucket.backups()? == [&*good, &damaged], "the storage has {:?}", bucket.backups()?);
-    expect(&plugin, &["backup", "list", "demo"], "held (ShardLost)")?;
-    expect(&plugin, &["backup", "verify", "demo", &good], "is intact")?;
+    expect_output(&plugin, &["backup", "list", "demo"], "held (ShardLost)")?;
+    expect_output(&plugin, &["backup", "verify", "demo", &good], "is intact")?;
     context.say(plugin.run(&["status", "demo"])?);
 
     delete_cluster(context, &cluster).await?;
@@ -53,8 +53,8 @@ async fn run(context: &TestContext) -> Result<()> {
     patch(&cluster, json!({ "spec": { "restore": { "backup": { "name": good } } } })).await?;
     before.equal(&contents_when_ready(&cluster).await?)?;
     back_up(&cluster).await?;
-    expect(&plugin, &["check", "demo"], &format!("newer backups up to {damaged} were skipped"))?;
-    expect(&plugin, &["backup", "release", "demo", &damaged], "is released")?;
+    expect_output(&plugin, &["check", "demo"], &format!("newer backups up to {damaged} were skipped"))?;
+    expect_output(&plugin, &["backup", "release", "demo", &damaged], "is released")?;
     ensure!(condition(&cluster.get().await?, "BackupHeld").is_none(), "a backup is still held");
 
     let newest = bucket.backups()?.pop().context("there is no backup")?;
@@ -78,18 +78,18 @@ async fn lose_shard(context: &TestContext, cluster: &Cluster) -> Result<String> 
     backup_before_loss(&cluster.get().await?).context("status.lastLoss no longer names a backup")
 }
 
-fn expect(plugin: &Plugin, words: &[&str], text: &str) -> Result<()> {
-    let output = plugin.run(words)?;
-    ensure!(output.contains(text), "{words:?} should print {text:?}:\n{output}");
+fn expect_output(plugin: &Plugin, args: &[&str], text: &str) -> Result<()> {
+    let output = plugin.run(args)?;
+    ensure!(output.contains(text), "{args:?} should print {text:?}:\n{output}");
     Ok(())
 }
 
-fn expect_failure(plugin: &Plugin, words: &[&str], text: &str) -> Result<()> {
-    let output = plugin.output(words)?;
+fn expect_failure(plugin: &Plugin, args: &[&str], text: &str) -> Result<()> {
+    let output = plugin.output(args)?;
     let printed = String::from_utf8([output.stdout, output.stderr].concat())?;
     ensure!(
         output.status.code() == Some(1) && printed.contains(text),
-        "{words:?} should fail with {text:?}:\n{printed}"
+        "{args:?} should fail with {text:?}:\n{printed}"
     );
     Ok(())
 }

@@ -89,16 +89,16 @@ async fn back_up_under_writes(
 ) -> Result<()> {
     let plugin = Plugin::new(context, context.sandbox("runs the plugin")?, &cluster.namespace).await?;
     let (pods, load) = (cluster.uids().await?, Load::start(context, cluster).await?);
-    let made = plugin.run(&["backup", "now", &cluster.name])?;
+    let backup_output = plugin.run(&["backup", "now", &cluster.name])?;
     load.stop_and_check_data(context, "a backup", 2).await?;
     ensure!(cluster.uids().await? == pods, "a member was replaced during the backup");
     let newest = storage.backups()?.pop().context("the storage has no backup")?;
-    let listed = plugin.run(&["backup", "list", &cluster.name])?;
+    let list_output = plugin.run(&["backup", "list", &cluster.name])?;
     ensure!(
-        made.contains(&newest) && listed.contains(&newest),
-        "both outputs should mention {newest}:\n{made}\n{listed}"
+        backup_output.contains(&newest) && list_output.contains(&newest),
+        "both outputs should mention {newest}:\n{backup_output}\n{list_output}"
     );
-    context.say(made.trim_end().lines().next_back().unwrap_or_default());
+    context.say(backup_output.trim_end().lines().next_back().unwrap_or_default());
     Ok(())
 }
 
@@ -109,8 +109,8 @@ async fn ensure_protected(context: &TestContext, cluster: &Cluster) -> Result<()
         context.skip_part("deletion protection", &why.into());
         return Ok(());
     }
-    for which in [cluster.name.as_str(), "--all"] {
-        let deletion = context.kubectl(&["delete", "vkc", "-n", &cluster.namespace, which]).await;
+    for target in [cluster.name.as_str(), "--all"] {
+        let deletion = context.kubectl(&["delete", "vkc", "-n", &cluster.namespace, target]).await;
         let refusal = format!("{:#}", deletion.err().context("a protected cluster was deleted")?);
         ensure!(
             refusal.contains("spec.deletionProtection"),

@@ -46,7 +46,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let restored = context.apply(&namespace, "restored", restoring_spec(1, 0, &bucket)).await?;
     before.equal(&contents_when_ready(&restored).await?)?;
     schedule_and_retention(&cluster, &bucket).await?;
-    ensure_no_secret_is_shown(context, &namespace).await
+    ensure_no_secret_leaks(context, &namespace).await
 }
 
 async fn check_misconfigured_storage(
@@ -63,33 +63,36 @@ async fn check_misconfigured_storage(
     // operator.
     let bound = "--for=jsonpath={.status.phase}=Bound";
     context.kubectl(&["wait", "-n", namespace, bound, "pvc/small", "--timeout=60s"]).await?;
-    let with = |field: &str, value: &str| -> Result<Value> {
+    let bucket_with = |field: &str, value: &str| -> Result<Value> {
         let mut spec = bucket.spec.clone();
         *spec.pointer_mut(&format!("/s3/{field}")).context("no such field")? = value.into();
         Ok(spec)
     };
-    for (storage, words) in [
-        (with("bucket", "nowhere")?, "NoSuchBucket"),
-        (with("secretName", "wrong")?, "SignatureDoesNotMatch"),
-        (with("secretName", "missing")?, "the Secret missing does not exist"),
-        (with("caSecretName", "other-ca")?, "certificate"),
+    for (storage, expected_text) in [
+        (bucket_with("bucket", "nowhere")?, "NoSuchBucket"),
+        (bucket_with("secretName", "wrong")?, "SignatureDoesNotMatch"),
+        (bucket_with("secretName", "missing")?, "the Secret missing does not exist"),
+        (bucket_with("caSecretName", "other-ca")?, "certificate"),
         (full.spec.clone(), "No space left"),
         (json!({ "persistentVolumeClaim": { "claimName": "missing" } }), "\"missing\" not found"),
     ] {
         cluster.change(json!({ "shards": 3, "replicas": 1, "backup": { "storage": storage } })).await?;
         let began = Instant::now();
-        let message =
-            eventually(&format!("BackupReady to say {words}"), context.bound(REPORT_TIMEOUT), async || {
+        let message = eventually(
+            &format!("BackupReady to say {expected_text}"),
+            context.bound(REPORT_TIMEOUT),
+            async || {
                 let cr = cluster.get().await?;
                 let ready = condition(&cr, "BackupReady").context("there is no such condition")?;
                 ensure!(
-                    ready.status == "False" && ready.message.contains(words),
+                    ready.status == "False" && ready.message.contains(expected_text),
                     "the condition's message is: {}",
                     ready.message
                 );
                 Ok(ready.message.clone())
-            })
-            .await?;
+            },
+        )
+        .await?;
         context.say(format_args!("after {:.1} s: {message}", began.elapsed().as_secs_f64()));
         cluster.ready(began, LIMIT).await?;
     }
@@ -143,7 +146,7 @@ async fn schedule_and_retention(cluster: &Cluster, bucket: &BackupStorage) -> Re
     .await
 }
 
-async fn ensure_no_secret_is_shown(context: &TestContext, namespace: &str) -> Result<()> {
+async fn ensure_no_secret_leaks(context: &TestContext, namespace: &str) -> Result<()> {
     let objects = context.kubectl(&["get", "vkc,pods,events", "-n", namespace, "-o", "yaml"]).await?;
     let logs = context.kubectl(&["logs", "-n", NAMESPACE, "-l", SELECTOR, "--tail=-1"]).await?;
     for secret in SECRETS {

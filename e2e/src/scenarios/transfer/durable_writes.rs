@@ -155,12 +155,12 @@ async fn expect_timeouts(recipes: &mut [Recipe], key: &str) -> Result<()> {
 /// Closes the recipes' connections while all of them are blocked in `WAITAOF`.
 async fn interrupt_writes(recipes: &mut [Recipe], cluster: &Cluster, shard: u16, key: &str) -> Result<()> {
     let mut primary = Server::primary(cluster, shard).await?;
-    let [others] = primary.info(["blocked_clients"]).await?;
-    let all = others + u64::try_from(recipes.len())?;
+    let [already_blocked] = primary.info(["blocked_clients"]).await?;
+    let expected = already_blocked + u64::try_from(recipes.len())?;
     let disconnect = async {
         eventually("all recipes to block in WAITAOF", LONG_WAIT, async || {
             let [blocked] = primary.info(["blocked_clients"]).await?;
-            ensure!(blocked >= all, "{blocked} of {all} clients are blocked");
+            ensure!(blocked >= expected, "{blocked} of {expected} clients are blocked");
             Ok(())
         })
         .await?;

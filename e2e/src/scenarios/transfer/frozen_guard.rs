@@ -82,20 +82,20 @@ async fn freeze_during_fork(context: &TestContext, cluster: &Cluster, guard: &Co
             .info(["rdb_bgsave_in_progress", "rdb_changes_since_last_save"])
             .await
     };
-    let wait_for_child = async |runs: u64| {
+    let wait_for_child = async |expected: u64| {
         eventually("the fork to begin or end", LIMIT, async || {
             let [children, writes] = state().await?;
-            ensure!(children == runs, "rdb_bgsave_in_progress is {children}");
+            ensure!(children == expected, "rdb_bgsave_in_progress is {children}");
             Ok(writes)
         })
         .await
     };
     wait_for_child(1).await?;
     let (frozen, began) = (suspend_server(sandbox, sandbox.find(guard).await?)?, Instant::now());
-    let at_end = wait_for_child(0).await?;
+    let writes_at_fork_end = wait_for_child(0).await?;
     let fork_ended = began.elapsed();
     eventually("writes to resume", LIMIT, async || {
-        ensure!(state().await?[1] > at_end + 1000, "writes are still paused");
+        ensure!(state().await?[1] > writes_at_fork_end + 1000, "writes are still paused");
         Ok(())
     })
     .await?;

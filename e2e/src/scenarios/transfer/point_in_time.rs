@@ -135,8 +135,8 @@ async fn change(context: &TestContext, cluster: &Cluster, image: &str) -> Result
     });
     let worker = pod.await?;
     let cordon = cordon_worker(context, &worker).await?;
-    let own = format!("--pod-selector=app.kubernetes.io/instance={}", cluster.name);
-    context.kubectl(&["drain", &worker, &own, "--ignore-daemonsets", "--timeout=170s"]).await?;
+    let pod_selector = format!("--pod-selector=app.kubernetes.io/instance={}", cluster.name);
+    context.kubectl(&["drain", &worker, &pod_selector, "--ignore-daemonsets", "--timeout=170s"]).await?;
     settle(3).await?;
     cordon.repair()
 }
@@ -201,14 +201,14 @@ async fn undo_flush(
     context.say(format_args!("\n{list}\n{verified}\n{}", plugin.run(&["status", "demo"])?));
     delete_cluster(context, cluster).await?;
 
-    let past = restore(context, source, 1, "2020-01-01T00:00:00Z").await?;
+    let restored = restore(context, source, 1, "2020-01-01T00:00:00Z").await?;
     let lists_windows = |cr: &ValkeyCluster| {
         condition(cr, "Degraded").is_some_and(|c| c.message.contains("to a time from 20"))
     };
-    past.wait_for_status("the status to list the restorable time ranges", LIMIT, lists_windows).await?;
-    patch(&past, json!({ "spec": { "restore": { "backup": { "pointInTime": time } } } })).await?;
-    before.equal(&contents_when_ready(&past).await?)?;
-    delete_cluster(context, &past).await
+    restored.wait_for_status("the status to list the restorable time ranges", LIMIT, lists_windows).await?;
+    patch(&restored, json!({ "spec": { "restore": { "backup": { "pointInTime": time } } } })).await?;
+    before.equal(&contents_when_ready(&restored).await?)?;
+    delete_cluster(context, &restored).await
 }
 
 async fn compare_random_times(
@@ -229,13 +229,13 @@ async fn compare_random_times(
             .await?;
         if chosen.contains(&period) {
             let time = Moment(random.random_range(period.0.0..=period.1.0)).rfc_3339();
-            let past = restore(context, source, random.random_range(1..=3), &time).await?;
+            let restored = restore(context, source, random.random_range(1..=3), &time).await?;
             Contents::of(&model)
                 .await?
-                .equal(&contents_when_ready(&past).await?)
+                .equal(&contents_when_ready(&restored).await?)
                 .with_context(|| format!("at {time}"))?;
-            Server::primary(&past, 0).await?.call(&["FUNCTION", "DELETE", "history"]).await?;
-            delete_cluster(context, &past).await?;
+            Server::primary(&restored, 0).await?.call(&["FUNCTION", "DELETE", "history"]).await?;
+            delete_cluster(context, &restored).await?;
         }
     }
     Ok(())

@@ -70,11 +70,11 @@ async fn run_power_outage(
     let max_writes = if is_durable_until_outage { usize::MAX } else { 10 };
     let writers = counters
         .iter()
-        .map(|(key, is_durable, seen)| count_up(cluster, key, is_durable.then_some(max_writes), seen));
+        .map(|(key, is_durable, acks)| count_up(cluster, key, is_durable.then_some(max_writes), acks));
     let outage = async {
         eventually("all writers to write", LIMIT, async || {
-            let has_written = |(_, is_durable, seen): &(_, bool, Acknowledged)| {
-                seen.borrow().len() >= if *is_durable { 10 } else { 300 }
+            let has_written = |(_, is_durable, acks): &(_, bool, Acknowledged)| {
+                acks.borrow().len() >= if *is_durable { 10 } else { 300 }
             };
             ensure!(counters.iter().all(has_written), "some writers have too few acknowledged writes");
             Ok(())
@@ -83,12 +83,13 @@ async fn run_power_outage(
         // Killing a worker's processes takes a while, so disconnect all workers first.
         let partitions =
             workers.iter().map(|worker| partition_worker(sandbox, worker)).collect::<Result<Vec<_>>>()?;
-        let off = workers.iter().map(|worker| power_off(sandbox, worker)).collect::<Result<Vec<_>>>()?;
-        partitions.into_iter().try_for_each(FaultGuard::repair).map(|()| off)
+        let power_faults =
+            workers.iter().map(|worker| power_off(sandbox, worker)).collect::<Result<Vec<_>>>()?;
+        partitions.into_iter().try_for_each(FaultGuard::repair).map(|()| power_faults)
     };
-    let (_, off) = join(join_all(writers), outage).await;
+    let (_, power_faults) = join(join_all(writers), outage).await;
     let began = Instant::now();
-    off?.into_iter().try_for_each(FaultGuard::repair)?;
+    power_faults?.into_iter().try_for_each(FaultGuard::repair)?;
     let is_back = |cr: &ValkeyCluster| {
         last_restore(cr) != before && cr.status.as_ref().is_some_and(|s| s.restore.is_none())
     };
@@ -108,16 +109,16 @@ async fn run_power_outage(
 
 /// Increments a counter until its node is gone. If `durable` is `Some(n)`, uses `WAITAOF` and stops
 /// after `n` writes.
-async fn count_up(cluster: &Cluster, key: &str, durable: Option<usize>, seen: &Acknowledged) -> Result<()> {
+async fn count_up(cluster: &Cluster, key: &str, durable: Option<usize>, acks: &Acknowledged) -> Result<()> {
     let mut pipelines = Pipelines::new(cluster, REPLY_TIMEOUT).await?;
-    while durable.is_none_or(|max_writes| seen.borrow().len() < max_writes) {
+    while durable.is_none_or(|max_writes| acks.borrow().len() < max_writes) {
         let replies = if durable.is_some() {
             write_durably(&mut pipelines, key, &[&["INCR", key]]).await?
         } else {
             tokio::time::sleep(Duration::from_millis(10)).await;
             pipelines.send(&[Command { slot: key_slot(key), words: vec!["INCR", key] }]).await?
         };
-        seen.borrow_mut()
+        acks.borrow_mut()
             .push((replies.first().and_then(Reply::number).context("INCR was rejected")?, Instant::now()));
     }
     Ok(())
@@ -127,19 +128,19 @@ async fn count_up(cluster: &Cluster, key: &str, durable: Option<usize>, seen: &A
 /// window of unconfirmed writes that any counter lost.
 async fn compare(cluster: &Cluster, counters: &[(String, bool, Acknowledged)]) -> Result<(usize, Duration)> {
     let (mut pipelines, mut confirmed, mut lost) = (Pipelines::new(cluster, LIMIT).await?, 0, Duration::ZERO);
-    for (key, is_durable, seen) in counters {
+    for (key, is_durable, acks) in counters {
         let replies = pipelines.send(&[Command { slot: key_slot(key), words: vec!["GET", key] }]).await?;
         let value: i64 =
             replies.first().and_then(Reply::text).with_context(|| format!("{key} is gone"))?.parse()?;
-        let seen = seen.borrow();
+        let acks = acks.borrow();
         let missing: Vec<&(i64, Instant)> =
-            seen.iter().filter(|(acknowledged, _)| *acknowledged > value).collect();
+            acks.iter().filter(|(acknowledged, _)| *acknowledged > value).collect();
         ensure!(
             !is_durable || missing.is_empty(),
             "{key} is {value}, and lacks {} confirmed writes",
             missing.len()
         );
-        confirmed += if *is_durable { seen.len() } else { 0 };
+        confirmed += if *is_durable { acks.len() } else { 0 };
         if let (Some((_, first)), Some((_, last))) = (missing.first(), missing.last()) {
             lost = lost.max(*last - *first);
         }

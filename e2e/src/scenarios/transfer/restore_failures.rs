@@ -71,20 +71,20 @@ async fn run(context: &TestContext) -> Result<()> {
     Ok(())
 }
 
-/// Checks that a restore fails before loading any key, with a message that contains `words`.
+/// Checks that a restore fails before loading any key, with a message that contains `expected_text`.
 async fn expect_restore_failure(
     context: &TestContext,
     namespace: &str,
     spec: Value,
-    words: &str,
+    expected_text: &str,
 ) -> Result<()> {
     let cluster = context.apply(namespace, "refused", spec).await?;
-    let says_why = |cr: &ValkeyCluster| {
+    let is_reported = |cr: &ValkeyCluster| {
         cr.status
             .as_ref()
-            .is_some_and(|status| status.reason == "RestoreFailed" && status.message.contains(words))
+            .is_some_and(|status| status.reason == "RestoreFailed" && status.message.contains(expected_text))
     };
-    cluster.wait_for_status(&format!("the status to say {words}"), LIMIT, says_why).await?;
+    cluster.wait_for_status(&format!("the status to say {expected_text}"), LIMIT, is_reported).await?;
     context.say(cluster.get().await?.status.unwrap_or_default().message);
     ensure_closed(&cluster).await?;
     for pod in cluster.primaries().await? {

@@ -157,16 +157,17 @@ impl Trial<'_> {
         let unconfirmed = self.plugin.output(&["rewind", "demo", "--to", &before.rfc_3339()])?;
         ensure!(unconfirmed.status.code() == Some(2), "rewind should require confirmation: {unconfirmed:?}");
 
-        let first_closed = self.rewind(1, before).await?;
+        let first_rewind_at = self.rewind(1, before).await?;
         contents.are_in(&Contents::of(cluster).await?)?;
-        let certain = before.plus_ms(-i64::try_from(self.context.bound(PRECISION).as_millis())?);
-        self.expect(true, |write| write.acknowledged < certain || write.sent > first_closed).await?;
-        self.expect(false, |write| write.sent > before && write.sent <= first_closed).await?;
+        let safely_before = before.plus_ms(-i64::try_from(self.context.bound(PRECISION).as_millis())?);
+        self.expect_keys(true, |write| write.acknowledged < safely_before || write.sent > first_rewind_at)
+            .await?;
+        self.expect_keys(false, |write| write.sent > before && write.sent <= first_rewind_at).await?;
 
-        let second_closed = self.rewind(2, first_closed).await?;
-        self.expect(true, |write| write.sent > flushed && write.sent <= first_closed).await?;
-        self.expect(false, |write| {
-            write.sent < before || (write.sent > first_closed && write.sent <= second_closed)
+        let second_rewind_at = self.rewind(2, first_rewind_at).await?;
+        self.expect_keys(true, |write| write.sent > flushed && write.sent <= first_rewind_at).await?;
+        self.expect_keys(false, |write| {
+            write.sent < before || (write.sent > first_rewind_at && write.sent <= second_rewind_at)
         })
         .await?;
 
@@ -178,7 +179,7 @@ impl Trial<'_> {
             })
             .await?;
         wait_for_journal(cluster).await?;
-        self.expect(true, |write| write.sent > second_closed).await
+        self.expect_keys(true, |write| write.sent > second_rewind_at).await
     }
 
     async fn write_for(&self, duration: Duration) -> Result<()> {
@@ -212,7 +213,7 @@ impl Trial<'_> {
     }
 
     /// Checks that the keys of the chosen writes all exist, or that none does.
-    async fn expect(&self, exists: bool, is_chosen: impl Fn(&Write) -> bool) -> Result<()> {
+    async fn expect_keys(&self, exists: bool, is_chosen: impl Fn(&Write) -> bool) -> Result<()> {
         let chosen: Vec<Write> =
             self.writes.borrow().iter().filter(|write| is_chosen(write)).cloned().collect();
         ensure!(!chosen.is_empty(), "the application wrote nothing in that period");
