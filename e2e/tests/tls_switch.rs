@@ -86,7 +86,7 @@ impl TestCluster {
 
     /// Returns each node's view of the slot owners and the total number of full syncs, for detecting
     /// failovers and full syncs.
-    async fn owners_and_full_syncs(&self) -> (Vec<BTreeSet<String>>, usize) {
+    async fn snapshot(&self) -> (Vec<BTreeSet<String>>, usize) {
         let (mut owners, mut full_syncs) = (Vec::new(), 0);
         for i in 0..self.ips.len() {
             let node = self.node(i).await;
@@ -153,7 +153,7 @@ async fn switches_to_tls_and_back() {
         let cluster = TestCluster { ips, access };
         let all: Vec<usize> = (0..cluster.ips.len()).collect();
         wait_until("the cluster to be healthy in plaintext", async || cluster.is_healthy().await).await;
-        let before = cluster.owners_and_full_syncs().await;
+        let before = cluster.snapshot().await;
 
         let mut client = connect_plaintext(cluster.at(0)).await.expect("plaintext should be accepted");
         cluster.switch(&all[..3], TlsMode::Tls).await;
@@ -172,7 +172,7 @@ async fn switches_to_tls_and_back() {
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
         assert_eq!(
-            cluster.owners_and_full_syncs().await.0,
+            cluster.snapshot().await.0,
             before.0,
             "{}: roles changed halfway through the switch",
             root.version
@@ -194,12 +194,7 @@ async fn switches_to_tls_and_back() {
             })
             .await;
         }
-        assert_eq!(
-            cluster.owners_and_full_syncs().await,
-            before,
-            "{}: the switch caused a failover or a full sync",
-            root.version
-        );
+        assert_eq!(cluster.snapshot().await, before, "{}: unexpected failover or full sync", root.version);
 
         cluster.switch(&all, TlsMode::Plain).await;
         wait_until("the cluster to be healthy in plaintext again", async || cluster.is_healthy().await).await;
@@ -208,12 +203,7 @@ async fn switches_to_tls_and_back() {
             "{}: plaintext should be accepted again",
             root.version
         );
-        assert_eq!(
-            cluster.owners_and_full_syncs().await,
-            before,
-            "{}: the switch caused a failover or a full sync",
-            root.version
-        );
+        assert_eq!(cluster.snapshot().await, before, "{}: unexpected failover or full sync", root.version);
         drop(servers);
         std::fs::remove_dir_all(&dir).unwrap();
     }

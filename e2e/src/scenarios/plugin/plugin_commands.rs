@@ -174,7 +174,7 @@ fn without_operator(plugin: &Plugin) -> Result<()> {
             // Use a new node ID, because the status still holds the result for the ID in `COMMANDS`.
             "gone" => expect_timeout(plugin, &[command, "demo", &"f".repeat(40)])?,
             "pause" | "resume" | "rotate-passwords" | "failover" | "restart" => {
-                expect_timeout(plugin, &args)?
+                expect_timeout(plugin, &args)?;
             }
             _ => expect_exit(plugin, &args, 0, "")?,
         }
