@@ -38,20 +38,20 @@ pub type Result<T> = std::result::Result<T, Error>;
 
 impl Error {
     /// Prefixes the error message with `context`.
-    pub(crate) fn within(self, context: impl std::fmt::Display) -> Self {
-        self.reworded(|why| format!("{context}: {why}"))
+    pub(crate) fn with_context(self, context: impl std::fmt::Display) -> Self {
+        self.map_message(|why| format!("{context}: {why}"))
     }
 
     /// Adds the likely cause to an interrupted snapshot if the server is newer than the RDB reader
     /// supports. The server itself just closes the connection.
-    pub(crate) fn in_snapshot_of(self, version: Option<Version>) -> Self {
+    pub(crate) fn with_version_hint(self, version: Option<Version>) -> Self {
         match (&self, version.and_then(unknown_release_warning)) {
-            (Self::Interrupted(_), Some(warning)) => self.reworded(|why| format!("{why}; {warning}")),
+            (Self::Interrupted(_), Some(warning)) => self.map_message(|why| format!("{why}; {warning}")),
             _ => self,
         }
     }
 
-    pub(crate) fn reworded(self, reword: impl FnOnce(String) -> String) -> Self {
+    pub(crate) fn map_message(self, reword: impl FnOnce(String) -> String) -> Self {
         match self {
             Self::Interrupted(why) => Self::Interrupted(reword(why)),
             Self::Refused(why) => Self::Refused(reword(why)),
@@ -129,8 +129,8 @@ mod tests {
     #[test]
     fn snapshot_error_mentions_newer_server() {
         let closed = || Error::Interrupted("the connection was closed".to_owned());
-        assert_eq!(closed().in_snapshot_of(Some(Version::new(9, 2, 7))), closed());
-        let hinted = closed().in_snapshot_of(Some(Version::new(9, 3, 0))).to_string();
+        assert_eq!(closed().with_version_hint(Some(Version::new(9, 2, 7))), closed());
+        let hinted = closed().with_version_hint(Some(Version::new(9, 3, 0))).to_string();
         assert!(
             hinted.contains("introduced in Valkey 9.3") && hinted.ends_with("upgrade the operator"),
             "{hinted}"

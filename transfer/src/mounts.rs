@@ -16,7 +16,7 @@ use crate::error::{Error, Result};
 use crate::import::ImportedServer;
 use crate::node::{Access, Login, Tls};
 use crate::secret::Secret;
-use crate::storage::{Logins, ObjectStorage, open_bucket};
+use crate::storage::{Credentials, ObjectStorage, open_bucket};
 
 /// The Pod's mounted files and environment.
 #[derive(Clone, Debug)]
@@ -83,13 +83,13 @@ impl Mounts {
         if let Place::Volume(_) = storage.place {
             return ObjectStorage::on_volume(&self.directory.join(folders::BACKUPS), &storage.path);
         }
-        let logins = Logins {
+        let credentials = Credentials {
             storage: self.secret_for(storage, SecretUse::Login)?,
             authority: self.secret_for(storage, SecretUse::Authority)?,
             proxy: self.secret_for(storage, SecretUse::Proxy)?,
             variables: &self.variables,
         };
-        open_bucket(storage, &logins)
+        open_bucket(storage, &credentials)
     }
 
     fn secret_for<'a>(&self, storage: &'a Storage, purpose: SecretUse) -> Result<Option<Secret<'a>>> {

@@ -47,8 +47,8 @@ pub(crate) fn map_until<I: Send, T: Send>(
     let threads = threads.min(items.len());
     let (items, failure) = (Mutex::new(items.enumerate()), OnceLock::new());
     let next = || locked(&items).next().filter(|_| !stop.is_requested());
-    let run = |(at, item)| match work(item, stop) {
-        Ok(result) => Some((at, result)),
+    let run = |(index, item)| match work(item, stop) {
+        Ok(result) => Some((index, result)),
         Err(error) => {
             failure.get_or_init(|| error);
             stop.request();
@@ -57,14 +57,14 @@ pub(crate) fn map_until<I: Send, T: Send>(
     };
     let mut results: Vec<(usize, T)> = std::thread::scope(|scope| {
         let spawn = |_| scope.spawn(|| std::iter::from_fn(next).filter_map(run).collect::<Vec<_>>());
-        (0..threads).map(spawn).collect::<Vec<_>>().into_iter().flat_map(joined).collect()
+        (0..threads).map(spawn).collect::<Vec<_>>().into_iter().flat_map(join_thread).collect()
     });
-    results.sort_by_key(|(at, _)| *at);
+    results.sort_by_key(|(index, _)| *index);
     failure.into_inner().map_or_else(|| Ok(results.into_iter().map(|(_, result)| result).collect()), Err)
 }
 
 /// Joins a thread and propagates its panic.
-pub(crate) fn joined<T>(thread: ScopedJoinHandle<'_, T>) -> T {
+pub(crate) fn join_thread<T>(thread: ScopedJoinHandle<'_, T>) -> T {
     thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 

@@ -44,7 +44,7 @@ impl Progress {
         locked(&self.journal).clone()
     }
 
-    pub(crate) fn show_journal(&self, report: JournalReport) {
+    pub(crate) fn set_journal_report(&self, report: JournalReport) {
         *locked(&self.journal) = report;
     }
 
@@ -72,7 +72,7 @@ impl Progress {
         *locked(&self.lag) = lag_bytes.map(|bytes| (bytes, Instant::now()));
     }
 
-    pub(crate) fn show_import(&self, report: ImportReport) {
+    pub(crate) fn set_import_report(&self, report: ImportReport) {
         *locked(&self.import) = Some(report);
     }
 }

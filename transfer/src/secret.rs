@@ -47,7 +47,7 @@ impl Secret<'_> {
     }
 
     /// Returns an entry after checking that it is valid in an HTTP header.
-    pub(crate) fn word(&self, key: &str) -> Result<String> {
+    pub(crate) fn header_value(&self, key: &str) -> Result<String> {
         let text = self.text(key)?;
         if text.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Ok(text);

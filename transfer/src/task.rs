@@ -57,7 +57,7 @@ pub fn run_task(
         }
         Work::Restore { storage, choice, may_be_missing } => {
             let archive = mounts.archive(storage)?;
-            result_of_load(restore(
+            to_transfer_result(restore(
                 task,
                 &access(RESTORE_USER)?,
                 &archive,
@@ -66,12 +66,12 @@ pub fn run_task(
             ))
         }
         Work::LoadFiles(files) => {
-            result_of_load(load_rdb_files(task, &access(RESTORE_USER)?, (mounts, files), progress))
+            to_transfer_result(load_rdb_files(task, &access(RESTORE_USER)?, (mounts, files), progress))
         }
         Work::Import(server) => {
             let (server, follow) = (mounts.imported_server(server)?, || mounts.follow());
             let following = task.following.clone().map(|findings| Following::new(&follow, findings));
-            result_of_load(import(task, &access(RESTORE_USER)?, &server, following.as_ref(), progress))
+            to_transfer_result(import(task, &access(RESTORE_USER)?, &server, following.as_ref(), progress))
         }
         Work::Journal { storage, interval_ms, .. } => {
             let (mounts, storage, opened) = (mounts.clone(), storage.clone(), Mutex::new(None));
@@ -127,7 +127,7 @@ impl Environment for JournalPod {
 }
 
 /// Converts a load's result. Requesting a different slot layout is not a failure.
-fn result_of_load(load: Result<Loaded>) -> Result<TransferResult> {
+fn to_transfer_result(load: Result<Loaded>) -> Result<TransferResult> {
     match load {
         Err(Error::NeedsLayout(division)) => Ok(TransferResult::NeedsLayout(division)),
         load => load.map(TransferResult::Loaded),

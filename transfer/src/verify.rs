@@ -16,7 +16,7 @@ use crate::progress::Progress;
 /// the `Ok` value instead.
 pub fn verify(archive: &Archive, requested: &str, progress: &Progress) -> Result<Verified> {
     let name = if requested == LATEST { newest_name(archive)? } else { requested.to_owned() };
-    match read_whole(archive, &name, progress) {
+    match verify_backup(archive, &name, progress) {
         Err(Error::Damaged(why)) => Ok(Verified { name, damage: Some(why), ..Verified::default() }),
         verified => verified,
     }
@@ -29,7 +29,7 @@ fn newest_name(archive: &Archive) -> Result<String> {
     newest.cloned().ok_or_else(|| Error::Refused(format!("{} has no backup", archive.folder)))
 }
 
-fn read_whole(archive: &Archive, name: &str, progress: &Progress) -> Result<Verified> {
+fn verify_backup(archive: &Archive, name: &str, progress: &Progress) -> Result<Verified> {
     let manifest = BackupName::parse(name).map(|_| archive.manifest(name)).transpose()?.flatten();
     let manifest = manifest.ok_or_else(|| {
         Error::Refused(format!("{} has no complete backup with this name; correct the name", archive.folder))

@@ -46,8 +46,8 @@ pub fn read_files(folder: &Path) -> Result<Vec<File>> {
     for entry in fs::read_dir(folder).with_context(|| format!("cannot read {}", folder.display()))? {
         let entry = entry?;
         if entry.file_type()?.is_dir() {
-            let below = read_files(&entry.path())?;
-            files.extend(below.into_iter().map(|file| file.in_folder(entry.file_name())));
+            let nested = read_files(&entry.path())?;
+            files.extend(nested.into_iter().map(|file| file.in_folder(entry.file_name())));
         } else {
             files.push(File::new(entry.file_name(), read_text(&entry.path())?));
         }

@@ -84,25 +84,25 @@ pub fn recorded_names() -> Result<Names> {
 /// Returns the names that the code and the charts define.
 pub fn current_names() -> Result<Names> {
     let notices = StatusReason::ALL.iter().filter(|reason| reason.severity() == Severity::Notice);
-    let mut conditions = set_of(notices.map(StatusReason::as_str));
-    conditions.extend(set_of(condition_type::ALL));
+    let mut conditions = string_set(notices.map(StatusReason::as_str));
+    conditions.extend(string_set(condition_type::ALL));
     conditions.insert(CONTINUOUS_BACKUP_READY.to_owned());
     let operator = valkey_cluster_operator::cli::Flags::command();
     let arguments = operator.get_subcommands().chain([&operator]).flat_map(Command::get_arguments);
     let sections = [
-        ("alerts", set_of(GROUPS.into_iter().flat_map(|(_, alerts)| alerts).map(|alert| alert.name))),
+        ("alerts", string_set(GROUPS.into_iter().flat_map(|(_, alerts)| alerts).map(|alert| alert.name))),
         ("cluster chart values", chart_values(chart::CLUSTER_CHART)?),
-        ("condition reasons", set_of(condition_reason::ALL)),
+        ("condition reasons", string_set(condition_reason::ALL)),
         ("conditions", conditions),
-        ("environment", set_of(arguments.filter_map(|argument| argument.get_env()?.to_str()))),
-        ("event reasons", set_of(event_reason::ALL)),
+        ("environment", string_set(arguments.filter_map(|argument| argument.get_env()?.to_str()))),
+        ("event reasons", string_set(event_reason::ALL)),
         ("fields", reference::field_paths()?),
         ("kubectl valkey", commands_and_flags(&kubectl_valkey::args::Arguments::command())),
-        ("labels and annotations", set_of(METADATA_KEYS)),
+        ("labels and annotations", string_set(METADATA_KEYS)),
         ("metrics", reference::metric_names()?),
         ("operator chart values", chart_values(labels::OPERATOR)?),
         ("operator command line", commands_and_flags(&operator)),
-        ("status reasons", set_of(StatusReason::ALL.iter().map(StatusReason::as_str))),
+        ("status reasons", string_set(StatusReason::ALL.iter().map(StatusReason::as_str))),
     ];
     Ok(sections.into_iter().map(|(section, names)| (section.to_owned(), names)).collect())
 }
@@ -124,7 +124,7 @@ pub(crate) fn updated_file() -> Result<File> {
 /// Returns entries such as `--context`, `backup now` and `backup now --timeout`.
 fn commands_and_flags(command: &Command) -> BTreeSet<String> {
     let mut entries =
-        set_of(command.get_arguments().filter_map(Arg::get_long).map(|flag| format!("--{flag}")));
+        string_set(command.get_arguments().filter_map(Arg::get_long).map(|flag| format!("--{flag}")));
     for subcommand in command.get_subcommands() {
         let name = subcommand.get_name();
         entries.insert(name.to_owned());
@@ -138,6 +138,6 @@ fn chart_values(name: &str) -> Result<BTreeSet<String>> {
     Ok(documented_values(&yaml)?.into_iter().map(|value| value.name).collect())
 }
 
-fn set_of(names: impl IntoIterator<Item = impl AsRef<str>>) -> BTreeSet<String> {
+fn string_set(names: impl IntoIterator<Item = impl AsRef<str>>) -> BTreeSet<String> {
     names.into_iter().map(|name| name.as_ref().to_owned()).collect()
 }

@@ -40,7 +40,7 @@ pub fn namespaced_yaml(image: &str) -> Result<String> {
 }
 
 /// Whether an uninstall keeps this object, because deleting it would delete clusters.
-pub(crate) fn is_kept(object: &Value) -> bool {
+pub(crate) fn survives_uninstall(object: &Value) -> bool {
     matches!(text_at(object, "/kind"), "CustomResourceDefinition" | "Namespace")
 }
 
@@ -52,7 +52,7 @@ fn restricted_to(namespaces: &[String]) -> Result<Vec<Value>> {
         .replace(PLACEHOLDER, NAMESPACE)
         .replace(&format!("value: {NAMESPACE}"), &format!("value: {}", json!(namespaces.join(","))));
     let mut objects: Vec<Value> = from_multiple(INSTALL)?;
-    objects.retain(is_kept);
+    objects.retain(survives_uninstall);
     for object in from_multiple::<Value>(&moved)? {
         let is_rbac = matches!(text_at(&object, "/kind"), "Role" | "RoleBinding");
         if is_rbac && text_at(&object, "/metadata/name") == OPERATOR {

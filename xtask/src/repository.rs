@@ -33,12 +33,12 @@ impl Repository {
     }
 
     /// Returns the base URL for files at this version's tag, with a trailing slash.
-    pub fn files_address(&self) -> String {
+    pub fn files_url(&self) -> String {
         format!("{}/blob/v{}/", self.0, env!("CARGO_PKG_VERSION"))
     }
 
     /// Replaces the runbook paths in `text` with absolute URLs.
     pub fn with_runbook_links(&self, text: &str) -> String {
-        text.replace("docs/runbooks/", &format!("{}docs/runbooks/", self.files_address()))
+        text.replace("docs/runbooks/", &format!("{}docs/runbooks/", self.files_url()))
     }
 }

@@ -47,7 +47,7 @@ impl IpFamily {
     }
 
     /// Returns one address per family, comma-separated as Kubernetes flags expect.
-    pub fn listed<T: ToString>(self, address: impl Fn(&Addresses) -> T) -> String {
+    pub fn comma_separated<T: ToString>(self, address: impl Fn(&Addresses) -> T) -> String {
         let all: Vec<String> = self.all().iter().map(|addresses| address(addresses).to_string()).collect();
         all.join(",")
     }
@@ -123,7 +123,7 @@ impl Addresses {
     }
 
     /// Returns a worker's Pod CIDR.
-    pub fn pods_of(&self, worker: Worker) -> String {
+    pub fn pod_cidr(&self, worker: Worker) -> String {
         match self.control {
             IpAddr::V4(_) => format!("10.201.{}.0/24", worker.number()),
             IpAddr::V6(_) => format!("fd00:201:0:{:x}::/64", worker.number()),
@@ -189,7 +189,8 @@ mod tests {
             let all: BTreeSet<_> = Worker::first(MAX_WORKERS).map(|worker| family.worker(worker)).collect();
             assert_eq!(all.len(), usize::from(MAX_WORKERS));
             assert!(!all.contains(&family.control));
-            let pods: BTreeSet<_> = Worker::first(MAX_WORKERS).map(|worker| family.pods_of(worker)).collect();
+            let pods: BTreeSet<_> =
+                Worker::first(MAX_WORKERS).map(|worker| family.pod_cidr(worker)).collect();
             assert_eq!(pods.len(), usize::from(MAX_WORKERS));
         }
     }
@@ -197,7 +198,7 @@ mod tests {
     #[test]
     fn lists_primary_family_first() {
         let worker = Worker(2);
-        let listed = |family: IpFamily| family.listed(|addresses| addresses.worker(worker));
+        let listed = |family: IpFamily| family.comma_separated(|addresses| addresses.worker(worker));
         assert_eq!(listed(IpFamily::Ipv4), "10.200.0.12");
         assert_eq!(listed(IpFamily::Ipv6), "fd00:200::c");
         assert_eq!(listed(IpFamily::Dual), "10.200.0.12,fd00:200::c");

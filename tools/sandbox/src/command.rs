@@ -30,10 +30,10 @@ pub fn cargo_command<A: AsRef<OsStr>>(arguments: impl IntoIterator<Item = A>) ->
 /// Runs a command to completion and returns its stdout.
 ///
 /// # Errors
-/// If the command cannot be started, fails, or exceeds `limit`, in which case it is killed. The error
+/// If the command cannot be started, fails, or exceeds `timeout`, in which case it is killed. The error
 /// includes the command line and the tail of the output.
-pub fn run_for_stdout(command: &mut Command, limit: Duration) -> Result<String> {
-    let output = run_for_output(command, limit, None)?;
+pub fn run_for_stdout(command: &mut Command, timeout: Duration) -> Result<String> {
+    let output = run_for_output(command, timeout, None)?;
     stdout_of_success(command, &output)
 }
 
@@ -41,21 +41,21 @@ pub fn run_for_stdout(command: &mut Command, limit: Duration) -> Result<String> 
 ///
 /// # Errors
 /// See [`run_for_stdout`].
-pub fn run_with_progress(command: &mut Command, limit: Duration, step: &Step) -> Result<String> {
-    let output = run_for_output(command, limit, Some(step))?;
+pub fn run_with_progress(command: &mut Command, timeout: Duration, step: &Step) -> Result<String> {
+    let output = run_for_output(command, timeout, Some(step))?;
     stdout_of_success(command, &output)
 }
 
-/// Returns whether a program succeeds within `limit`. Its output is discarded.
-pub fn succeeds_within(command: &mut Command, limit: Duration) -> bool {
-    run_for_output(command, limit, None).is_ok_and(|output| output.status.success())
+/// Returns whether a program succeeds within `timeout`. Its output is discarded.
+pub fn succeeds_within(command: &mut Command, timeout: Duration) -> bool {
+    run_for_output(command, timeout, None).is_ok_and(|output| output.status.success())
 }
 
 /// Runs a program and returns its output, whatever its exit status.
 ///
 /// # Errors
-/// If the program cannot be started, or takes longer than `limit`.
-pub fn run_for_output(command: &mut Command, limit: Duration, step: Option<&Step>) -> Result<Output> {
+/// If the program cannot be started, or takes longer than `timeout`.
+pub fn run_for_output(command: &mut Command, timeout: Duration, step: Option<&Step>) -> Result<Output> {
     let line = command_line(command);
     let begun = Instant::now();
     let mut child = command
@@ -65,24 +65,25 @@ pub fn run_for_output(command: &mut Command, limit: Duration, step: Option<&Step
         .spawn()
         .with_context(|| format!("cannot run `{line}`"))?;
     let pid = Pid::from_raw(i32::try_from(child.id())?);
-    let (stdout, stderr) = (Stream::of(child.stdout.take()), Stream::of(child.stderr.take()));
+    let (stdout, stderr) =
+        (OutputCollector::new(child.stdout.take()), OutputCollector::new(child.stderr.take()));
     let (sender, receiver) = channel();
     std::thread::spawn(move || {
         // The receiver is only dropped after a timeout, when the result is no longer needed.
         let _ = sender.send(child.wait());
     });
     loop {
-        let left = limit.saturating_sub(begun.elapsed());
+        let left = timeout.saturating_sub(begun.elapsed());
         match receiver.recv_timeout(left.min(Duration::from_secs(1))) {
             Ok(status) => {
                 let status = status.with_context(|| format!("cannot wait for `{line}`"))?;
                 return Ok(Output { status, stdout: stdout.end(), stderr: stderr.end() });
             }
             Err(RecvTimeoutError::Disconnected) => bail!("cannot get the exit status of `{line}`"),
-            Err(RecvTimeoutError::Timeout) if begun.elapsed() >= limit => {
+            Err(RecvTimeoutError::Timeout) if begun.elapsed() >= timeout => {
                 // Ignore the error: the process may have just exited.
                 let _ = kill(pid, Signal::SIGKILL);
-                bail!("`{line}` timed out after {} s and was killed", limit.as_secs());
+                bail!("`{line}` timed out after {} s and was killed", timeout.as_secs());
             }
             Err(RecvTimeoutError::Timeout) => {
                 if let Some(step) = step {
@@ -95,13 +96,13 @@ pub fn run_for_output(command: &mut Command, limit: Duration, step: Option<&Step
 
 /// Collects a command's output on a background thread, because a child of the command may hold the pipe
 /// open forever.
-struct Stream {
+struct OutputCollector {
     text: Arc<Mutex<Vec<u8>>>,
     finished: Receiver<()>,
 }
 
-impl Stream {
-    fn of(source: Option<impl Read + Send + 'static>) -> Self {
+impl OutputCollector {
+    fn new(source: Option<impl Read + Send + 'static>) -> Self {
         let text = Arc::new(Mutex::new(Vec::new()));
         let (sender, finished) = channel();
         let all = Arc::clone(&text);

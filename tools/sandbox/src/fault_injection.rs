@@ -17,7 +17,7 @@ impl Sandbox {
     /// # Errors
     /// If there is no such worker.
     pub fn partition(&self, worker: Worker) -> Result<()> {
-        network::set_link_up(&self.instance, self.known(worker)?, false)
+        network::set_link_up(&self.instance, self.check_worker(worker)?, false)
     }
 
     /// Connects a worker to the network again.
@@ -25,7 +25,7 @@ impl Sandbox {
     /// # Errors
     /// If there is no such worker.
     pub fn heal(&self, worker: Worker) -> Result<()> {
-        network::set_link_up(&self.instance, self.known(worker)?, true)
+        network::set_link_up(&self.instance, self.check_worker(worker)?, true)
     }
 
     /// Simulates a power failure: the worker becomes unreachable, and all its processes are killed.
@@ -33,7 +33,7 @@ impl Sandbox {
     /// # Errors
     /// If there is no such worker, or a process survives SIGKILL.
     pub fn kill(&self, worker: Worker) -> Result<()> {
-        fault::power_off(&self.instance, self.known(worker)?)
+        fault::power_off(&self.instance, self.check_worker(worker)?)
     }
 
     /// Starts a stopped worker and waits until it is Ready.
@@ -41,7 +41,7 @@ impl Sandbox {
     /// # Errors
     /// If there is no such worker, or it is not Ready within two minutes.
     pub fn start(&self, worker: Worker, progress: &Progress) -> Result<()> {
-        let worker = self.known(worker)?;
+        let worker = self.check_worker(worker)?;
         let step = progress.step(&format!("worker {worker}"));
         fault::power_on(&self.instance, worker, self.shape.ip_family, &step)?;
         step.done("Ready");
@@ -96,7 +96,7 @@ impl Sandbox {
     /// # Errors
     /// If there is no such worker.
     pub fn isolate(&self, worker: Worker, pod: IpAddr) -> Result<()> {
-        fault::set_isolated(&self.instance, self.known(worker)?, (pod, None), true)
+        fault::set_isolated(&self.instance, self.check_worker(worker)?, (pod, None), true)
     }
 
     /// Restores an isolated Pod's connectivity.
@@ -104,7 +104,7 @@ impl Sandbox {
     /// # Errors
     /// If it is not isolated.
     pub fn rejoin(&self, worker: Worker, pod: IpAddr) -> Result<()> {
-        fault::set_isolated(&self.instance, self.known(worker)?, (pod, None), false)
+        fault::set_isolated(&self.instance, self.check_worker(worker)?, (pod, None), false)
     }
 
     /// Drops the Pod's inbound and outbound packets with this destination port. Pass `drops = false` to
@@ -113,7 +113,7 @@ impl Sandbox {
     /// # Errors
     /// If there is no such worker, or no rule to remove.
     pub fn filter(&self, worker: Worker, pod: IpAddr, port: u16, drops: bool) -> Result<()> {
-        fault::set_isolated(&self.instance, self.known(worker)?, (pod, Some(port)), drops)
+        fault::set_isolated(&self.instance, self.check_worker(worker)?, (pod, Some(port)), drops)
     }
 
     /// Resets TCP connections on these ports between a worker's Pods and all other machines. Pass
@@ -122,7 +122,7 @@ impl Sandbox {
     /// # Errors
     /// If there is no such worker, or no rule to remove.
     pub fn reject(&self, worker: Worker, ports: &[u16], rejects: bool) -> Result<()> {
-        fault::set_rejecting(&self.instance, self.known(worker)?, ports, rejects)
+        fault::set_rejecting(&self.instance, self.check_worker(worker)?, ports, rejects)
     }
 
     /// Mounts a tmpfs of the given size on a directory in one worker's mount namespace.

@@ -92,8 +92,8 @@ impl Instance {
     }
 
     /// Returns a path inside the state directory.
-    pub fn path(&self, below: impl AsRef<Path>) -> PathBuf {
-        self.dir.join(below)
+    pub fn path(&self, relative_path: impl AsRef<Path>) -> PathBuf {
+        self.dir.join(relative_path)
     }
 
     /// Returns a worker's directory.

@@ -89,7 +89,7 @@ impl Sandbox {
     /// # Errors
     /// If it does not exist.
     pub fn open(name: &str) -> Result<Self> {
-        packages::need_root()?;
+        packages::require_root()?;
         let instance = Instance::named(name)?;
         let shape = instance
             .shape()?
@@ -102,7 +102,7 @@ impl Sandbox {
     /// # Errors
     /// If a part cannot be removed.
     pub fn down(name: &str, progress: &Progress) -> Result<bool> {
-        packages::need_root()?;
+        packages::require_root()?;
         down::remove_sandbox(&Instance::named(name)?, progress)
     }
 
@@ -186,7 +186,7 @@ impl Sandbox {
     /// # Errors
     /// If `resolv.conf` cannot be written.
     pub fn command_in_worker(&self, worker: Worker, program: impl AsRef<OsStr>) -> Result<Command> {
-        network::inside_with_cluster_dns(&self.instance, self.known(worker)?, program)
+        network::inside_with_cluster_dns(&self.instance, self.check_worker(worker)?, program)
     }
 
     /// Opens a connection to a Pod or worker from inside the sandbox. The stream can be used in any
@@ -204,7 +204,7 @@ impl Sandbox {
     /// # Errors
     /// If there is no such worker, or the address does not answer within five seconds.
     pub async fn connect_from(&self, worker: Worker, address: SocketAddr) -> Result<tokio::net::TcpStream> {
-        let machine = Machine::Worker(self.known(worker)?);
+        let machine = Machine::Worker(self.check_worker(worker)?);
         relay::connect_inside(self.instance.clone(), machine, address, CONNECT_TIMEOUT).await
     }
 
@@ -315,7 +315,7 @@ impl Sandbox {
     /// # Errors
     /// If the Pod has no cgroup on this worker.
     pub fn pod_cpu_seconds(&self, worker: Worker, uid: &str) -> Result<f64> {
-        cgroup::pod_cpu_seconds(&self.instance, self.known(worker)?, uid)
+        cgroup::pod_cpu_seconds(&self.instance, self.check_worker(worker)?, uid)
     }
 
     /// Returns the cgroup memory statistics of the Pod with this UID, or `None` if it is not running on
@@ -353,7 +353,7 @@ impl Sandbox {
         logs::find_log(&self.instance, component)
     }
 
-    fn known(&self, worker: Worker) -> Result<Worker> {
+    fn check_worker(&self, worker: Worker) -> Result<Worker> {
         if worker.number() > self.shape.workers {
             bail!("there is no worker {worker}: the sandbox has w1 to w{}", self.shape.workers);
         }

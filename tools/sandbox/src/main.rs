@@ -170,8 +170,8 @@ fn run_action(arguments: Arguments) -> Result<ExitCode> {
 fn longest_steps(progress: &Progress) -> String {
     let mut steps = progress.finished();
     steps.sort_by_key(|(_, took)| std::cmp::Reverse(*took));
-    let shown = steps.iter().take(4).map(|(name, took)| format!("{name} {:.1} s", took.as_secs_f64()));
-    shown.collect::<Vec<_>>().join(", ")
+    let slowest = steps.iter().take(4).map(|(name, took)| format!("{name} {:.1} s", took.as_secs_f64()));
+    slowest.collect::<Vec<_>>().join(", ")
 }
 
 /// Replaces this process with the command (`exec`), which inherits the terminal and determines the exit
@@ -203,7 +203,7 @@ fn show_logs(sandbox: &Sandbox, follow: bool, what: Option<&str>) -> Result<()> 
     }
     let (namespace, pod) = match name.split_once('/') {
         Some((namespace, pod)) => (namespace.to_owned(), pod),
-        None => (namespace_of(sandbox, name)?, name),
+        None => (find_pod_namespace(sandbox, name)?, name),
     };
     let mut command = sandbox.kubectl_command();
     command.args(["logs", "--all-containers", "--namespace", &namespace, pod]);
@@ -213,7 +213,7 @@ fn show_logs(sandbox: &Sandbox, follow: bool, what: Option<&str>) -> Result<()> 
     replace_process(&mut command)
 }
 
-fn namespace_of(sandbox: &Sandbox, pod: &str) -> Result<String> {
+fn find_pod_namespace(sandbox: &Sandbox, pod: &str) -> Result<String> {
     let selector = format!("--field-selector=metadata.name={pod}");
     let format = "-ojsonpath={.items[*].metadata.namespace}";
     let found = sandbox.kubectl(["get", "pods", "--all-namespaces", &selector, format])?;

@@ -12,9 +12,9 @@ const POLL: Duration = Duration::from_millis(50);
 /// Waits until `ready` succeeds.
 ///
 /// # Errors
-/// If `limit` elapses. The error includes `what` and the last error from `ready`.
-pub fn wait_for<T>(what: &str, limit: Duration, ready: impl FnMut() -> Result<T>) -> Result<T> {
-    wait(what, limit, None, ready)
+/// If `timeout` elapses. The error includes `what` and the last error from `ready`.
+pub fn wait_for<T>(what: &str, timeout: Duration, ready: impl FnMut() -> Result<T>) -> Result<T> {
+    wait(what, timeout, None, ready)
 }
 
 /// Like [`wait_for`], but also shows the reason for the wait in `step`.
@@ -23,16 +23,16 @@ pub fn wait_for<T>(what: &str, limit: Duration, ready: impl FnMut() -> Result<T>
 /// See [`wait_for`].
 pub fn wait_with_progress<T>(
     what: &str,
-    limit: Duration,
+    timeout: Duration,
     step: &Step,
     ready: impl FnMut() -> Result<T>,
 ) -> Result<T> {
-    wait(what, limit, Some(step), ready)
+    wait(what, timeout, Some(step), ready)
 }
 
 fn wait<T>(
     what: &str,
-    limit: Duration,
+    timeout: Duration,
     step: Option<&Step>,
     mut ready: impl FnMut() -> Result<T>,
 ) -> Result<T> {
@@ -40,9 +40,9 @@ fn wait<T>(
     loop {
         match ready() {
             Ok(value) => return Ok(value),
-            Err(error) if begun.elapsed() >= limit => {
+            Err(error) if begun.elapsed() >= timeout => {
                 return Err(error)
-                    .with_context(|| format!("timed out after {} s waiting for {what}", limit.as_secs()));
+                    .with_context(|| format!("timed out after {} s waiting for {what}", timeout.as_secs()));
             }
             Err(error) => {
                 if let Some(step) = step {

@@ -19,7 +19,7 @@ const MIN_KEY_LEN: usize = 32;
 #[derive(Clone)]
 pub struct Keys {
     current: Vec<u8>,
-    former: Vec<Vec<u8>>,
+    previous: Vec<Vec<u8>>,
 }
 
 impl fmt::Debug for Keys {
@@ -34,7 +34,7 @@ impl Keys {
     ///
     /// # Errors
     /// If the current key is too short.
-    pub fn new(current: &[u8], former: &[Vec<u8>]) -> Result<Self> {
+    pub fn new(current: &[u8], previous: &[Vec<u8>]) -> Result<Self> {
         let current = current.trim_ascii_end().to_vec();
         if current.len() < MIN_KEY_LEN {
             return Err(Error::Refused(format!(
@@ -42,12 +42,12 @@ impl Keys {
                  -hex 32"
             )));
         }
-        Ok(Self { current, former: former.iter().map(|key| key.trim_ascii_end().to_vec()).collect() })
+        Ok(Self { current, previous: previous.iter().map(|key| key.trim_ascii_end().to_vec()).collect() })
     }
 
     /// Returns the encryption metadata for a new backup's manifest.
     pub(crate) fn encryption(&self) -> Result<Encryption> {
-        Ok(Encryption { key_id: id_of(&self.current)? })
+        Ok(Encryption { key_id: derive_key_id(&self.current)? })
     }
 
     /// Returns the cipher for a new snapshot, and its salt.
@@ -60,16 +60,19 @@ impl Keys {
 
     /// Returns the cipher for an existing snapshot, or `None` if its key is unavailable.
     pub(super) fn cipher_for(&self, encryption: &Encryption, salt: &str) -> Option<Cipher> {
-        Cipher::derive(self.with_id(&encryption.key_id)?, salt).ok()
+        Cipher::derive(self.find_key(&encryption.key_id)?, salt).ok()
     }
 
     /// Whether the key with this ID is available.
     pub(crate) fn has(&self, key_id: &str) -> bool {
-        self.with_id(key_id).is_some()
+        self.find_key(key_id).is_some()
     }
 
-    fn with_id(&self, key_id: &str) -> Option<&Vec<u8>> {
-        [&self.current].into_iter().chain(&self.former).find(|key| id_of(key).is_ok_and(|id| id == key_id))
+    fn find_key(&self, key_id: &str) -> Option<&Vec<u8>> {
+        [&self.current]
+            .into_iter()
+            .chain(&self.previous)
+            .find(|key| derive_key_id(key).is_ok_and(|id| id == key_id))
     }
 }
 
@@ -83,7 +86,7 @@ fn derive_bytes(key: &[u8], salt: &str, purpose: &str) -> Result<[u8; 32]> {
     Ok(bytes)
 }
 
-fn id_of(key: &[u8]) -> Result<String> {
+fn derive_key_id(key: &[u8]) -> Result<String> {
     Ok(hex::encode(derive_bytes(key, "", "valkey backup key id")?).chars().take(16).collect())
 }
 
@@ -102,16 +105,16 @@ impl Cipher {
 
     /// Encrypts a part. `name` is its path within the backup directory.
     pub(super) fn seal(&self, number: u64, name: &str, bytes: &mut Vec<u8>) -> Result<()> {
-        self.0.seal_in_place_append_tag(nonce_of(number), Aad::from(name), bytes).map_err(cannot_encrypt)
+        self.0.seal_in_place_append_tag(part_nonce(number), Aad::from(name), bytes).map_err(cannot_encrypt)
     }
 
     /// Decrypts a part. Returns `None` if authentication fails.
     pub(super) fn open<'a>(&self, number: u64, name: &str, bytes: &'a mut [u8]) -> Option<&'a [u8]> {
-        self.0.open_in_place(nonce_of(number), Aad::from(name), bytes).ok().map(|plain| &*plain)
+        self.0.open_in_place(part_nonce(number), Aad::from(name), bytes).ok().map(|plain| &*plain)
     }
 }
 
-fn nonce_of(number: u64) -> Nonce {
+fn part_nonce(number: u64) -> Nonce {
     let [_, _, _, _, nonce @ ..] = u128::from(number).to_be_bytes();
     Nonce::assume_unique_for_key(nonce)
 }

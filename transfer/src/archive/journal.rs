@@ -50,7 +50,7 @@ pub(crate) struct Journal<'a> {
 }
 
 impl Archive {
-    pub(crate) fn journal_of(&self, cluster: &ClusterKey) -> Journal<'_> {
+    pub(crate) fn cluster_journal(&self, cluster: &ClusterKey) -> Journal<'_> {
         Journal {
             archive: self,
             root: format!("journal/{}", cluster.uid.chars().take(UID_PREFIX_LEN).collect::<String>()),
@@ -68,7 +68,7 @@ impl Journal<'_> {
 
     /// Returns a name for the next run. It has a random suffix, because two Pods may start
     /// simultaneously.
-    pub(crate) fn run_after(runs: &[String]) -> Result<String> {
+    pub(crate) fn next_run_name(runs: &[String]) -> Result<String> {
         let number = runs.last().and_then(|last| run_number(last)).unwrap_or(0) + 1;
         let mut random = [0; 4];
         SystemRandom::new()
@@ -77,12 +77,12 @@ impl Journal<'_> {
         Ok(format!("{number:08}-{}", hex::encode(random)))
     }
 
-    fn path_of(&self, id: &SegmentId) -> String {
-        format!("{}/{}", self.root, name_of(id))
+    fn segment_path(&self, id: &SegmentId) -> String {
+        format!("{}/{}", self.root, segment_name(id))
     }
 
     /// Returns the sequence number of a run's last segment, or `None` if the run is empty.
-    pub(crate) fn last_in(&self, run: &str) -> Result<Option<u64>> {
+    pub(crate) fn last_sequence(&self, run: &str) -> Result<Option<u64>> {
         let (storage, run) = (&self.archive.storage, format!("{}/{run}", self.root));
         for folder in storage.list(&run)?.folders.iter().rev() {
             let files = storage.list(&format!("{run}/{folder}"))?.files;
@@ -97,7 +97,7 @@ impl Journal<'_> {
     pub(crate) fn last_header(&self, runs: &[String]) -> Result<(Option<Header>, bool)> {
         let mut is_damaged = false;
         for run in runs.iter().rev() {
-            let Some(last) = self.last_in(run)? else { continue };
+            let Some(last) = self.last_sequence(run)? else { continue };
             for sequence in (last.saturating_sub(MAX_SKIPPED_SEGMENTS)..=last).rev() {
                 match self.read_header(&SegmentId { run: run.clone(), sequence }) {
                     Err(Error::Damaged(why)) => tracing::warn!(why, "skipping a segment"),
@@ -137,14 +137,14 @@ impl Journal<'_> {
             (encoder.finish()?, Envelope { format: FORMAT, ..Envelope::default() });
         if let Some(keys) = &self.archive.keys {
             let (cipher, salt) = keys.new_cipher()?;
-            cipher.seal(0, &name_of(&header.bookmark.segment), &mut content)?;
+            cipher.seal(0, &segment_name(&header.bookmark.segment), &mut content)?;
             (envelope.key_id, envelope.salt) = (Some(keys.encryption()?.key_id), Some(salt));
         }
         Ok([json_line(&envelope), content].concat())
     }
 
     pub(crate) fn write(&self, id: &SegmentId, file: Vec<u8>) -> Result<()> {
-        self.archive.storage.put(&self.path_of(id), file)
+        self.archive.storage.put(&self.segment_path(id), file)
     }
 
     /// Reads a segment and verifies its integrity.
@@ -177,7 +177,7 @@ impl Journal<'_> {
         if found == id {
             Ok(())
         } else {
-            Err(Error::Damaged(format!("{} is damaged: it contains {found}", self.path_of(id))))
+            Err(Error::Damaged(format!("{} is damaged: it contains {found}", self.segment_path(id))))
         }
     }
 
@@ -188,7 +188,7 @@ impl Journal<'_> {
         id: &SegmentId,
         parse: impl FnOnce(&[u8]) -> std::result::Result<T, String>,
     ) -> Result<T> {
-        let path = self.path_of(id);
+        let path = self.segment_path(id);
         let damaged = |why: &dyn std::fmt::Display| Error::Damaged(format!("{path} is damaged: {why}"));
         let file = self.archive.storage.get(&path)?;
         let mut file = file.ok_or_else(|| Error::Damaged(format!("{path} is missing")))?.bytes;
@@ -207,7 +207,7 @@ impl Journal<'_> {
                 let cipher = keys
                     .and_then(|keys| keys.cipher_for(&Encryption { key_id }, &salt))
                     .ok_or_else(|| Error::UnknownKey(missing_key(&path, keys)))?;
-                cipher.open(0, &name_of(id), stored).ok_or_else(|| damaged(&"it cannot be decrypted"))?
+                cipher.open(0, &segment_name(id), stored).ok_or_else(|| damaged(&"it cannot be decrypted"))?
             }
         };
         parse(packed).map_err(|why| damaged(&why))
@@ -222,7 +222,7 @@ impl Journal<'_> {
     ) -> Result<Vec<SegmentRange>> {
         let end_of = |run: &String| match last {
             Some(last) if last.run == *run => Ok(Some(last.sequence)),
-            _ => self.last_in(run),
+            _ => self.last_sequence(run),
         };
         let end = end_of(&first.run)?.unwrap_or(0).max(first.sequence);
         let mut all = vec![(first.run.clone(), first.sequence..=end)];
@@ -310,7 +310,7 @@ impl Journal<'_> {
 }
 
 /// Returns a segment's path relative to the journal root.
-fn name_of(id: &SegmentId) -> String {
+fn segment_name(id: &SegmentId) -> String {
     format!("{}/{:08}/{:010}.seg", id.run, id.sequence / SEGMENTS_PER_FOLDER, id.sequence)
 }
 

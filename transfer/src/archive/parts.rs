@@ -14,7 +14,7 @@ use zstd::bulk::{Compressor, Decompressor};
 use super::encryption::{Cipher, Keys, missing_key};
 use super::manifest::{Manifest, ShardFile, StoredParts};
 use crate::error::{Error, Result};
-use crate::parallel::{Stop, joined};
+use crate::parallel::{Stop, join_thread};
 use crate::storage::Storage;
 
 /// Uncompressed size of a part, in bytes.
@@ -33,17 +33,17 @@ impl Window {
     /// Returns the per-stream window for a backup or verification, reserving 64 MiB for the rest of the
     /// process.
     pub(crate) fn for_copying(memory_limit: u64, streams: usize) -> Self {
-        Self::within(memory_limit.saturating_sub(64 << 20), streams)
+        Self::fitting(memory_limit.saturating_sub(64 << 20), streams)
     }
 
     /// Returns the per-stream window for a restore, reserving 256 MiB plus room for the largest value.
     pub(crate) fn for_loading(memory_limit: u64, streams: usize, largest_value: u64) -> Self {
-        Self::within(memory_limit.saturating_sub(256 << 20).saturating_sub(largest_value), streams)
+        Self::fitting(memory_limit.saturating_sub(256 << 20).saturating_sub(largest_value), streams)
     }
 
     /// Returns the largest window that fits. A part can use twice its size during compression or
     /// download.
-    fn within(spare_bytes: u64, streams: usize) -> Self {
+    fn fitting(spare_bytes: u64, streams: usize) -> Self {
         Self((spare_bytes / (streams.max(1) * 2 * PART_BYTES) as u64).clamp(1, Self::MAX))
     }
 }
@@ -91,7 +91,7 @@ impl<'a> Parts<'a> {
     }
 
     /// Returns a part's path within the backup directory.
-    fn name_of(&self, number: u64) -> String {
+    fn part_name(&self, number: u64) -> String {
         let suffix = if self.cipher.is_some() { ".enc" } else { "" };
         format!("{}/{number:06}.zst{suffix}", self.shard)
     }
@@ -108,7 +108,7 @@ impl<'a> Parts<'a> {
             let written = write(&mut writer).and_then(|result| Ok(writer.flush().map(|()| result)?));
             drop(writer);
             // Report an upload error first, because it also makes the writer fail.
-            let stored = joined(upload)?;
+            let stored = join_thread(upload)?;
             Ok((written?, stored))
         })
     }
@@ -129,11 +129,11 @@ impl<'a> Parts<'a> {
                 let mut bytes = compressor.compress(&plain)?;
                 drop(plain);
                 if let Some(cipher) = &self.cipher {
-                    cipher.seal(number, &self.name_of(number), &mut bytes)?;
+                    cipher.seal(number, &self.part_name(number), &mut bytes)?;
                 }
                 hash.update(&bytes);
                 (stored.parts, stored.bytes) = (number + 1, stored.bytes + bytes.len() as u64);
-                let (path, report) = (self.path_of(number), report.clone());
+                let (path, report) = (self.part_path(number), report.clone());
                 scope.spawn(move || {
                     // Report panics as errors, or the loop would wait forever for the result.
                     let result = catch_unwind(AssertUnwindSafe(|| storage.put(&path, bytes)));
@@ -148,18 +148,18 @@ impl<'a> Parts<'a> {
         Ok(StoredParts { sha256: hex::encode(hash.finish()), ..stored })
     }
 
-    fn path_of(&self, number: u64) -> String {
-        format!("{}/{}", self.backup, self.name_of(number))
+    fn part_path(&self, number: u64) -> String {
+        format!("{}/{}", self.backup, self.part_name(number))
     }
 
     fn download(&self, number: u64) -> Result<Vec<u8>> {
-        let path = self.path_of(number);
+        let path = self.part_path(number);
         let file = self.storage.get(&path)?;
         file.map(|file| file.bytes).ok_or_else(|| Error::Damaged(format!("{path} is missing")))
     }
 
-    /// Passes each part to `take` in order, while the next ones are downloaded.
-    fn download_all(&self, mut take: impl FnMut(u64, Vec<u8>) -> Result<()>) -> Result<()> {
+    /// Passes each part to `on_part` in order, while the next ones are downloaded.
+    fn download_all(&self, mut on_part: impl FnMut(u64, Vec<u8>) -> Result<()>) -> Result<()> {
         std::thread::scope(|scope| {
             let (mut running, mut started) = (VecDeque::new(), 0);
             for number in 0..self.stored.parts {
@@ -168,7 +168,7 @@ impl<'a> Parts<'a> {
                     started += 1;
                 }
                 if let Some(download) = running.pop_front() {
-                    take(number, joined(download)?)?;
+                    on_part(number, join_thread(download)?)?;
                 }
             }
             Ok(())
@@ -196,7 +196,7 @@ impl<'a> Parts<'a> {
 
     fn decrypt<'b>(&self, number: u64, bytes: &'b mut [u8]) -> Result<&'b [u8]> {
         let Some(cipher) = &self.cipher else { return Ok(bytes) };
-        cipher.open(number, &self.name_of(number), bytes).ok_or_else(|| self.damaged_part(number))
+        cipher.open(number, &self.part_name(number), bytes).ok_or_else(|| self.damaged_part(number))
     }
 
     /// Decrypts and decompresses a part into `plain`, which must have enough capacity.
@@ -207,26 +207,26 @@ impl<'a> Parts<'a> {
     }
 
     fn damaged_part(&self, number: u64) -> Error {
-        Error::Damaged(format!("{} is damaged", self.path_of(number)))
+        Error::Damaged(format!("{} is damaged", self.part_path(number)))
     }
 
     /// Streams the snapshot to `read`. Alternates between two buffers, because allocating a buffer per
     /// part makes the allocator retain ever more memory.
     pub(crate) fn load<T>(&self, read: impl FnOnce(PartReader) -> Result<T>) -> Result<T> {
-        let ((sender, receiver), (used, buffers)) = (sync_channel(0), channel());
+        let ((sender, receiver), (recycler, buffers)) = (sync_channel(0), channel());
         std::thread::scope(|scope| {
             scope.spawn(move || {
-                let has_ended = || Error::Interrupted("the reader has stopped".to_owned());
+                let reader_stopped = || Error::Interrupted("the reader has stopped".to_owned());
                 let mut buffers = [Vec::with_capacity(PART_BYTES)].into_iter().chain(buffers);
                 let sent = self.download_all(|number, bytes| {
-                    let plain = self.decode(number, bytes, buffers.next().ok_or_else(has_ended)?)?;
-                    sender.send(Ok(plain)).map_err(|_| has_ended())
+                    let plain = self.decode(number, bytes, buffers.next().ok_or_else(reader_stopped)?)?;
+                    sender.send(Ok(plain)).map_err(|_| reader_stopped())
                 });
                 if let Err(error) = sent {
                     drop(sender.send(Err(error)));
                 }
             });
-            read(PartReader { part: Vec::with_capacity(PART_BYTES), consumed: 0, receiver, used })
+            read(PartReader { part: Vec::with_capacity(PART_BYTES), consumed: 0, receiver, recycler })
         })
     }
 }
@@ -258,7 +258,7 @@ pub(crate) struct PartReader {
     consumed: usize,
     receiver: Receiver<Result<Vec<u8>>>,
     /// Returns consumed buffers to the download thread for reuse.
-    used: Sender<Vec<u8>>,
+    recycler: Sender<Vec<u8>>,
 }
 
 impl BufRead for PartReader {
@@ -267,7 +267,7 @@ impl BufRead for PartReader {
             && let Ok(next) = self.receiver.recv()
         {
             // The receiver is gone after the last part.
-            let _ = self.used.send(std::mem::replace(&mut self.part, next.map_err(io::Error::other)?));
+            let _ = self.recycler.send(std::mem::replace(&mut self.part, next.map_err(io::Error::other)?));
             self.consumed = 0;
         }
         Ok(self.part.get(self.consumed..).unwrap_or_default())

@@ -77,7 +77,7 @@ impl Archive {
         progress: &Progress,
     ) -> Result<Scan> {
         progress.begin(TransferPhase::Verifying, 0);
-        let (journal, first) = (self.journal_of(&manifest.cluster), &start.bookmark.segment);
+        let (journal, first) = (self.cluster_journal(&manifest.cluster), &start.bookmark.segment);
         let needed = NeededSegments { starts: Vec::new(), trims: journal.trims()? };
         let segment_ranges =
             journal.segment_ranges(first, needed.end_after(first).map(|trim| &trim.segment))?;

@@ -12,12 +12,12 @@ use crate::error::{Error, Result};
 
 impl Archive {
     /// Returns each backup of a cluster that has a recovery window, newest first.
-    pub(crate) fn windows_of<'a>(
+    pub(crate) fn recovery_windows<'a>(
         &self,
         catalog: &'a Catalog,
         cluster: &ClusterKey,
     ) -> Result<Vec<(&'a Backup, Span)>> {
-        let journal = self.journal_of(cluster);
+        let journal = self.cluster_journal(cluster);
         let timeline = journal.last_header(&journal.runs()?)?.0.unwrap_or_default().timeline;
         let needed = catalog.needed_segments(cluster, journal.trims()?);
         Ok(catalog
@@ -28,11 +28,7 @@ impl Archive {
 
     /// Returns the windows of earlier clusters with the same name, skipping any that the available keys
     /// cannot decrypt.
-    pub(crate) fn windows_of_predecessors(
-        &self,
-        catalog: &Catalog,
-        cluster: &ClusterKey,
-    ) -> Result<Vec<Span>> {
+    pub(crate) fn predecessor_windows(&self, catalog: &Catalog, cluster: &ClusterKey) -> Result<Vec<Span>> {
         let predecessors: BTreeSet<&ClusterKey> = catalog
             .newest_first()
             .filter(|backup| {
@@ -42,7 +38,7 @@ impl Archive {
             .collect();
         let mut all = Vec::new();
         for predecessor in predecessors {
-            match self.windows_of(catalog, predecessor) {
+            match self.recovery_windows(catalog, predecessor) {
                 Ok(windows) => all.extend(windows),
                 Err(Error::UnknownKey(_)) => {}
                 Err(error) => return Err(error),

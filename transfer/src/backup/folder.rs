@@ -34,11 +34,11 @@ impl<'a> Folder<'a> {
         mut manifest: Manifest,
     ) -> Result<Self> {
         let mut catalog = archive.catalog()?;
-        let before =
-            catalog.predecessor(&task.cluster, &task.origin).map(|before| archive.manifest(&before.name));
-        let before = before.transpose()?.flatten();
+        let previous =
+            catalog.predecessor(&task.cluster, &task.origin).map(|previous| archive.manifest(&previous.name));
+        let previous = previous.transpose()?.flatten();
         let has_lost_keys =
-            before.is_some_and(|before| manifest.contents().has_lost_keys_of(&before.contents()));
+            previous.is_some_and(|previous| manifest.contents().has_lost_keys_of(&previous.contents()));
         manifest.finished_at = Timestamp::now();
         let pod = Moment(manifest.finished_at.as_millisecond());
         let backup = manifest.as_backup(name.to_owned(), pod);
@@ -77,7 +77,7 @@ impl<'a> Folder<'a> {
     fn delete_expired(&mut self) -> Result<()> {
         let cluster = &self.task.cluster;
         let has_journal = self.catalog.made_by(cluster).any(|backup| backup.journal.is_some());
-        let journal = self.archive.journal_of(cluster);
+        let journal = self.archive.cluster_journal(cluster);
         let mut trims = if has_journal { journal.trims()? } else { Vec::new() };
         for name in self.catalog.expired(cluster, self.keep, self.now) {
             let start = self.catalog.find(&name).and_then(|backup| backup.journal.clone());

@@ -34,7 +34,7 @@ pub(super) struct GuardedNodes {
     /// The connection that reads the snapshot.
     stream: TcpStream,
     /// The dead man's switch. Dropping it closes its connection, which disarms it.
-    switch: Option<Connection>,
+    dead_man_switch: Option<Connection>,
     switch_commands: Burst,
     access: Access,
     guard: ForkGuard,
@@ -49,7 +49,7 @@ pub(super) struct GuardedNodes {
 
 /// The shard details that the guard needs.
 #[derive(Clone, Copy)]
-pub(super) struct ShardFacts<'a> {
+pub(super) struct ShardDetails<'a> {
     pub(super) access: &'a Access,
     pub(super) slots: &'a Slots,
     pub(super) memory: Option<NodeMemory>,
@@ -63,7 +63,7 @@ impl GuardedNodes {
         primary: Connection,
         replica: Option<Connection>,
         stream: &Connection,
-        ShardFacts { access, slots, memory, size }: ShardFacts<'_>,
+        ShardDetails { access, slots, memory, size }: ShardDetails<'_>,
     ) -> Result<Self> {
         let limits = ForkLimits {
             memory: memory.map_or(UNLIMITED, |memory| memory.limit),
@@ -78,7 +78,7 @@ impl GuardedNodes {
             primary,
             replica,
             stream: stream.handle()?,
-            switch: None,
+            dead_man_switch: None,
             switch_commands: guard_commands::backup_switch(user, key.as_deref()),
             access: access.clone(),
             guard: ForkGuard::new(Owner::Backup, order, false),
@@ -193,11 +193,11 @@ impl GuardedNodes {
             }
             Action::Arm => {
                 let address = self.source().address().to_owned();
-                let mut switch = Connection::open(&address, &self.access)?;
-                switch.send_all(self.switch_commands.iter().map(Vec::as_slice))?;
-                self.switch = Some(switch);
+                let mut dead_man_switch = Connection::open(&address, &self.access)?;
+                dead_man_switch.send_all(self.switch_commands.iter().map(Vec::as_slice))?;
+                self.dead_man_switch = Some(dead_man_switch);
             }
-            Action::Disarm => self.switch = None,
+            Action::Disarm => self.dead_man_switch = None,
             Action::EndCopy => self.end_copy(),
             Action::AllowSync(_) | Action::Mark(_) | Action::Confirm => {}
         }

@@ -25,7 +25,7 @@ use self::survey::{SurveyedShard, survey_shards};
 use crate::archive::{Archive, BackupName, Keys, Manifest, ShardFile, Window};
 use crate::error::{Error, Result, with_retries};
 use crate::node::{Access, Connection, find_shards, read_snapshot};
-use crate::parallel::{Stop, joined, map_parallel};
+use crate::parallel::{Stop, join_thread, map_parallel};
 use crate::progress::Progress;
 
 /// Maximum number of shards to read concurrently. A cluster-wide snapshot reads all shards at once.
@@ -105,7 +105,7 @@ impl Run<'_> {
     /// fork.
     fn journal_start(&self) -> Result<Option<Start>> {
         let Some(link) = &self.task.journal else { return Ok(None) };
-        let journal = self.archive.journal_of(&self.task.cluster);
+        let journal = self.archive.cluster_journal(&self.task.cluster);
         let last = match journal.last_header(&journal.runs()?) {
             // An unreadable journal must not prevent the backup.
             Err(Error::Refused(why) | Error::UnknownKey(why)) => {
@@ -128,8 +128,8 @@ impl Run<'_> {
         }
         self.begin_copying(&shards);
         let window = Window::for_copying(self.archive.memory_limit, STREAMS.min(shards.len()));
-        let files = map_parallel(shards.iter().enumerate(), STREAMS, |(at, shard), stop| {
-            with_retries(|| self.store(at, self.open_current_nodes(shard)?.snapshot()?, window, stop))
+        let files = map_parallel(shards.iter().enumerate(), STREAMS, |(index, shard), stop| {
+            with_retries(|| self.store(index, self.open_current_nodes(shard)?.snapshot()?, window, stop))
         });
         Ok((files?, None))
     }
@@ -146,8 +146,9 @@ impl Run<'_> {
         tracing::info!(pause_ms = pause.as_millis(), "paused writes for a cluster-wide snapshot");
         let (numbered, window) =
             (snapshots.into_iter().enumerate(), Window::for_copying(self.archive.memory_limit, count));
-        let files =
-            map_parallel(numbered, count, |(at, snapshot), stop| self.store(at, snapshot, window, stop))?;
+        let files = map_parallel(numbered, count, |(index, snapshot), stop| {
+            self.store(index, snapshot, window, stop)
+        })?;
         Ok((files, pause))
     }
 
@@ -185,22 +186,23 @@ impl Run<'_> {
             // The node kills its fork when the last reader disconnects.
             drop(handle.shutdown(Shutdown::Both));
             is_read.request();
-            (stored, joined(guarding))
+            (stored, join_thread(guarding))
         });
         match stored {
             Ok(((), stored)) => Ok(ShardFile { shard, stored, ..file }),
             Err(error) => {
                 self.progress.remove_keys(file.keys);
                 let cause = if matches!(error, Error::Interrupted(_)) { guarded.err() } else { None };
-                let error =
-                    match cause.unwrap_or_else(|| error.in_snapshot_of(file.server_version.parse().ok())) {
-                        // Do not retry, because that would throttle the writers again.
-                        Error::Interrupted(why) if has_throttled_excessively => {
-                            Error::Refused(format!("{why}: {}", GuardFailure::SlowStorage))
-                        }
-                        error => error,
-                    };
-                Err(error.within(format!("the snapshot of {address}")))
+                let error = match cause
+                    .unwrap_or_else(|| error.with_version_hint(file.server_version.parse().ok()))
+                {
+                    // Do not retry, because that would throttle the writers again.
+                    Error::Interrupted(why) if has_throttled_excessively => {
+                        Error::Refused(format!("{why}: {}", GuardFailure::SlowStorage))
+                    }
+                    error => error,
+                };
+                Err(error.with_context(format!("the snapshot of {address}")))
             }
         }
     }

@@ -8,12 +8,12 @@ use valkey_cluster_core::model::lost_writes::StreamPosition;
 use valkey_cluster_core::model::transfer::NodeMemory;
 use valkey_cluster_core::protocol::{Info, Replication};
 
-use super::guarded_nodes::{GuardedNodes, ShardFacts};
+use super::guarded_nodes::{GuardedNodes, ShardDetails};
 use super::survey::SurveyedShard;
 use crate::archive::{ShardFile, StoredParts};
 use crate::error::{Error, Result};
 use crate::node::{
-    Access, Connection, PSYNC, introduce_replica, own_id, own_line, read_full_resync, request_snapshot,
+    Access, Connection, PSYNC, own_id, own_line, read_full_resync, replica_handshake, request_snapshot,
 };
 
 /// Timeout for a replica to catch up with its primary.
@@ -64,10 +64,10 @@ impl Source {
             );
         }
         let info = stream.info(&["server", "memory"])?;
-        introduce_replica(&mut stream, true)?;
-        let facts = ShardFacts { access, slots: &slots, memory, size: info.count("used_memory") };
-        let guard =
-            GuardedNodes::prepare(primary, replica, &stream, facts).map_err(|error| stream.failure(error))?;
+        replica_handshake(&mut stream, true)?;
+        let details = ShardDetails { access, slots: &slots, memory, size: info.count("used_memory") };
+        let guard = GuardedNodes::prepare(primary, replica, &stream, details)
+            .map_err(|error| stream.failure(error))?;
         Ok(Self { shard, stream, guard, info, modules })
     }
 

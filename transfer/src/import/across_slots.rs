@@ -25,20 +25,20 @@ pub(super) fn replay_across_slots(
         let Value::Text(element) = call(from, &[pop, from])? else { return Ok(()) };
         return call(to, &[push, to, &element]).map(drop);
     }
-    let mut keys: Words<'_> = positions.iter().filter_map(|at| words.get(*at).copied()).collect();
+    let mut keys: Words<'_> = positions.iter().filter_map(|index| words.get(*index).copied()).collect();
     keys.sort_unstable();
     keys.dedup();
     let copies: Vec<Vec<u8>> = keys.iter().map(|key| [COPY.as_bytes(), key].concat()).collect();
     let mut renamed = words.to_vec();
     for (key, copy) in keys.iter().zip(&copies) {
         copy_key(key, copy, &mut call)?;
-        for (at, word) in renamed.iter_mut().enumerate() {
-            if positions.contains(&at) && word == key {
+        for (index, word) in renamed.iter_mut().enumerate() {
+            if positions.contains(&index) && word == key {
                 *word = copy;
             }
         }
     }
-    call(COPY.as_bytes(), &renamed).map_err(|error| error.reworded(|why| why.replace(COPY, "")))?;
+    call(COPY.as_bytes(), &renamed).map_err(|error| error.map_message(|why| why.replace(COPY, "")))?;
     for (key, copy) in keys.iter().zip(&copies) {
         copy_key(copy, key, &mut call)?;
         call(copy, &[b"UNLINK", copy])?;

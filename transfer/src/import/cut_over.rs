@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 
 use valkey_cluster_core::protocol::rdb::quoted_key;
 
-use super::lane::Lane;
+use super::lane::StreamState;
 use super::sample::{Sample, SampledKey, Sampler};
 use super::sources::Sources;
-use super::watch::{ObservedSource, SourceState, Watch};
+use super::watch::{ObservedSource, SourceMonitor, SourceState};
 use crate::error::{Error, Result};
 use crate::load::Targets;
 
@@ -40,20 +40,20 @@ pub(super) struct Outcome {
     /// A summary of the comparison, or `None` if the source could not be queried.
     pub(super) comparison: Option<String>,
     /// The check that failed, if any. A forced cutover proceeds regardless.
-    pub(super) objection: Option<String>,
+    pub(super) failed_check: Option<String>,
 }
 
 /// The state of a cutover request.
 pub(super) struct CutOver<'a> {
     sources: &'a Sources<'a>,
     targets: &'a Targets<'a>,
-    lanes: &'a [Lane],
+    stream_states: &'a [StreamState],
     /// How long the sources must go without writes.
-    idle: Duration,
+    idle_time: Duration,
     /// Each source's first observed offset after the request.
     offset_at_request: Vec<Option<u64>>,
     /// Keys that differed earlier. They are always rechecked, because a new sample might miss them.
-    different: BTreeSet<SampledKey>,
+    mismatches: BTreeSet<SampledKey>,
     /// Why and when the last comparison failed.
     failure: Option<(String, Instant)>,
 }
@@ -62,14 +62,22 @@ impl<'a> CutOver<'a> {
     pub(super) fn begin(
         sources: &'a Sources<'a>,
         targets: &'a Targets<'a>,
-        lanes: &'a [Lane],
-        idle: Duration,
+        stream_states: &'a [StreamState],
+        idle_time: Duration,
     ) -> Self {
-        for lane in lanes {
-            lane.is_cutting_over.store(true, SeqCst);
+        for stream_state in stream_states {
+            stream_state.is_cutting_over.store(true, SeqCst);
         }
-        let offset_at_request = vec![None; lanes.len()];
-        Self { sources, targets, lanes, idle, offset_at_request, different: BTreeSet::new(), failure: None }
+        let offset_at_request = vec![None; stream_states.len()];
+        Self {
+            sources,
+            targets,
+            stream_states,
+            idle_time,
+            offset_at_request,
+            mismatches: BTreeSet::new(),
+            failure: None,
+        }
     }
 
     /// Decides whether to cut over. The observations must be more recent than the request.
@@ -77,7 +85,7 @@ impl<'a> CutOver<'a> {
         &mut self,
         observations: &[ObservedSource],
         is_forced: bool,
-        watch: &mut Watch<'_>,
+        watch: &mut SourceMonitor<'_>,
     ) -> Result<Verdict> {
         for (offset_at_request, observed) in self.offset_at_request.iter_mut().zip(observations) {
             *offset_at_request = offset_at_request.or(observed.state.map(|state| state.offset));
@@ -87,14 +95,14 @@ impl<'a> CutOver<'a> {
             // A forced cutover does not wait for further writes, so a recent write counts even if it
             // preceded the request.
             if self
-                .lanes
+                .stream_states
                 .iter()
-                .map(Lane::last_write)
-                .any(|(offset, seen)| offset > 0 && seen.elapsed() < self.idle)
+                .map(StreamState::last_write)
+                .any(|(offset, seen)| offset > 0 && seen.elapsed() < self.idle_time)
             {
                 let written =
-                    format!("the source received a write within the last {} s", self.idle.as_secs());
-                outcome.objection = outcome.objection.or(Some(written));
+                    format!("the source received a write within the last {} s", self.idle_time.as_secs());
+                outcome.failed_check = outcome.failed_check.or(Some(written));
             }
             return Ok(Verdict::Done(outcome));
         }
@@ -109,7 +117,7 @@ impl<'a> CutOver<'a> {
         }
         let outcome = self.compare(watch)?;
         // Check again, because the streams may have delivered a write while catching up.
-        let verdict = match (self.wait_for_writers(), outcome.objection.clone()) {
+        let verdict = match (self.wait_for_writers(), outcome.failed_check.clone()) {
             (None, None) => return Ok(Verdict::Done(outcome)),
             (Some(verdict), _) => verdict,
             (None, Some(why)) => {
@@ -117,7 +125,7 @@ impl<'a> CutOver<'a> {
                 Verdict::Refused(why)
             }
         };
-        self.lanes.iter().for_each(Lane::release);
+        self.stream_states.iter().for_each(StreamState::release);
         Ok(verdict)
     }
 
@@ -129,21 +137,24 @@ impl<'a> CutOver<'a> {
                 "the source is still being written to; stop its writers".to_owned(),
             ));
         }
-        self.lanes.iter().any(|lane| lane.last_write().1.elapsed() < self.idle).then_some(Verdict::Undecided)
+        self.stream_states
+            .iter()
+            .any(|stream_state| stream_state.last_write().1.elapsed() < self.idle_time)
+            .then_some(Verdict::Undecided)
     }
 
     /// Whether a recent write was made after the cutover request. Earlier writes do not count, even if
     /// they arrive late.
     fn has_write_since_request(&self) -> bool {
-        self.lanes.iter().zip(&self.offset_at_request).any(|(lane, offset_at_request)| {
-            let (offset, seen) = lane.last_write();
-            seen.elapsed() < self.idle
+        self.stream_states.iter().zip(&self.offset_at_request).any(|(stream_state, offset_at_request)| {
+            let (offset, seen) = stream_state.last_write();
+            seen.elapsed() < self.idle_time
                 && offset_at_request.is_some_and(|offset_at_request| offset > offset_at_request)
         })
     }
 
     /// Compares both sides, and leaves the streams paused at the offsets where the keys were counted.
-    fn compare(&mut self, watch: &mut Watch<'_>) -> Result<Outcome> {
+    fn compare(&mut self, watch: &mut SourceMonitor<'_>) -> Result<Outcome> {
         let mut sampler = Sampler::new(self.sources, self.targets);
         let are_all_replying = watch.poll()?.iter().all(|observed| observed.state.is_some());
         let sample = if are_all_replying { sampler.draw() } else { Ok(Sample::default()) };
@@ -151,20 +162,20 @@ impl<'a> CutOver<'a> {
         let warning = self.sources.check_unchanged()?;
         let problem = observations.iter().find_map(|observed| observed.problem.clone()).or(warning);
         let Some(states) = self.states_if_reached(&observations) else {
-            let objection =
+            let failed_check =
                 problem.unwrap_or_else(|| "the latest writes from the source have not arrived".to_owned());
-            return Ok(Outcome { comparison: None, objection: Some(objection) });
+            return Ok(Outcome { comparison: None, failed_check: Some(failed_check) });
         };
         let sample = sample.and_then(|sample| {
-            self.different = sampler.compare_again(&(&self.different | &sample.different))?;
-            Ok(Sample { different: self.different.clone(), ..sample })
+            self.mismatches = sampler.compare_again(&(&self.mismatches | &sample.mismatches))?;
+            Ok(Sample { mismatches: self.mismatches.clone(), ..sample })
         });
         let sample = match sample {
             Ok(sample) => sample,
             Err(Error::Interrupted(why) | Error::Refused(why)) => {
                 return Ok(Outcome {
                     comparison: None,
-                    objection: problem.or(Some(format!("values cannot be compared ({why})"))),
+                    failed_check: problem.or(Some(format!("values cannot be compared ({why})"))),
                 });
             }
             Err(other) => return Err(other),
@@ -175,30 +186,30 @@ impl<'a> CutOver<'a> {
             has_exclusions: !self.sources.filter.excluded.is_empty(),
         };
         let comparison = format!("{}; {}", counts.describe(), describe_sample(&sample));
-        let difference = (!counts.agree() || !sample.different.is_empty())
+        let difference = (!counts.agree() || !sample.mismatches.is_empty())
             .then(|| format!("the data differs ({comparison}); to copy it again, delete the import Pod"));
-        Ok(Outcome { comparison: Some(comparison), objection: problem.or(difference) })
+        Ok(Outcome { comparison: Some(comparison), failed_check: problem.or(difference) })
     }
 
     /// Advances each stream exactly to its source's current offset.
-    fn catch_up(&self, watch: &mut Watch<'_>) -> Result<Vec<ObservedSource>> {
+    fn catch_up(&self, watch: &mut SourceMonitor<'_>) -> Result<Vec<ObservedSource>> {
         // Pause the streams before reading the offsets, so that no stream overshoots.
-        for lane in self.lanes {
-            lane.hold_at(0);
+        for stream_state in self.stream_states {
+            stream_state.hold_at(0);
         }
         let observations = watch.poll()?;
-        for (lane, observed) in self.lanes.iter().zip(&observations) {
+        for (stream_state, observed) in self.stream_states.iter().zip(&observations) {
             // If a source is unresponsive, apply everything received so far.
-            lane.hold_at(observed.state.map_or(u64::MAX, |state| state.offset));
+            stream_state.hold_at(observed.state.map_or(u64::MAX, |state| state.offset));
         }
-        for (lane, observed) in self.lanes.iter().zip(&observations) {
+        for (stream_state, observed) in self.stream_states.iter().zip(&observations) {
             let (end, timeout) =
                 observed.state.map_or((u64::MAX, DRAIN_TIMEOUT), |state| (state.offset, STALL_TIMEOUT));
-            let (mut applied, mut moved) = (lane.applied(), Instant::now());
-            while applied < Some(end) && moved.elapsed() < timeout {
+            let (mut applied, mut progressed_at) = (stream_state.applied(), Instant::now());
+            while applied < Some(end) && progressed_at.elapsed() < timeout {
                 sleep(POLL_INTERVAL);
-                if lane.applied() != applied {
-                    (applied, moved) = (lane.applied(), Instant::now());
+                if stream_state.applied() != applied {
+                    (applied, progressed_at) = (stream_state.applied(), Instant::now());
                 }
             }
         }
@@ -206,17 +217,19 @@ impl<'a> CutOver<'a> {
     }
 
     fn states_if_reached(&self, observations: &[ObservedSource]) -> Option<Vec<SourceState>> {
-        let pairs = self.lanes.iter().zip(observations);
+        let pairs = self.stream_states.iter().zip(observations);
         pairs
-            .map(|(lane, observed)| observed.state.filter(|state| lane.applied() == Some(state.offset)))
+            .map(|(stream_state, observed)| {
+                observed.state.filter(|state| stream_state.applied() == Some(state.offset))
+            })
             .collect()
     }
 }
 
 impl Drop for CutOver<'_> {
     fn drop(&mut self) {
-        for lane in self.lanes {
-            lane.is_cutting_over.store(false, SeqCst);
+        for stream_state in self.stream_states {
+            stream_state.is_cutting_over.store(false, SeqCst);
         }
     }
 }
@@ -241,10 +254,10 @@ impl Counts {
 }
 
 fn describe_sample(sample: &Sample) -> String {
-    match sample.different.first() {
+    match sample.mismatches.first() {
         Some(key) => format!(
             "{} of the sampled keys differ, such as {}",
-            sample.different.len(),
+            sample.mismatches.len(),
             quoted_key(&key.name)
         ),
         None if sample.is_forbidden => {

@@ -18,11 +18,11 @@ pub struct Following<'a> {
     /// Returns whether to keep following or to cut over.
     pub(super) follow: &'a dyn Fn() -> Follow,
     /// How long the source must go without writes before the cutover.
-    pub(super) idle: Duration,
+    pub(super) idle_time: Duration,
     pub(super) findings: Mutex<Findings>,
     last_restart: Mutex<Option<String>>,
     /// When the current attempt finished loading all snapshots.
-    since: Mutex<Option<Instant>>,
+    copied_at: Mutex<Option<Instant>>,
 }
 
 impl<'a> Following<'a> {
@@ -30,22 +30,22 @@ impl<'a> Following<'a> {
     pub fn new(follow: &'a dyn Fn() -> Follow, findings: Findings) -> Self {
         Self {
             follow,
-            idle: IDLE,
+            idle_time: IDLE,
             findings: Mutex::new(findings),
             last_restart: Mutex::new(None),
-            since: Mutex::new(None),
+            copied_at: Mutex::new(None),
         }
     }
 
     /// Sets how long the source must go without writes before the cutover.
     #[must_use]
-    pub fn with_idle_time(self, idle: Duration) -> Self {
-        Self { idle, ..self }
+    pub fn with_idle_time(self, idle_time: Duration) -> Self {
+        Self { idle_time, ..self }
     }
 
     /// Records that the current attempt has loaded all snapshots.
     pub(super) fn note_copied(&self) {
-        locked(&self.since).get_or_insert_with(Instant::now);
+        locked(&self.copied_at).get_or_insert_with(Instant::now);
     }
 
     /// Records why an attempt ended, and returns how long it had been following.
@@ -54,7 +54,7 @@ impl<'a> Following<'a> {
         if progress.current().import.is_some() {
             self.report(progress, None, None);
         }
-        locked(&self.since).take().map_or(Duration::ZERO, |since| since.elapsed())
+        locked(&self.copied_at).take().map_or(Duration::ZERO, |copied_at| following_since.elapsed())
     }
 
     pub(super) fn report(
@@ -64,6 +64,6 @@ impl<'a> Following<'a> {
         refusal: Option<String>,
     ) {
         let (findings, last_restart) = (locked(&self.findings).clone(), locked(&self.last_restart).clone());
-        progress.show_import(ImportReport { findings, source_problem, refusal, last_restart });
+        progress.set_import_report(ImportReport { findings, source_problem, refusal, last_restart });
     }
 }

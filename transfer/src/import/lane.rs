@@ -1,4 +1,4 @@
-//! State shared between a source's stream thread and the supervisor.
+//! State shared between the thread that reads a source's replication stream and the supervisor.
 
 use std::net::{Shutdown, TcpStream};
 use std::sync::Mutex;
@@ -10,7 +10,7 @@ use crate::node::Connection;
 use crate::parallel::locked;
 
 /// The shared state of one stream. Offsets refer to the source's replication stream.
-pub(super) struct Lane {
+pub(super) struct StreamState {
     /// The offset up to which writes have been applied, or `None` until the snapshot is loaded.
     applied: Mutex<Option<u64>>,
     /// The end offset of the last application write, and when it was seen.
@@ -27,7 +27,7 @@ pub(super) struct Lane {
     socket: Mutex<Option<TcpStream>>,
 }
 
-impl Lane {
+impl StreamState {
     /// Creates the state. Earlier activity is unknown, so this assumes that a write has just happened.
     pub(super) fn new() -> Self {
         Self {

@@ -25,7 +25,7 @@ use valkey_cluster_core::model::transfer::{Findings, Loaded, Task, TransferPhase
 
 pub use self::following::Following;
 use self::group_counters::GroupCounters;
-use self::lane::Lane;
+use self::lane::StreamState;
 use self::readiness::ReadinessCounter;
 use self::replayer::Replayer;
 pub use self::server::ImportedServer;
@@ -33,9 +33,11 @@ use self::sources::{Source, Sources};
 use self::stream::Stream;
 use self::supervisor::Supervisor;
 use crate::error::{Error, Result, with_retries};
-use crate::load::{CommandKeys, Router, Screen, Selection, Targets, Writer, load_snapshot, summary_of};
-use crate::node::{Access, Connection, introduce_replica, read_full_resync, read_snapshot, request_snapshot};
-use crate::parallel::{Stop, joined, map_parallel, map_until};
+use crate::load::{
+    CommandKeys, KeyValidator, Router, Selection, Targets, Writer, load_snapshot, summarize_load,
+};
+use crate::node::{Access, Connection, read_full_resync, read_snapshot, replica_handshake, request_snapshot};
+use crate::parallel::{Stop, join_thread, map_parallel, map_until};
 use crate::progress::Progress;
 
 /// Timeout for a source to fork. It may have to wait for another child process first.
@@ -72,7 +74,7 @@ pub fn import(
             }
             (result, _) => result.map(Some),
         });
-        if let Some(loaded) = loaded.map_err(Screen::with_remedy)? {
+        if let Some(loaded) = loaded.map_err(KeyValidator::with_remedy)? {
             return Ok(loaded);
         }
     }
@@ -103,19 +105,24 @@ fn attempt(
     let links = open_links(&sources, following.is_some())?;
     // Only flush after the sources have forked. If a source is permanently lost, the data imported
     // earlier is the only remaining copy.
-    targets.empty(true)?;
+    targets.flush_all(true)?;
     progress
         .begin(TransferPhase::Copying, sources.all.iter().map(|source| sources.keys_in(&source.info)).sum());
-    let (screen, stop) = (Screen::new(sources.filter, &sources.modules), Stop::default());
-    let lanes: Vec<Lane> = links.iter().map(|_| Lane::new()).collect();
-    let supervisor =
-        Supervisor { sources: &sources, targets: &targets, screen: &screen, lanes: &lanes, progress };
+    let (screen, stop) = (KeyValidator::new(sources.filter, &sources.modules), Stop::default());
+    let stream_states: Vec<StreamState> = links.iter().map(|_| StreamState::new()).collect();
+    let supervisor = Supervisor {
+        sources: &sources,
+        targets: &targets,
+        screen: &screen,
+        stream_states: &stream_states,
+        progress,
+    };
     let findings = following.map(|following| &following.findings);
     let outcome = std::thread::scope(|scope| {
         let streams = scope.spawn(|| {
-            let all = links.into_iter().zip(&sources.all).zip(&lanes);
-            map_until(all, lanes.len(), &stop, |((link, source), lane), stop| {
-                run_stream(supervisor, (source, lane, link), findings, stop)
+            let all = links.into_iter().zip(&sources.all).zip(&stream_states);
+            map_until(all, stream_states.len(), &stop, |((link, source), stream_state), stop| {
+                run_stream(supervisor, (source, stream_state, link), findings, stop)
             })
         });
         let outcome = match following {
@@ -125,8 +132,8 @@ fn attempt(
         if outcome.is_err() {
             stop.request();
         }
-        lanes.iter().for_each(Lane::end);
-        let streamed = joined(streams);
+        stream_states.iter().for_each(StreamState::end);
+        let streamed = join_thread(streams);
         outcome.and_then(|outcome| streamed.map(|_| outcome))
     })?;
     screen.check()?;
@@ -134,11 +141,11 @@ fn attempt(
     if let Some(failure) = failure {
         return Err(failure);
     }
-    let mut loaded = summary_of(server.settings.address.clone(), &shards, sources.modules.warning());
+    let mut loaded = summarize_load(server.settings.address.clone(), &shards, sources.modules.warning());
     let outcome = outcome.unwrap_or_default();
     (loaded.excluded_keys, loaded.comparison) = (screen.excluded_keys(), outcome.comparison);
-    if let Some(objection) = outcome.objection {
-        loaded.mark_incomplete(&format!("the cutover was forced despite a failed check: {objection}"));
+    if let Some(failed_check) = outcome.failed_check {
+        loaded.mark_incomplete(&format!("the cutover was forced despite a failed check: {failed_check}"));
     }
     Ok(loaded)
 }
@@ -147,7 +154,7 @@ fn attempt(
 fn open_links(sources: &Sources<'_>, is_following: bool) -> Result<Vec<Link>> {
     let links = map_parallel(&sources.all, sources.all.len(), |source, _| {
         let mut link = Connection::open(&source.address, sources.access)?;
-        let position = introduce_replica(&mut link, !is_following)
+        let position = replica_handshake(&mut link, !is_following)
             .and_then(|()| request_snapshot(&mut link, &source.psync))
             .and_then(|()| read_full_resync(&mut link, FORK_TIMEOUT));
         match position {
@@ -166,17 +173,17 @@ fn open_links(sources: &Sources<'_>, is_following: bool) -> Result<Vec<Link>> {
 /// stopped.
 fn run_stream(
     Supervisor { sources, targets, screen, progress, .. }: Supervisor<'_>,
-    (source, lane, (mut link, position)): (&Source, &Lane, Link),
+    (source, stream_state, (mut link, position)): (&Source, &StreamState, Link),
     findings: Option<&Mutex<Findings>>,
     stop: &Stop,
 ) -> Result<()> {
-    lane.remember_link(&link)?;
+    stream_state.remember_link(&link)?;
     let selection = Selection {
         slots: &source.slots,
         // All primaries of a cluster have the same libraries.
         libraries: source.slots.contains(0),
         modules: &sources.modules,
-        except: None,
+        protected_keys: None,
         screen: Some(screen),
     };
     let mut writer = Writer::new(targets, sources.all.len(), findings.is_some());
@@ -184,11 +191,11 @@ fn run_stream(
     read_snapshot(&mut link, io::sink(), |reader| {
         load_snapshot(reader, &selection, &mut writer, (progress, stop))
     })
-    .map_err(|error| error.in_snapshot_of(version))?;
+    .map_err(|error| error.with_version_hint(version))?;
     let Some(findings) = findings else { return writer.finish() };
     // The supervisor reports unloadable keys once it has collected them from all sources.
     if screen.check().is_err() {
-        lane.note_applied(position.offset);
+        stream_state.note_applied(position.offset);
         return Ok(());
     }
     let mut replayer = Replayer {
@@ -196,10 +203,11 @@ fn run_stream(
         source_commands: CommandKeys::new(&source.address, sources.access),
         readiness: ReadinessCounter::new(findings),
         groups: GroupCounters::default(),
-        is_cutting_over: &lane.is_cutting_over,
+        is_cutting_over: &stream_state.is_cutting_over,
         has_relative_times: source.info.version()?.major < 7,
     };
-    Stream { source, access: sources.access, link, position, lane }.follow(&mut replayer, &mut writer)?;
+    Stream { source, access: sources.access, link, position, state: stream_state }
+        .follow(&mut replayer, &mut writer)?;
     stop.check()?;
     replayer.groups.correct(&mut writer)?;
     writer.finish()

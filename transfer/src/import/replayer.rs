@@ -91,7 +91,7 @@ impl Replayer<'_> {
             _ => !self.is_expiry(name, words, database, writer)?,
         };
         let routed = self.router.apply(write, &keys, writer).map_err(|error| match write.effect {
-            Effect::Impossible(_) => error.reworded(|why| format!("{why}; {EXCLUDE_HINT}")),
+            Effect::Impossible(_) => error.map_message(|why| format!("{why}; {EXCLUDE_HINT}")),
             _ => error,
         })?;
         match (routed, &write.effect) {
@@ -128,7 +128,7 @@ impl Replayer<'_> {
             }
             Err(error) => return Err(error),
         };
-        Err(self.router.unknown_command(name).reworded(|why| format!("{why}; {remedy}")))
+        Err(self.router.unknown_command(name).map_message(|why| format!("{why}; {remedy}")))
     }
 
     /// Restarts the import from a new snapshot if a command moves keys in a way that cannot be

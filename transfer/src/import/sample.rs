@@ -39,7 +39,7 @@ pub(super) struct SampledKey {
 #[derive(Default)]
 pub(super) struct Sample {
     pub(super) compared: usize,
-    pub(super) different: BTreeSet<SampledKey>,
+    pub(super) mismatches: BTreeSet<SampledKey>,
     /// Whether the source user lacks permission to read keys.
     pub(super) is_forbidden: bool,
 }
@@ -59,11 +59,11 @@ impl<'a> Sampler<'a> {
     pub(super) fn draw(&mut self) -> Result<Sample> {
         let mut sample = Sample::default();
         let count = self.sources.all.len();
-        for (at, source) in self.sources.all.iter().enumerate() {
+        for (index, source) in self.sources.all.iter().enumerate() {
             let deadline = Instant::now() + TIME_BUDGET / u32::try_from(count).unwrap_or(u32::MAX);
             let mut server = Connection::open(&source.address, self.sources.access)?;
             let drawn =
-                self.draw_keys(&mut server, (at, source), (SAMPLE_SIZE / count).max(MIN_KEYS_PER_SOURCE));
+                self.draw_keys(&mut server, (index, source), (SAMPLE_SIZE / count).max(MIN_KEYS_PER_SOURCE));
             let compared = drawn.and_then(|keys| {
                 let in_time = keys
                     .into_iter()
@@ -84,21 +84,21 @@ impl<'a> Sampler<'a> {
     /// Compares these keys again, and returns the keys that still differ.
     pub(super) fn compare_again(&mut self, keys: &BTreeSet<SampledKey>) -> Result<BTreeSet<SampledKey>> {
         let mut sample = Sample::default();
-        for (at, source) in self.sources.all.iter().enumerate() {
-            let own: Vec<SampledKey> = keys.iter().filter(|key| key.source == at).cloned().collect();
+        for (index, source) in self.sources.all.iter().enumerate() {
+            let own: Vec<SampledKey> = keys.iter().filter(|key| key.source == index).cloned().collect();
             if !own.is_empty() {
                 let mut server = Connection::open(&source.address, self.sources.access)?;
                 self.compare_all(&mut server, own.into_iter(), &mut sample)?;
             }
         }
-        Ok(sample.different)
+        Ok(sample.mismatches)
     }
 
     /// Samples distinct keys, interleaved across all cursors and imported databases.
     fn draw_keys(
         &self,
         server: &mut Connection,
-        (at, source): (usize, &Source),
+        (index, source): (usize, &Source),
         draws: usize,
     ) -> Result<Vec<SampledKey>> {
         let filter = self.sources.filter;
@@ -112,7 +112,8 @@ impl<'a> Sampler<'a> {
                 let cursor = (u64::from(scan).wrapping_mul(SPREAD) >> 16).to_string();
                 let page = server.call(&["SCAN", &cursor, "COUNT", &count])?;
                 for (turn, name) in page.items().last().into_iter().flat_map(Value::texts).enumerate() {
-                    turns.push((turn, SampledKey { source: at, database: *database, name: name.to_vec() }));
+                    turns
+                        .push((turn, SampledKey { source: index, database: *database, name: name.to_vec() }));
                 }
             }
         }
@@ -135,7 +136,7 @@ impl<'a> Sampler<'a> {
             let Some(is_equal) = self.is_equal(server, &key.name, database)? else { continue };
             sample.compared += 1;
             if !is_equal {
-                sample.different.insert(key);
+                sample.mismatches.insert(key);
             }
         }
         Ok(())

@@ -39,11 +39,11 @@ impl<'a> Sentinel<'a> {
         // Many Sentinels run without authentication even though their primaries require it.
         for login in [own, None] {
             let access = Access { login, tls: server.access.tls.clone() };
-            let asked = Connection::open(address, &access).and_then(|mut connection| {
+            let probe = Connection::open(address, &access).and_then(|mut connection| {
                 let info = connection.info(&["server"])?;
                 Ok((connection, info.get("redis_mode").or(info.get("server_mode")) == Some("sentinel")))
             });
-            match asked {
+            match probe {
                 Ok((mut connection, true)) => {
                     let name = choose_name(&mut connection, server.settings.master_name.as_deref())?;
                     return Ok(Some(Self { address, access, name }));

@@ -7,7 +7,7 @@ use valkey_cluster_core::protocol::Info;
 
 use super::server::{ImportedServer, QUERY_TIMEOUT, Sentinel};
 use crate::error::{Error, Result};
-use crate::load::{Needs, SourceModules, Targets};
+use crate::load::{Requirements, SourceModules, Targets};
 use crate::node::{Access, Connection, PSYNC, ShardNodes, Value, own_line, shards_listed_by};
 use crate::parallel::map_parallel;
 
@@ -93,7 +93,7 @@ impl<'a> Sources<'a> {
         let shards = self.all.iter().map(|source| source.slots.clone()).collect();
         let databases =
             infos().flat_map(Info::used_databases).filter_map(|number| self.filter.target_of(number.into()));
-        let needs = Needs {
+        let needs = Requirements {
             version: infos().filter_map(|info| info.get("valkey_version")?.parse().ok()).max(),
             databases: databases.max().map_or(0, |highest| highest + 1),
             data: SourceData { bytes: by_slot.collect(), shards, largest_value: 0 },

@@ -5,12 +5,12 @@ use std::time::{Duration, Instant};
 
 use valkey_cluster_core::model::lost_writes::StreamPosition;
 
-use super::lane::Lane;
+use super::lane::StreamState;
 use super::replayer::Replayer;
 use super::sources::Source;
 use crate::error::{Error, Result};
 use crate::load::Writer;
-use crate::node::{Access, Connection, continue_stream, introduce_replica, read_command};
+use crate::node::{Access, Connection, continue_stream, read_command, replica_handshake};
 
 /// Interval between acknowledgements, which is also the read timeout.
 const TICK: Duration = Duration::from_millis(100);
@@ -28,42 +28,42 @@ pub(super) struct Stream<'a> {
     pub(super) link: Connection,
     /// The position up to which writes have been applied.
     pub(super) position: StreamPosition,
-    pub(super) lane: &'a Lane,
+    pub(super) state: &'a StreamState,
 }
 
 impl Stream<'_> {
     /// Applies writes until the supervisor stops the stream.
     pub(super) fn follow(mut self, replayer: &mut Replayer<'_>, writer: &mut Writer<'_>) -> Result<()> {
-        let (mut heard, mut ticked, mut next) = (Instant::now(), None::<Instant>, None);
-        while !self.lane.has_ended() {
-            let is_due = ticked.is_none_or(|at| at.elapsed() >= TICK);
+        let (mut received_at, mut acked_at, mut next) = (Instant::now(), None::<Instant>, None);
+        while !self.state.has_ended() {
+            let is_due = acked_at.is_none_or(|at| at.elapsed() >= TICK);
             if is_due {
-                ticked = Some(Instant::now());
+                acked_at = Some(Instant::now());
                 // The source only starts streaming after the first acknowledgement, and drops replicas
                 // that stop acknowledging. Offset 0 ensures that the import never satisfies a `WAIT`,
                 // since it cannot be promoted. The next read reports a lost connection.
                 drop(self.link.send(&["REPLCONF", "ACK", "0"]));
             }
-            if is_due || !self.link.has_buffered_input() || self.lane.is_held_at(self.position.offset) {
+            if is_due || !self.link.has_buffered_input() || self.state.is_held_at(self.position.offset) {
                 writer.keep_alive()?;
                 writer.flush()?;
-                self.lane.note_applied(self.position.offset);
+                self.state.note_applied(self.position.offset);
             }
             if next.is_none() {
                 match self.next_command() {
-                    Ok(Some(command)) => (next, heard) = (Some(command), Instant::now()),
-                    Ok(None) if heard.elapsed() < IDLE_TIMEOUT => {}
+                    Ok(Some(command)) => (next, received_at) = (Some(command), Instant::now()),
+                    Ok(None) if received_at.elapsed() < IDLE_TIMEOUT => {}
                     Ok(None) | Err(Error::Interrupted(_)) => {
-                        self.lane.set_connected(false);
+                        self.state.set_connected(false);
                         self.reconnect(writer)?;
-                        self.lane.set_connected(true);
-                        (heard, ticked) = (Instant::now(), None);
+                        self.state.set_connected(true);
+                        (received_at, acked_at) = (Instant::now(), None);
                     }
                     Err(refusal) => return Err(refusal),
                 }
             }
             // Check after the read, because the supervisor may have set the limit while it was blocked.
-            if self.lane.is_held_at(self.position.offset) {
+            if self.state.is_held_at(self.position.offset) {
                 sleep(HOLD_POLL_INTERVAL);
             } else if let Some(command) = next.take() {
                 self.apply(command, replayer, writer)?;
@@ -81,10 +81,10 @@ impl Stream<'_> {
         let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
         let is_application_write = replayer
             .replay(&words, writer)
-            .map_err(|error| error.within(format!("a write from {}", self.source.address)))?;
+            .map_err(|error| error.with_context(format!("a write from {}", self.source.address)))?;
         self.position.offset += size;
         if is_application_write {
-            self.lane.note_write(self.position.offset);
+            self.state.note_write(self.position.offset);
         }
         Ok(())
     }
@@ -101,11 +101,11 @@ impl Stream<'_> {
     /// imported data may be the only remaining copy, and a forced cutover can still make it available.
     fn reconnect(&mut self, writer: &mut Writer<'_>) -> Result<()> {
         writer.flush()?;
-        self.lane.note_applied(self.position.offset);
-        while !self.lane.has_ended() {
+        self.state.note_applied(self.position.offset);
+        while !self.state.has_ended() {
             writer.keep_alive()?;
             let continued =
-                if self.lane.must_stay_disconnected() { None } else { Some(self.continue_link()) };
+                if self.state.must_stay_disconnected() { None } else { Some(self.continue_link()) };
             match continued {
                 Some(Ok(true)) => {
                     tracing::warn!(source = self.source.address, "resuming after a lost connection");
@@ -126,8 +126,8 @@ impl Stream<'_> {
     /// Reconnects, and returns whether the source accepted a partial resync.
     fn continue_link(&mut self) -> Result<bool> {
         self.link = Connection::open(&self.source.address, self.access)?;
-        self.lane.remember_link(&self.link)?;
-        introduce_replica(&mut self.link, false)?;
+        self.state.remember_link(&self.link)?;
+        replica_handshake(&mut self.link, false)?;
         continue_stream(&mut self.link, &self.source.psync, &mut self.position)
     }
 }

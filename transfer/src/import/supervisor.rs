@@ -7,11 +7,11 @@ use valkey_cluster_core::model::transfer::Follow;
 
 use super::cut_over::{CutOver, Outcome, Verdict};
 use super::following::Following;
-use super::lane::Lane;
+use super::lane::StreamState;
 use super::sources::Sources;
-use super::watch::{ObservedSource, Watch};
+use super::watch::{ObservedSource, SourceMonitor};
 use crate::error::{Error, Result};
-use crate::load::{Screen, Targets};
+use crate::load::{KeyValidator, Targets};
 use crate::node::IO_TIMEOUT;
 use crate::parallel::locked;
 use crate::progress::Progress;
@@ -30,20 +30,20 @@ const MAX_SHUTDOWN_DELAY: Duration = Duration::from_secs(1);
 pub(super) struct Supervisor<'a> {
     pub(super) sources: &'a Sources<'a>,
     pub(super) targets: &'a Targets<'a>,
-    pub(super) screen: &'a Screen<'a>,
-    pub(super) lanes: &'a [Lane],
+    pub(super) screen: &'a KeyValidator<'a>,
+    pub(super) stream_states: &'a [StreamState],
     pub(super) progress: &'a Progress,
 }
 
 /// The result of the last check that the primaries are unchanged.
-struct Checked {
+struct PrimaryCheck {
     at: Instant,
     targets_replied_at: Instant,
     /// Why the sources could not be confirmed as primaries.
     warning: Option<String>,
 }
 
-impl Checked {
+impl PrimaryCheck {
     fn now() -> Self {
         Self { at: Instant::now(), targets_replied_at: Instant::now(), warning: None }
     }
@@ -52,10 +52,10 @@ impl Checked {
 impl Supervisor<'_> {
     /// Supervises an import without follow mode until its streams have ended.
     pub(super) fn wait_for_snapshots(self, have_ended: impl Fn() -> bool) -> Result<()> {
-        let (mut watch, mut checked) = (Watch::new(self.sources), Checked::now());
+        let (mut watch, mut last_check) = (SourceMonitor::new(self.sources), PrimaryCheck::now());
         while !have_ended() {
             let began = Instant::now();
-            self.check_primaries(&mut checked)?;
+            self.check_primaries(&mut last_check)?;
             self.poll(&mut watch, self.has_snapshots())?;
             wait_for_next_poll(began, &have_ended);
         }
@@ -68,22 +68,24 @@ impl Supervisor<'_> {
         following: &Following<'_>,
         have_ended: impl Fn() -> bool,
     ) -> Result<Option<Outcome>> {
-        let (mut watch, mut checked, mut cut_over) = (Watch::new(self.sources), Checked::now(), None);
+        let (mut watch, mut last_check, mut cut_over) =
+            (SourceMonitor::new(self.sources), PrimaryCheck::now(), None);
         while !have_ended() {
             let began = Instant::now();
-            self.check_primaries(&mut checked)?;
+            self.check_primaries(&mut last_check)?;
             let has_snapshots = self.has_snapshots();
             let follow = (following.follow)();
             if follow == Follow::On || !has_snapshots {
                 cut_over = None;
             } else if cut_over.is_none() {
-                cut_over = Some(CutOver::begin(self.sources, self.targets, self.lanes, following.idle));
+                cut_over =
+                    Some(CutOver::begin(self.sources, self.targets, self.stream_states, following.idle_time));
             }
-            watch.share_replicas(&mut locked(&following.findings));
+            watch.sync_replica_count(&mut locked(&following.findings));
             let observations = self.poll(&mut watch, has_snapshots)?;
             if has_snapshots {
                 following.note_copied();
-                self.progress.follow(self.lag_of(&observations));
+                self.progress.follow(self.lag_bytes(&observations));
             }
             let verdict = match &mut cut_over {
                 Some(cut_over) => cut_over.decide(&observations, follow == Follow::ForcedOff, &mut watch)?,
@@ -95,22 +97,22 @@ impl Supervisor<'_> {
                 Verdict::Undecided => None,
             };
             let problem = observations.into_iter().find_map(|observed| observed.problem);
-            following.report(self.progress, problem.or_else(|| checked.warning.clone()), refusal);
+            following.report(self.progress, problem.or_else(|| last_check.warning.clone()), refusal);
             wait_for_next_poll(began, &have_ended);
         }
         Ok(None)
     }
 
     fn has_snapshots(self) -> bool {
-        self.lanes.iter().all(|lane| lane.applied().is_some())
+        self.stream_states.iter().all(|stream_state| stream_state.applied().is_some())
     }
 
     /// Polls the sources, and disconnects from any that are shutting down. Once all snapshots are read,
     /// fails if they contained unloadable keys.
-    fn poll(self, watch: &mut Watch<'_>, has_snapshots: bool) -> Result<Vec<ObservedSource>> {
+    fn poll(self, watch: &mut SourceMonitor<'_>, has_snapshots: bool) -> Result<Vec<ObservedSource>> {
         let observations = watch.poll()?;
-        for (lane, observed) in self.lanes.iter().zip(&observations) {
-            lane.set_stay_disconnected(must_disconnect(lane, observed));
+        for (stream_state, observed) in self.stream_states.iter().zip(&observations) {
+            stream_state.set_stay_disconnected(must_disconnect(stream_state, observed));
         }
         if has_snapshots {
             self.screen.check()?;
@@ -119,11 +121,11 @@ impl Supervisor<'_> {
     }
 
     /// Fails if a source or target has changed. Does nothing unless a check is due.
-    fn check_primaries(self, checked: &mut Checked) -> Result<()> {
-        if checked.at.elapsed() >= PRIMARY_CHECK_INTERVAL {
-            checked.at = Instant::now();
-            self.check_targets(&mut checked.targets_replied_at)?;
-            checked.warning = self.sources.check_unchanged()?;
+    fn check_primaries(self, last_check: &mut PrimaryCheck) -> Result<()> {
+        if last_check.at.elapsed() >= PRIMARY_CHECK_INTERVAL {
+            last_check.at = Instant::now();
+            self.check_targets(&mut last_check.targets_replied_at)?;
+            last_check.warning = self.sources.check_unchanged()?;
         }
         Ok(())
     }
@@ -140,13 +142,13 @@ impl Supervisor<'_> {
 
     /// Returns the total replication lag in bytes, or `None` unless all sources are responsive and
     /// streaming.
-    fn lag_of(self, observations: &[ObservedSource]) -> Option<u64> {
-        let pairs = self.lanes.iter().zip(observations);
-        let lag_of = |(lane, observed): (&Lane, &ObservedSource)| {
-            let state = observed.state.filter(|_| lane.is_connected())?;
-            Some(state.offset.saturating_sub(lane.applied()?))
+    fn lag_bytes(self, observations: &[ObservedSource]) -> Option<u64> {
+        let pairs = self.stream_states.iter().zip(observations);
+        let lag_bytes = |(stream_state, observed): (&StreamState, &ObservedSource)| {
+            let state = observed.state.filter(|_| stream_state.is_connected())?;
+            Some(state.offset.saturating_sub(stream_state.applied()?))
         };
-        pairs.map(lag_of).sum()
+        pairs.map(lag_bytes).sum()
     }
 }
 
@@ -157,7 +159,7 @@ fn wait_for_next_poll(last: Instant, have_ended: impl Fn() -> bool) {
 }
 
 /// Whether a stream has to disconnect, because its source would otherwise wait for it before shutting down.
-fn must_disconnect(lane: &Lane, observed: &ObservedSource) -> bool {
+fn must_disconnect(stream_state: &StreamState, observed: &ObservedSource) -> bool {
     let Some(waited) = observed.shutting_down_for else { return false };
-    waited >= MAX_SHUTDOWN_DELAY || lane.applied() >= observed.state.map(|state| state.offset)
+    waited >= MAX_SHUTDOWN_DELAY || stream_state.applied() >= observed.state.map(|state| state.offset)
 }

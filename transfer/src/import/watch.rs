@@ -29,12 +29,12 @@ pub(super) struct SourceState {
 }
 
 /// Holds the polling connections to all sources.
-pub(super) struct Watch<'a> {
+pub(super) struct SourceMonitor<'a> {
     sources: &'a Sources<'a>,
-    all: Vec<Watched<'a>>,
+    all: Vec<MonitoredSource<'a>>,
 }
 
-struct Watched<'a> {
+struct MonitoredSource<'a> {
     source: &'a Source,
     server: ReusableConnection<'a>,
     /// The highest replica count seen for this source.
@@ -42,9 +42,9 @@ struct Watched<'a> {
     shutdown_seen: Option<Instant>,
 }
 
-impl<'a> Watch<'a> {
+impl<'a> SourceMonitor<'a> {
     pub(super) fn new(sources: &'a Sources<'a>) -> Self {
-        let watched = |source: &'a Source| Watched {
+        let watched = |source: &'a Source| MonitoredSource {
             source,
             server: ReusableConnection::new(&source.address, sources.access, QUERY_TIMEOUT),
             max_replicas: source.info.count_replicas(),
@@ -54,7 +54,7 @@ impl<'a> Watch<'a> {
     }
 
     /// Syncs the highest replica count with the findings, which outlive this attempt.
-    pub(super) fn share_replicas(&mut self, findings: &mut Findings) {
+    pub(super) fn sync_replica_count(&mut self, findings: &mut Findings) {
         let (Some(source), [watched]) = (self.sources.unmanaged(), &mut self.all[..]) else { return };
         watched.max_replicas =
             watched.max_replicas.max(findings.replicas.get(&source.address).copied().unwrap_or(0));
@@ -68,11 +68,11 @@ impl<'a> Watch<'a> {
     }
 }
 
-impl Watched<'_> {
+impl MonitoredSource<'_> {
     fn poll(&mut self, sources: &Sources<'_>) -> ObservedSource {
         let address = &self.source.address;
         // Read all default sections in one call, so that they are consistent.
-        let info = match self.server.ask(|connection| connection.info(&["default"])) {
+        let info = match self.server.query(|connection| connection.info(&["default"])) {
             Ok(info) if info.is_loading() => {
                 let problem = Some(format!("the source {address} is loading its data"));
                 return ObservedSource { state: None, problem, shutting_down_for: None };

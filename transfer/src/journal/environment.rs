@@ -28,13 +28,13 @@ pub(super) enum Event {
     /// A connection attempt has finished.
     Dialed(String, Result<Connection>),
     /// The reader for this replication ID has stopped.
-    Unlinked(String),
+    Disconnected(String),
     /// The current segment has been stored.
     Stored,
     /// The upload failed and will be retried.
-    NotStored(String),
+    UploadFailed(String),
     /// The backup catalog has been read.
-    Found(Box<BackupSummary>),
+    CatalogRead(Box<BackupSummary>),
     /// The previous Pod has stopped. Contains its last segment's header.
     TookOver(Option<Box<Header>>),
     /// A newer Pod has started recording.

@@ -14,7 +14,7 @@ use valkey_cluster_core::model::lost_writes::StreamPosition;
 use valkey_cluster_core::model::transfer::journal::{Confirmations, Header, REPLAY_SINCE, Recorder};
 use valkey_cluster_core::model::{Moment, NodeId};
 
-use super::link::{Intake, Link, Piece, create_backlog};
+use super::link::{Link, Piece, ReaderContext, create_backlog};
 use super::observed_primary::{Clients, ObservedPrimary};
 
 /// How long to ignore a new primary without slots, because every new member briefly starts as an empty
@@ -35,38 +35,38 @@ const UNRESPONSIVE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The followed primaries, keyed by replication ID.
 pub(super) struct Followers {
-    intake: Arc<Intake>,
+    context: Arc<ReaderContext>,
     all: BTreeMap<String, Follower>,
 }
 
 struct Follower {
     link: Option<Link>,
     /// Whether the reader is connected and the primary has accepted it.
-    is_up: bool,
+    is_connected: bool,
     /// The earliest time to start a new reader.
     retry_at: Instant,
     seen_at: Instant,
     /// The offset of the last write before a `REPLCONF GETACK` that has not been processed yet.
-    asked_for: Option<u64>,
+    requested_offset: Option<u64>,
     /// Writes that clients may be waiting for and that are not in a closed segment yet.
-    awaited: Option<Awaited>,
+    awaited: Option<AwaitedWrites>,
     /// The offset that the in-sync replicas had reached in the last round.
     confirmable: u64,
     /// Whether the replicas' state in the last round allows an acknowledgement.
     may_acknowledge: bool,
     /// The offset up to which writes are in closed segments, and had reached the in-sync replicas when
     /// those were closed.
-    closed: u64,
+    closed_offset: u64,
     /// The offset up to which writes are durably stored.
-    stored: u64,
+    stored_offset: u64,
     /// The last offset acknowledged to the primary, and when it was sent.
-    confirmed: (u64, Option<Instant>),
+    last_ack: (u64, Option<Instant>),
     detector: WaitaofDetector,
 }
 
 /// The end offsets of the oldest and the newest write that clients are waiting for.
 #[derive(Clone, Copy)]
-struct Awaited {
+struct AwaitedWrites {
     first: u64,
     last: u64,
     since: Instant,
@@ -111,30 +111,30 @@ impl WaitaofDetector {
 }
 
 impl Followers {
-    pub(super) fn new(intake: Arc<Intake>) -> Self {
-        Self { intake, all: BTreeMap::new() }
+    pub(super) fn new(context: Arc<ReaderContext>) -> Self {
+        Self { context, all: BTreeMap::new() }
     }
 
     /// Records a piece that a reader has received.
     pub(super) fn note(&mut self, piece: &Piece, recorder: &mut Recorder) {
         recorder.note_read(&piece.id, (piece.read, piece.last_write), &piece.flushes);
         let Some(follower) = self.all.get_mut(&piece.id) else { return };
-        follower.is_up |= piece.bytes.is_empty();
+        follower.is_connected |= piece.bytes.is_empty();
         if piece.asks_for_ack {
-            follower.asked_for = Some(recorder.last_write(&piece.id));
+            follower.requested_offset = Some(recorder.last_write(&piece.id));
         }
     }
 
     /// Records that a reader has stopped. Call this after processing all its pieces.
     pub(super) fn note_unlinked(&mut self, id: &str) {
         if let Some(follower) = self.all.get_mut(id) {
-            (follower.link, follower.is_up, follower.confirmed) = (None, false, (0, None));
+            (follower.link, follower.is_connected, follower.last_ack) = (None, false, (0, None));
         }
     }
 
     /// Whether this primary's stream is being read.
-    pub(super) fn is_up(&self, observed: &ObservedPrimary) -> bool {
-        self.all.get(&observed.primary.end.id).is_some_and(|follower| follower.is_up)
+    pub(super) fn is_connected(&self, observed: &ObservedPrimary) -> bool {
+        self.all.get(&observed.primary.end.id).is_some_and(|follower| follower.is_connected)
     }
 
     /// Starts, updates or stops a primary's reader, based on a fresh observation.
@@ -151,10 +151,10 @@ impl Followers {
             observed.replicas.are_too_few() || (observed.is_shutting_down && recorder.has_read(primary));
         match &follower.link {
             Some(link) if must_disconnect => link.close(),
-            Some(_) if follower.is_up => follower.serve(observed, now),
+            Some(_) if follower.is_connected => follower.track_ack_request(observed, now),
             Some(_) => {}
             None => {
-                let has_room = self.intake.waiting.load(SeqCst) < self.intake.limit / 2;
+                let has_room = self.context.buffered_bytes.load(SeqCst) < self.context.limit / 2;
                 let may_join = !observed.replicas.are_too_few()
                     && !observed.is_shutting_down
                     && primary.version >= REPLAY_SINCE;
@@ -163,7 +163,7 @@ impl Followers {
                     && !recorder.has_claims_before_gap(primary)
                     && follower.retry_at <= now
                 {
-                    follower.link(observed, recorder.resume(primary, at), &self.intake);
+                    follower.link(observed, recorder.resume(primary, at), &self.context);
                 }
             }
         }
@@ -172,8 +172,8 @@ impl Followers {
     /// Stops and then removes the readers of long-unresponsive primaries. A primary that missed the
     /// round started at `round` gets no acknowledgements and triggers no early segment.
     pub(super) fn prune(&mut self, round: Instant) {
-        for silent in self.all.values_mut().filter(|follower| follower.seen_at < round) {
-            (silent.confirmable, silent.may_acknowledge) = (0, false);
+        for unresponsive in self.all.values_mut().filter(|follower| follower.seen_at < round) {
+            (unresponsive.confirmable, unresponsive.may_acknowledge) = (0, false);
         }
         let is_gone = |follower: &Follower| follower.seen_at.elapsed() > UNRESPONSIVE_TIMEOUT;
         self.all
@@ -187,29 +187,32 @@ impl Followers {
     /// Whether a primary has requested an acknowledgement for writes that are not in a closed segment
     /// yet.
     pub(super) fn is_ack_requested(&self) -> bool {
-        self.all
-            .values()
-            .any(|follower| follower.is_up && follower.asked_for.is_some_and(|write| write > follower.closed))
+        self.all.values().any(|follower| {
+            follower.is_connected
+                && follower.requested_offset.is_some_and(|write| write > follower.closed_offset)
+        })
     }
 
     /// Whether a client waits for a write that the next segment would confirm.
     pub(super) fn is_awaited(&self) -> bool {
-        self.all.values().any(|f| f.is_up && f.awaited.is_some_and(|awaited| awaited.first <= f.confirmable))
+        self.all
+            .values()
+            .any(|f| f.is_connected && f.awaited.is_some_and(|awaited| awaited.first <= f.confirmable))
     }
 
     /// Returns the shortest time that any client has been waiting for an in-sync replica, if any are
     /// waiting.
-    pub(super) fn wait_for_replicas(&self) -> Option<Duration> {
-        let waiting = self
+    pub(super) fn shortest_replica_wait(&self) -> Option<Duration> {
+        let buffered_bytes = self
             .all
             .values()
-            .filter_map(|f| f.awaited.filter(|awaited| f.is_up && awaited.first > f.confirmable));
-        waiting.map(|awaited| awaited.since.elapsed()).min()
+            .filter_map(|f| f.awaited.filter(|awaited| f.is_connected && awaited.first > f.confirmable));
+        buffered_bytes.map(|awaited| awaited.since.elapsed()).min()
     }
 
     /// Whether a reader is connecting.
-    pub(super) fn is_linking(&self) -> bool {
-        self.all.values().any(|follower| follower.link.is_some() && !follower.is_up)
+    pub(super) fn is_connecting(&self) -> bool {
+        self.all.values().any(|follower| follower.link.is_some() && !follower.is_connected)
     }
 
     pub(super) fn note_closed(&mut self, header: &Header) {
@@ -222,20 +225,20 @@ impl Followers {
 
     pub(super) fn note_stored(&mut self, confirmations: &Confirmations) {
         for (id, follower) in &mut self.all {
-            follower.stored = confirmations.get(id).copied().unwrap_or(0).max(follower.stored);
+            follower.stored_offset = confirmations.get(id).copied().unwrap_or(0).max(follower.stored_offset);
         }
     }
 
     /// Acknowledges stored writes, up to the offsets that the last round allows.
     pub(super) fn acknowledge(&mut self) {
-        for follower in self.all.values_mut().filter(|follower| follower.is_up) {
+        for follower in self.all.values_mut().filter(|follower| follower.is_connected) {
             follower.acknowledge(Instant::now());
         }
     }
 }
 
 /// Returns the targets of these primaries' key-by-key slot migrations.
-pub(super) fn importers_of(observations: &[ObservedPrimary]) -> BTreeSet<&NodeId> {
+pub(super) fn migration_targets(observations: &[ObservedPrimary]) -> BTreeSet<&NodeId> {
     observations.iter().flat_map(|observed| observed.primary.outgoing.keys()).collect()
 }
 
@@ -243,59 +246,59 @@ impl Follower {
     fn new(retry_at: Instant) -> Self {
         Self {
             link: None,
-            is_up: false,
+            is_connected: false,
             retry_at,
             seen_at: retry_at,
-            asked_for: None,
+            requested_offset: None,
             awaited: None,
             confirmable: 0,
             may_acknowledge: false,
-            closed: 0,
-            stored: 0,
-            confirmed: (0, None),
+            closed_offset: 0,
+            stored_offset: 0,
+            last_ack: (0, None),
             detector: WaitaofDetector::default(),
         }
     }
 
     /// Starts the reader at `offset`. `None` means that the primary has no backlog, so this creates the
     /// backlog instead.
-    fn link(&mut self, observed: &ObservedPrimary, offset: Option<u64>, intake: &Arc<Intake>) {
+    fn link(&mut self, observed: &ObservedPrimary, offset: Option<u64>, context: &Arc<ReaderContext>) {
         let address = observed.address.clone();
         if let Some(offset) = offset {
             let after = StreamPosition { id: observed.primary.end.id.clone(), offset };
-            self.link = Some(Link::start(address, after, Arc::clone(intake)));
+            self.link = Some(Link::start(address, after, Arc::clone(context)));
             self.retry_at = Instant::now() + RETRY_DELAY;
         } else {
-            create_backlog(address, Arc::clone(&intake.environment));
+            create_backlog(address, Arc::clone(&context.environment));
             self.retry_at = Instant::now() + BACKLOG_RETRY;
         }
     }
 
     fn note_closed(&mut self, end: u64) {
-        self.closed = self.closed.max(end.min(self.confirmable));
-        self.awaited.take_if(|awaited| awaited.last <= self.closed);
-        if let Some(awaited) = self.awaited.as_mut().filter(|awaited| awaited.first <= self.closed) {
-            (awaited.first, awaited.since) = (self.closed + 1, Instant::now());
+        self.closed_offset = self.closed_offset.max(end.min(self.confirmable));
+        self.awaited.take_if(|awaited| awaited.last <= self.closed_offset);
+        if let Some(awaited) = self.awaited.as_mut().filter(|awaited| awaited.first <= self.closed_offset) {
+            (awaited.first, awaited.since) = (self.closed_offset + 1, Instant::now());
         }
     }
 
-    fn serve(&mut self, observed: &ObservedPrimary, now: Instant) {
+    fn track_ack_request(&mut self, observed: &ObservedPrimary, now: Instant) {
         self.confirmable = observed.primary.confirmable;
-        if let Some(write) = self.asked_for.take().filter(|write| *write > self.closed)
+        if let Some(write) = self.requested_offset.take().filter(|write| *write > self.closed_offset)
             && self.detector.is_waitaof_request(now)
         {
-            self.awaited.get_or_insert(Awaited { first: write, last: write, since: now }).last = write;
+            self.awaited.get_or_insert(AwaitedWrites { first: write, last: write, since: now }).last = write;
         }
     }
 
     fn acknowledge(&mut self, now: Instant) {
         let Some(link) = self.link.as_ref().filter(|_| self.may_acknowledge) else { return };
         // The required replicas may have changed while the segment was being stored.
-        let offset = self.stored.min(self.confirmable);
-        let (before, sent_at) = self.confirmed;
+        let offset = self.stored_offset.min(self.confirmable);
+        let (before, sent_at) = self.last_ack;
         if offset > before || sent_at.is_none_or(|at| at + KEEP_ALIVE <= now) {
             link.confirm(offset);
-            self.confirmed = (offset.max(before), Some(now));
+            self.last_ack = (offset.max(before), Some(now));
         }
     }
 }

@@ -53,20 +53,20 @@ impl Piece {
 }
 
 /// The channels and memory budget that all readers share.
-pub(super) struct Intake {
+pub(super) struct ReaderContext {
     pub(super) environment: Arc<dyn Environment>,
     pub(super) pieces: Sender<Piece>,
     pub(super) events: Sender<Event>,
     /// Memory used by pieces that are not stored yet, in bytes.
-    pub(super) waiting: AtomicUsize,
-    /// The upper limit for `waiting`.
+    pub(super) buffered_bytes: AtomicUsize,
+    /// The upper limit for `buffered_bytes`.
     pub(super) limit: usize,
 }
 
-impl Intake {
+impl ReaderContext {
     fn forward(&self, piece: Piece) -> Result<()> {
         let (memory, is_urgent) = (piece.memory(), piece.asks_for_ack || piece.bytes.is_empty());
-        let before = self.waiting.fetch_add(memory, SeqCst);
+        let before = self.buffered_bytes.fetch_add(memory, SeqCst);
         self.pieces.send(piece).map_err(|_| Error::Refused("stopped".to_owned()))?;
         if is_urgent || (before..before + memory).contains(&MAX_SEGMENT_BYTES) {
             drop(self.events.send(Event::Wake));
@@ -90,17 +90,17 @@ struct Shared {
 
 impl Link {
     /// Starts reading the stream after a position. An empty first piece signals that the reader has
-    /// connected, and [`Event::Unlinked`] that it has stopped.
-    pub(super) fn start(address: String, after: StreamPosition, intake: Arc<Intake>) -> Self {
+    /// connected, and [`Event::Disconnected`] that it has stopped.
+    pub(super) fn start(address: String, after: StreamPosition, context: Arc<ReaderContext>) -> Self {
         let shared = Arc::new(Shared::default());
-        let own = Arc::clone(&shared);
+        let reader = Arc::clone(&shared);
         std::thread::spawn(move || {
-            let ended = own.read(&address, &after, &intake);
-            if let (Err(error), false) = (ended, own.is_dropped.load(SeqCst)) {
+            let ended = reader.read(&address, &after, &context);
+            if let (Err(error), false) = (ended, reader.is_dropped.load(SeqCst)) {
                 tracing::warn!(address, %error, "the stream has ended");
             }
-            own.close();
-            drop(intake.events.send(Event::Unlinked(after.id)));
+            reader.close();
+            drop(context.events.send(Event::Disconnected(after.id)));
         });
         Self(shared)
     }
@@ -134,8 +134,8 @@ impl Shared {
         }
     }
 
-    fn read(&self, address: &str, after: &StreamPosition, intake: &Intake) -> Result<()> {
-        let (mut server, mut position) = (connect_as_replica(address, &*intake.environment)?, after.clone());
+    fn read(&self, address: &str, after: &StreamPosition, context: &ReaderContext) -> Result<()> {
+        let (mut server, mut position) = (connect_as_replica(address, &*context.environment)?, after.clone());
         if !continue_stream(&mut server, PSYNC, &mut position)? || position != *after {
             return Err(Error::Interrupted(
                 "the primary no longer has the writes needed to resume".to_owned(),
@@ -145,7 +145,7 @@ impl Shared {
         let socket = server.handle()?;
         let (connection, socket) = self.open.get_or_init(|| (Mutex::new(server), socket));
         let (mut scanner, mut from, mut read) = (Scanner::at(after.offset), after.offset, after.offset);
-        intake.forward(Piece { id: after.id.clone(), from, read, ..Piece::default() })?;
+        context.forward(Piece { id: after.id.clone(), from, read, ..Piece::default() })?;
         while !self.is_dropped.load(SeqCst) {
             let Some(bytes) = next_bytes(connection, socket)? else { continue };
             let mut piece = Piece { id: after.id.clone(), from, read, ..Piece::default() };
@@ -163,7 +163,7 @@ impl Shared {
             })?;
             let should_batch = bytes.len() < SMALL_READ && !piece.asks_for_ack;
             (from, read) = (from + bytes.len() as u64, piece.read);
-            intake.forward(Piece { bytes, ..piece })?;
+            context.forward(Piece { bytes, ..piece })?;
             if should_batch {
                 std::thread::sleep(BATCH_DELAY);
             }

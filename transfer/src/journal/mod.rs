@@ -27,8 +27,8 @@ use valkey_cluster_core::model::transfer::journal::{Bookmark, Primary, Recorder,
 use self::clock::Clock;
 pub use self::environment::Environment;
 use self::environment::Event;
-use self::followers::{Followers, importers_of};
-use self::link::{Intake, Piece};
+use self::followers::{Followers, migration_targets};
+use self::link::{Piece, ReaderContext};
 use self::nodes::Nodes;
 use self::observed_primary::ObservedPrimary;
 use self::outbox::Outbox;
@@ -84,21 +84,25 @@ pub fn record_journal(
     interval: Duration,
     progress: &Progress,
 ) -> Result<()> {
-    let mut pod = Pod::start(task, environment, interval)?;
+    let mut main_loop = JournalLoop::start(task, environment, interval)?;
     let mut reported_at = None;
     loop {
-        pod.wait();
-        if let Some(end) = pod.step() {
+        main_loop.wait();
+        if let Some(end) = main_loop.step() {
             return end;
         }
         if reported_at.is_none_or(|at: Instant| at.elapsed() >= ROUND) {
-            progress.show_journal(pod.status.report(&pod.recorder, &pod.outbox, pod.clock.now()));
+            progress.set_journal_report(main_loop.status.report(
+                &main_loop.recorder,
+                &main_loop.outbox,
+                main_loop.clock.now(),
+            ));
             reported_at = Some(Instant::now());
         }
     }
 }
 
-struct Pod {
+struct JournalLoop {
     environment: Arc<dyn Environment>,
     interval: Duration,
     events: Receiver<Event>,
@@ -137,19 +141,19 @@ struct Shutdown {
     has_closed: bool,
 }
 
-impl Pod {
+impl JournalLoop {
     fn start(task: &Task, environment: &Arc<dyn Environment>, interval: Duration) -> Result<Self> {
         let (archive, cluster) = (environment.archive()?, task.cluster.clone());
-        let journal = archive.journal_of(&cluster);
+        let journal = archive.cluster_journal(&cluster);
         let runs = journal.runs()?;
-        let (run, last) = (Journal::run_after(&runs)?, journal.header_to_continue(&runs)?);
+        let (run, last) = (Journal::next_run_name(&runs)?, journal.header_to_continue(&runs)?);
         tracing::info!(run, "recording the journal");
         let ((event_sender, events), (piece_sender, pieces)) = (channel(), channel());
-        let intake = Arc::new(Intake {
+        let context = Arc::new(ReaderContext {
             environment: Arc::clone(environment),
             pieces: piece_sender,
             events: event_sender.clone(),
-            waiting: AtomicUsize::new(0),
+            buffered_bytes: AtomicUsize::new(0),
             limit: (archive.memory_limit / 4).clamp(BUFFER.0, BUFFER.1).try_into().unwrap_or(usize::MAX),
         });
         let expectations = Arc::new(Expectations::default());
@@ -174,16 +178,16 @@ impl Pod {
             clock,
             recorder: Recorder::after(last.as_ref(), started_at),
             nodes: Nodes::new(task, Arc::clone(environment), event_sender),
-            followers: Followers::new(Arc::clone(&intake)),
-            outbox: Outbox::new(cluster.clone(), first, intake),
+            followers: Followers::new(Arc::clone(&context)),
+            outbox: Outbox::new(cluster.clone(), first, context),
             status: StatusTracker {
                 cluster,
                 started_at,
                 confirmed: last.map(|last| last.confirmed).unwrap_or_default(),
                 stored: None,
                 backup_summary: None,
-                refusal: None,
-                obstacle: None,
+                upload_error: None,
+                follow_problem: None,
             },
             times: Times { start, round: start, segment: start, write: start, search: start },
             wants_round: true,
@@ -200,7 +204,7 @@ impl Pod {
             if self.wants_round { Duration::ZERO } else { due.saturating_duration_since(Instant::now()) };
         let first = self.events.recv_timeout(pause.min(ROUND)).ok();
         let events: Vec<Event> = first.into_iter().chain(self.events.try_iter()).collect();
-        // Process pieces first, because a reader's last pieces must precede its `Unlinked` event.
+        // Process pieces first, because a reader's last pieces must precede its `Disconnected` event.
         self.take_pieces();
         for event in events {
             self.handle(event);
@@ -229,7 +233,7 @@ impl Pod {
                 self.wants_round |= connection.is_ok();
                 self.nodes.dialed(&address, connection);
             }
-            Event::Unlinked(id) => {
+            Event::Disconnected(id) => {
                 self.followers.note_unlinked(&id);
                 self.recorder.note_unlinked(&id, self.clock.now());
                 // The shard may be lost, so store its last writes now for the refill.
@@ -240,7 +244,7 @@ impl Pod {
                 let Some(upload) = self.outbox.take_stored() else { return };
                 self.followers.note_stored(&upload.confirmations);
                 self.status.confirmed = upload.header.confirmed.clone();
-                (self.status.stored, self.status.refusal) = (Some(upload), None);
+                (self.status.stored, self.status.upload_error) = (Some(upload), None);
                 self.expectations.has_begun.store(true, SeqCst);
                 if self.times.round.elapsed() < FRESH_ROUND {
                     self.followers.acknowledge();
@@ -248,8 +252,8 @@ impl Pod {
                     self.wants_round = true;
                 }
             }
-            Event::NotStored(why) => self.status.refusal = Some(why),
-            Event::Found(backup_summary) => {
+            Event::UploadFailed(why) => self.status.upload_error = Some(why),
+            Event::CatalogRead(backup_summary) => {
                 self.wants_segment |= self.recorder.set_base(backup_summary.base.clone());
                 for backup in backup_summary.catalog.made_by(&self.status.cluster) {
                     if let (Some(key), Some(start)) = (&backup.key_id, &backup.journal) {
@@ -326,16 +330,16 @@ impl Pod {
     }
 
     fn is_searching(&self) -> bool {
-        self.followers.is_linking() || !self.recorder.followed_slots().is_all()
+        self.followers.is_connecting() || !self.recorder.followed_slots().is_all()
     }
 
     fn round_interval(&self) -> Duration {
-        let for_replicas = self.followers.wait_for_replicas();
-        if let Some(waited) = for_replicas.filter(|waited| *waited < ROUND) {
+        let replica_wait = self.followers.shortest_replica_wait();
+        if let Some(waited) = replica_wait.filter(|waited| *waited < ROUND) {
             waited.min(URGENT_ROUND)
         } else if self.is_searching() && self.times.search.elapsed() < SEARCH_DURATION {
             SEARCH_ROUND
-        } else if self.recorder.has_unobserved_writes() || for_replicas.is_some() {
+        } else if self.recorder.has_unobserved_writes() || replica_wait.is_some() {
             ROUND
         } else {
             IDLE_ROUND
@@ -369,18 +373,19 @@ impl Pod {
     fn run_round(&mut self) -> Vec<Primary> {
         (self.times.round, self.wants_round) = (Instant::now(), false);
         let observations = self.nodes.survey(self.is_searching());
-        let importers = self.nodes.poll_again(&importers_of(&observations));
+        let importers = self.nodes.poll_again(&migration_targets(&observations));
         let (at, followers) = (self.clock.now(), &self.followers);
         let followed = |all: &[ObservedPrimary]| -> Vec<Primary> {
             all.iter()
-                .filter(|observed| followers.is_up(observed))
+                .filter(|observed| followers.is_connected(observed))
                 .map(|observed| observed.primary.clone())
                 .collect()
         };
         let primaries = followed(&observations);
         self.recorder.observe(&primaries, &followed(&importers), at);
-        let has_other_reader =
-            observations.iter().any(|observed| observed.readers > u64::from(followers.is_up(observed)));
+        let has_other_reader = observations
+            .iter()
+            .any(|observed| observed.readers > u64::from(followers.is_connected(observed)));
         // Only clear the flag if all primaries replied, because an unresponsive primary may still have
         // another reader.
         if has_other_reader || observations.len() >= self.recorder.followed().count() {
@@ -390,7 +395,7 @@ impl Pod {
         let lacks_replicas = |observed: &&ObservedPrimary| {
             observed.replicas.are_too_few() && !observed.primary.slots.is_empty()
         };
-        self.status.obstacle = observations.iter().find(lacks_replicas).map(|observed| {
+        self.status.follow_problem = observations.iter().find(lacks_replicas).map(|observed| {
             format!(
                 "the primary for slots {} has too few replicas and is rejecting writes",
                 observed.primary.slots

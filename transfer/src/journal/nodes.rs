@@ -84,22 +84,22 @@ impl Nodes {
     }
 
     fn poll_where(&mut self, is_due: impl Fn(Option<&NodeId>, Instant) -> bool) -> Vec<ObservedPrimary> {
-        let mut asked = Vec::new();
+        let mut queried = Vec::new();
         for node in self.all.values_mut() {
             if let State::Open { connection, poll_at } = &mut node.state
                 && is_due(node.id.as_ref(), *poll_at)
             {
                 let sent = send_queries(connection);
-                asked.push((node, sent));
+                queried.push((node, sent));
             }
         }
         let deadline = Instant::now() + REPLY_TIMEOUT;
         let (mut observations, mut listed, mut replied) = (Vec::new(), BTreeMap::new(), BTreeSet::new());
-        for (node, sent) in asked {
+        for (node, sent) in queried {
             let State::Open { connection, poll_at } = &mut node.state else { continue };
-            let left = deadline.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
+            let remaining = deadline.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
             let reply = sent
-                .and_then(|()| connection.set_read_limit(left))
+                .and_then(|()| connection.set_reply_timeout(remaining))
                 .and_then(|()| read_reply(connection, &self.storage));
             let now = Instant::now();
             match reply {

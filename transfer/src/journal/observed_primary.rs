@@ -9,7 +9,7 @@ use valkey_cluster_core::model::{Fingerprint, NodeId, Slots};
 use valkey_cluster_core::protocol::{Direction, Flag, Info, NodeLine, Replication, parse_cluster_nodes};
 
 use crate::error::{Error, Result};
-use crate::node::{Connection, Value, address_of};
+use crate::node::{Connection, Value, node_address};
 
 /// A primary's self-reported state.
 pub(super) struct ObservedPrimary {
@@ -62,7 +62,7 @@ pub(super) fn read_reply(node: &mut Connection, storage: &Fingerprint) -> Result
     let incomplete = || Error::Interrupted("its reply is incomplete".to_owned());
     let own = lines.iter().find(|line| line.has_flag(Flag::Myself)).ok_or_else(incomplete)?;
     let others = lines.iter().filter(|line| !line.has_flag(Flag::Handshake));
-    let listed = others.filter_map(|line| Some((line.id.clone(), address_of(line, node)?))).collect();
+    let listed = others.filter_map(|line| Some((line.id.clone(), node_address(line, node)?))).collect();
     let Replication::Primary { replicas, .. } = info.replication()? else {
         return Ok(Reply { id: own.id.clone(), listed, observed: None });
     };
@@ -78,7 +78,7 @@ pub(super) fn read_reply(node: &mut Connection, storage: &Fingerprint) -> Result
     };
     let observed = ObservedPrimary {
         address: node.address().to_owned(),
-        primary: primary_of(own, &info, &replicas, storage)?,
+        primary: parse_primary(own, &info, &replicas, storage)?,
         replicas,
         readers,
         is_shutting_down: info.get("shutdown_in_milliseconds").is_some(),
@@ -91,7 +91,7 @@ pub(super) fn read_reply(node: &mut Connection, storage: &Fingerprint) -> Result
     Ok(Reply { id: own.id.clone(), listed, observed: Some(observed) })
 }
 
-fn primary_of(own: &NodeLine, info: &Info, replicas: &Replicas, storage: &Fingerprint) -> Result<Primary> {
+fn parse_primary(own: &NodeLine, info: &Info, replicas: &Replicas, storage: &Fingerprint) -> Result<Primary> {
     let (mut outgoing, mut incoming) = (BTreeMap::<NodeId, Vec<u16>>::new(), Vec::new());
     for open in &own.open_slots {
         match open.direction {

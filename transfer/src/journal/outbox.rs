@@ -11,7 +11,7 @@ use valkey_cluster_core::model::transfer::journal::{Bookmark, Chunk, Confirmatio
 use valkey_cluster_core::model::{ClusterKey, Moment};
 
 use super::environment::Event;
-use super::link::{Intake, Piece};
+use super::link::{Piece, ReaderContext};
 use crate::archive::MAX_SEGMENT_BYTES;
 use crate::error::Result;
 
@@ -20,7 +20,7 @@ const RETRY: Duration = Duration::from_secs(1);
 
 /// The stream data that is waiting to be stored.
 pub(super) struct Outbox {
-    intake: Arc<Intake>,
+    context: Arc<ReaderContext>,
     uploads: Sender<(Header, Vec<Vec<u8>>)>,
     /// Pieces that are not in a segment yet, with their arrival times.
     queue: VecDeque<(Instant, Piece)>,
@@ -45,15 +45,15 @@ pub(super) struct Upload {
 }
 
 impl Outbox {
-    pub(super) fn new(cluster: ClusterKey, first: Bookmark, intake: Arc<Intake>) -> Self {
+    pub(super) fn new(cluster: ClusterKey, first: Bookmark, context: Arc<ReaderContext>) -> Self {
         let (uploads, segments) = channel::<(Header, Vec<Vec<u8>>)>();
-        let shared = Arc::clone(&intake);
+        let shared = Arc::clone(&context);
         std::thread::spawn(move || {
             for (header, chunks) in segments {
                 // Retry forever, because later segments are useless without this one.
                 while let Err(error) = store(&shared, &cluster, &header, &chunks) {
                     tracing::warn!(%error, "failed to store a segment");
-                    if shared.events.send(Event::NotStored(error.to_string())).is_err() {
+                    if shared.events.send(Event::UploadFailed(error.to_string())).is_err() {
                         return;
                     }
                     std::thread::sleep(RETRY);
@@ -62,7 +62,7 @@ impl Outbox {
                 drop(shared.events.send(Event::Stored));
             }
         });
-        Self { intake, uploads, queue: VecDeque::new(), queued_bytes: 0, next: first, upload: None }
+        Self { context, uploads, queue: VecDeque::new(), queued_bytes: 0, next: first, upload: None }
     }
 
     pub(super) fn push(&mut self, piece: Piece) {
@@ -72,7 +72,7 @@ impl Outbox {
 
     /// Whether the queue holds a full segment or a quarter of the memory budget.
     pub(super) fn is_full(&self) -> bool {
-        self.queued_bytes >= MAX_SEGMENT_BYTES.min(self.intake.limit / 4)
+        self.queued_bytes >= MAX_SEGMENT_BYTES.min(self.context.limit / 4)
     }
 
     /// Returns the arrival time of the oldest unstored write.
@@ -121,13 +121,13 @@ impl Outbox {
     /// Completes the current upload, releases its memory budget, and returns it.
     pub(super) fn take_stored(&mut self) -> Option<Upload> {
         let upload = self.upload.take()?;
-        self.intake.waiting.fetch_sub(upload.memory, SeqCst);
+        self.context.buffered_bytes.fetch_sub(upload.memory, SeqCst);
         Some(upload)
     }
 }
 
-fn store(intake: &Intake, cluster: &ClusterKey, header: &Header, chunks: &[Vec<u8>]) -> Result<()> {
-    let archive = intake.environment.archive()?;
-    let journal = archive.journal_of(cluster);
+fn store(context: &ReaderContext, cluster: &ClusterKey, header: &Header, chunks: &[Vec<u8>]) -> Result<()> {
+    let archive = context.environment.archive()?;
+    let journal = archive.cluster_journal(cluster);
     journal.write(&header.bookmark.segment, journal.pack(header, chunks)?)
 }

@@ -29,9 +29,9 @@ pub(super) struct StatusTracker {
     /// `None` until the backup catalog has been read.
     pub(super) backup_summary: Option<BackupSummary>,
     /// Why uploading the current segment failed.
-    pub(super) refusal: Option<String>,
+    pub(super) upload_error: Option<String>,
     /// Why a primary is not being followed, if known.
-    pub(super) obstacle: Option<String>,
+    pub(super) follow_problem: Option<String>,
 }
 
 impl StatusTracker {
@@ -117,6 +117,6 @@ impl StatusTracker {
     fn problem(&self, upload_since: Option<Instant>) -> Option<String> {
         let is_slow = upload_since.is_some_and(|since| since.elapsed() > SLOW);
         let slow = is_slow.then(|| "the storage is slow or unresponsive".to_owned());
-        self.refusal.clone().or(slow).or_else(|| self.obstacle.clone())
+        self.upload_error.clone().or(slow).or_else(|| self.follow_problem.clone())
     }
 }

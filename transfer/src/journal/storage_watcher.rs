@@ -122,7 +122,7 @@ impl StorageWatcher {
             return Ok(None);
         }
         let catalog = archive.catalog()?;
-        let needed = catalog.needed_segments(&self.cluster, archive.journal_of(&self.cluster).trims()?);
+        let needed = catalog.needed_segments(&self.cluster, archive.cluster_journal(&self.cluster).trims()?);
         let newest = catalog.made_by(&self.cluster).next();
         let manifest = newest.map(|backup| archive.manifest(&backup.name)).transpose()?.flatten();
         let sizes = manifest.iter().flat_map(|manifest| &manifest.shards).flat_map(|file| &file.slot_bytes);
@@ -133,24 +133,30 @@ impl StorageWatcher {
         });
         // These windows are informational, so an error must not block this cluster's journal.
         let earlier_windows = archive
-            .windows_of_predecessors(&catalog, &self.cluster)
+            .predecessor_windows(&catalog, &self.cluster)
             .inspect_err(|error| tracing::warn!(%error, "failed to read the journal of an earlier cluster"))
             .unwrap_or_default();
         *known = Some(others);
-        Ok(Some(Event::Found(Box::new(BackupSummary { catalog, needed, earlier_windows, base, base_bytes }))))
+        Ok(Some(Event::CatalogRead(Box::new(BackupSummary {
+            catalog,
+            needed,
+            earlier_windows,
+            base,
+            base_bytes,
+        }))))
     }
 
     fn take_over(&self, archive: &Archive) -> Result<Option<Event>> {
-        let journal = archive.journal_of(&self.cluster);
+        let journal = archive.cluster_journal(&self.cluster);
         let mut runs = journal.runs()?;
         runs.retain(|run| *run < self.run);
         Ok(Some(Event::TookOver(journal.header_to_continue(&runs)?.map(Box::new))))
     }
 
     fn look_for_successor(&self, archive: &Archive) -> Result<Option<Event>> {
-        let journal = archive.journal_of(&self.cluster);
+        let journal = archive.cluster_journal(&self.cluster);
         for run in journal.runs()?.iter().filter(|run| **run > self.run) {
-            if journal.last_in(run)?.is_some() {
+            if journal.last_sequence(run)?.is_some() {
                 return Ok(Some(Event::Superseded));
             }
         }

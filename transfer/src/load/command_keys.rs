@@ -34,8 +34,10 @@ impl<'a> CommandKeys<'a> {
     /// Returns a command's keys, or `None` if the server does not know the command.
     pub(crate) fn keys_of<'w>(&mut self, words: &[&'w [u8]]) -> Result<Option<Words<'w>>> {
         let name = words.first().copied().unwrap_or_default();
-        let layout = match (self.layout_of(name)?, words.get(1)) {
-            (Layout::BySubcommand, Some(subcommand)) => self.layout_of(&[name, b"|", subcommand].concat())?,
+        let layout = match (self.key_layout(name)?, words.get(1)) {
+            (Layout::BySubcommand, Some(subcommand)) => {
+                self.key_layout(&[name, b"|", subcommand].concat())?
+            }
             (layout, _) => layout,
         };
         match layout {
@@ -47,7 +49,7 @@ impl<'a> CommandKeys<'a> {
             Layout::BySubcommand | Layout::ByArguments => match self.query_keys(words) {
                 Ok(keys) => Ok(Some(keys)),
                 Err(Error::Refused(why)) if error_replies::is_keyless_command(&why) => Ok(Some(Vec::new())),
-                Err(error) => Err(error.within(name.escape_ascii())),
+                Err(error) => Err(error.with_context(name.escape_ascii())),
             },
         }
     }
@@ -57,11 +59,14 @@ impl<'a> CommandKeys<'a> {
     pub(crate) fn key_positions(&mut self, words: &[&[u8]], keys: &[&[u8]]) -> Result<Vec<usize>> {
         const MARK: &[u8] = b"\0valkey-operator: is this a key?";
         let mut positions = Vec::new();
-        for (at, _) in words.iter().enumerate().skip(1).filter(|(_, word)| keys.contains(word)) {
-            let marked: Words<'_> =
-                words.iter().enumerate().map(|(place, word)| if place == at { MARK } else { word }).collect();
+        for (index, _) in words.iter().enumerate().skip(1).filter(|(_, word)| keys.contains(word)) {
+            let marked: Words<'_> = words
+                .iter()
+                .enumerate()
+                .map(|(place, word)| if place == index { MARK } else { word })
+                .collect();
             match self.keys_of(&marked) {
-                Ok(Some(found)) if found.contains(&MARK) => positions.push(at),
+                Ok(Some(found)) if found.contains(&MARK) => positions.push(index),
                 // The argument was an option or a number.
                 Ok(_) | Err(Error::Refused(_)) => {}
                 Err(error) => return Err(error),
@@ -71,22 +76,22 @@ impl<'a> CommandKeys<'a> {
     }
 
     fn query_keys<'w>(&mut self, words: &[&'w [u8]]) -> Result<Words<'w>> {
-        let reply = self.ask(&[&[&b"COMMAND"[..], b"GETKEYS"], words].concat())?;
+        let reply = self.query(&[&[&b"COMMAND"[..], b"GETKEYS"], words].concat())?;
         Ok(reply.texts().filter_map(|key| words.iter().copied().find(|word| *word == key)).collect())
     }
 
-    fn layout_of(&mut self, name: &[u8]) -> Result<Layout> {
+    fn key_layout(&mut self, name: &[u8]) -> Result<Layout> {
         if let Some(layout) = self.layouts.get(name) {
             return Ok(*layout);
         }
-        let reply = self.ask(&[b"COMMAND", b"INFO", name])?;
+        let reply = self.query(&[b"COMMAND", b"INFO", name])?;
         let layout = parse_layout(reply.items().first().map(Value::items).unwrap_or_default());
         self.layouts.insert(name.to_vec(), layout);
         Ok(layout)
     }
 
-    fn ask(&mut self, words: &[&[u8]]) -> Result<Value> {
-        self.server.ask(|connection| connection.call(words))
+    fn query(&mut self, words: &[&[u8]]) -> Result<Value> {
+        self.server.query(|connection| connection.call(words))
     }
 }
 

@@ -17,10 +17,10 @@ use valkey_cluster_core::protocol::rdb::{Entry, Reader};
 pub(crate) use command_keys::CommandKeys;
 pub(crate) use modules::SourceModules;
 pub(crate) use router::{Routed, Router};
-pub(crate) use screen::Screen;
+pub(crate) use screen::KeyValidator;
 pub(crate) use selection::Selection;
 pub(crate) use stream_entries::count_entries_after;
-pub(crate) use targets::{LoadedShard, Needs, Targets, summary_of};
+pub(crate) use targets::{LoadedShard, Requirements, Targets, summarize_load};
 pub(crate) use writer::Writer;
 
 use crate::error::Result;

@@ -105,8 +105,8 @@ impl<'a> Router<'a> {
                 }
             }
             Effect::Restore { key, expiry, payload, options } => {
-                let payload =
-                    convert_payload(payload).map_err(|error| Error::from(error).within(quoted_key(key)))?;
+                let payload = convert_payload(payload)
+                    .map_err(|error| Error::from(error).with_context(quoted_key(key)))?;
                 let start: [&[u8]; 5] = [b"RESTORE", key, expiry, &payload, b"REPLACE"];
                 self.send(key, &[&start, *options].concat(), writer)?;
             }

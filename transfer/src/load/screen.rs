@@ -23,7 +23,7 @@ const MAX_LIST_BYTES: usize = 1000;
 const MAX_EXAMPLES: usize = 200;
 
 /// Screens the keys for one load.
-pub(crate) struct Screen<'a> {
+pub(crate) struct KeyValidator<'a> {
     pub(crate) filter: &'a KeyFilter,
     modules: &'a SourceModules,
     excluded: AtomicU64,
@@ -31,13 +31,13 @@ pub(crate) struct Screen<'a> {
     refused: Mutex<BTreeMap<String, RefusedKeys>>,
 }
 
-impl<'a> Screen<'a> {
+impl<'a> KeyValidator<'a> {
     pub(crate) fn new(filter: &'a KeyFilter, modules: &'a SourceModules) -> Self {
         Self { filter, modules, excluded: AtomicU64::new(0), refused: Mutex::default() }
     }
 
     /// Reads a key's value into `payload` and returns its target database. Returns `None` if the key is
-    /// skipped or rejected; [`Screen::check`] reports the rejections.
+    /// skipped or rejected; [`KeyValidator::check`] reports the rejections.
     pub(crate) fn admit<R: BufRead, W: Write>(
         &self,
         key: &Key,
@@ -131,7 +131,7 @@ impl RefusedKeys {
             self.names.push(quoted_key(name));
         }
         if self.patterns.len() < MAX_EXAMPLES {
-            self.patterns.insert(quoted_key(&pattern_of(name)));
+            self.patterns.insert(quoted_key(&key_pattern(name)));
         }
     }
 
@@ -150,7 +150,7 @@ impl RefusedKeys {
     }
 }
 
-fn pattern_of(name: &[u8]) -> Vec<u8> {
+fn key_pattern(name: &[u8]) -> Vec<u8> {
     let Some(at) = name.iter().position(|byte| *byte == b':' || byte.is_ascii_digit()) else {
         return name.to_vec();
     };

@@ -6,7 +6,7 @@ use valkey_cluster_core::model::Slots;
 use valkey_cluster_core::model::slots::slot_of;
 
 use super::modules::SourceModules;
-use super::screen::Screen;
+use super::screen::KeyValidator;
 
 /// The names of keys, by database.
 pub(crate) type KeySet = BTreeMap<u64, BTreeSet<Vec<u8>>>;
@@ -21,17 +21,17 @@ pub(crate) struct Selection<'a> {
     /// Records skipped auxiliary module data.
     pub(crate) modules: &'a SourceModules,
     /// Existing keys that must not be overwritten.
-    pub(crate) except: Option<&'a KeySet>,
+    pub(crate) protected_keys: Option<&'a KeySet>,
     /// Checks each key, unless the source is a backup.
-    pub(crate) screen: Option<&'a Screen<'a>>,
+    pub(crate) screen: Option<&'a KeyValidator<'a>>,
 }
 
 impl Selection<'_> {
     /// Returns the key's slot if the key is selected. Screening may still exclude it.
     pub(super) fn slot_if_selected(&self, database: u64, key: &[u8]) -> Option<u16> {
-        let is_excepted =
-            self.except.and_then(|all| all.get(&database)).is_some_and(|names| names.contains(key));
-        Some(slot_of(key)).filter(|slot| self.slots.contains(*slot) && !is_excepted)
+        let is_protected =
+            self.protected_keys.and_then(|all| all.get(&database)).is_some_and(|names| names.contains(key));
+        Some(slot_of(key)).filter(|slot| self.slots.contains(*slot) && !is_protected)
     }
 
     /// Maps a source database to its target database, or to `None` if it is excluded.

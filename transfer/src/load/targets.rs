@@ -48,7 +48,7 @@ pub(super) struct Target {
 }
 
 /// The requirements that the nodes must meet to load the data.
-pub(crate) struct Needs {
+pub(crate) struct Requirements {
     /// The newest Valkey version that wrote any of the data, or `None` for Redis.
     pub(crate) version: Option<Version>,
     /// The highest non-empty database index, plus 1.
@@ -107,19 +107,19 @@ impl<'a> Targets<'a> {
 
     pub(super) fn on_each<T: Send>(
         &self,
-        ask: impl Fn(&Target, &mut Connection) -> Result<T> + Sync,
+        query: impl Fn(&Target, &mut Connection) -> Result<T> + Sync,
     ) -> Result<Vec<T>> {
         map_parallel(&self.all, PARALLEL, |target, _| {
-            ask(target, &mut Connection::open(&target.shard.primary, self.access)?)
+            query(target, &mut Connection::open(&target.shard.primary, self.access)?)
         })
     }
 
     /// Rejects data that the nodes cannot hold. If a different slot layout would fit, flushes the nodes
     /// so that the slots move without keys, and requests that layout.
-    pub(crate) fn check(&self, task: &Task, needs: &Needs) -> Result<()> {
+    pub(crate) fn check(&self, task: &Task, needs: &Requirements) -> Result<()> {
         match self.layout_for(task, needs)? {
             None => Ok(()),
-            Some(division) => self.empty(false).and(Err(Error::NeedsLayout(division))),
+            Some(division) => self.flush_all(false).and(Err(Error::NeedsLayout(division))),
         }
     }
 
@@ -151,7 +151,7 @@ impl<'a> Targets<'a> {
     }
 
     /// Like [`Self::check`], but changes nothing. Returns the slot layout if the data needs a different one.
-    pub(crate) fn layout_for(&self, task: &Task, needs: &Needs) -> Result<Option<Division>> {
+    pub(crate) fn layout_for(&self, task: &Task, needs: &Requirements) -> Result<Option<Division>> {
         self.on_each(|target, node| {
             check_version(target.version, needs.version)?;
             check_databases(node, needs.databases)?;
@@ -165,7 +165,7 @@ impl<'a> Targets<'a> {
     }
 
     /// Deletes the data from an earlier attempt, and waits until its memory is freed.
-    pub(crate) fn empty(&self, libraries: bool) -> Result<()> {
+    pub(crate) fn flush_all(&self, libraries: bool) -> Result<()> {
         let emptied = self.on_each(|_, node| {
             // A previous Pod may still be writing from a worker that Kubernetes considers lost.
             node.call(&["CLIENT", "KILL", "USER", RESTORE_USER, "SKIPME", "yes"])?;
@@ -233,7 +233,7 @@ impl Target {
 }
 
 /// Summarizes a load from `source`. `skipped` is an optional warning about skipped data.
-pub(crate) fn summary_of(source: String, shards: &[LoadedShard], skipped: Option<String>) -> Loaded {
+pub(crate) fn summarize_load(source: String, shards: &[LoadedShard], skipped: Option<String>) -> Loaded {
     let evicted: u64 = shards.iter().map(|shard| shard.evicted).sum();
     let eviction =
         (evicted > 0).then(|| format!("{evicted} keys were evicted while the data was being loaded"));
@@ -275,10 +275,10 @@ pub(super) fn wait_for_replicas(node: &mut Connection) -> Result<()> {
 
 /// Rejects data from a newer minor version. For example, Valkey 8.1 accepts some streams from 9.1 and
 /// then crashes when they are read.
-fn check_version(own: Version, data_version: Option<Version>) -> Result<()> {
-    match data_version.filter(|newer| newer.line() > own.line()) {
+fn check_version(node_version: Version, data_version: Option<Version>) -> Result<()> {
+    match data_version.filter(|newer| newer.line() > node_version.line()) {
         Some(newer @ Version { major, minor, .. }) => Err(Error::Refused(format!(
-            "the data is from Valkey {newer} and cannot be loaded by Valkey {own}; set spec.image to \
+            "the data is from Valkey {newer} and cannot be loaded by Valkey {node_version}; set spec.image to \
              {major}.{minor} or newer"
         ))),
         None => Ok(()),

@@ -26,15 +26,15 @@ const KEEP_ALIVE_INTERVAL: Duration = Duration::from_millis(500);
 /// [`Targets::loaded_shards`]). Any other rejection is an error.
 pub(crate) struct Writer<'a> {
     pub(super) targets: &'a Targets<'a>,
-    pipes: Vec<Option<Pipe>>,
-    sizes: Sizes,
+    pipes: Vec<Option<Pipeline>>,
+    limits: Limits,
     is_import_source: bool,
-    kept_alive: Instant,
+    last_keepalive: Instant,
 }
 
 /// Limits in bytes.
 #[derive(Clone, Copy)]
-struct Sizes {
+struct Limits {
     batch: usize,
     /// How much to send before waiting for the replicas, so that their output buffers never overflow.
     unconfirmed: u64,
@@ -44,28 +44,28 @@ impl<'a> Writer<'a> {
     /// Creates one of `streams` concurrent writers. With `is_import_source`, its connections use
     /// `CLIENT IMPORT-SOURCE`, which lets them access expired keys.
     pub(crate) fn new(targets: &'a Targets<'a>, streams: usize, is_import_source: bool) -> Self {
-        let behind = targets
+        let max_lag = targets
             .memory
             .map_or(MAX_UNCONFIRMED_BYTES, |memory| (memory.replica_buffer / 2).min(MAX_UNCONFIRMED_BYTES));
-        let sizes = Sizes {
+        let limits = Limits {
             batch: (TOTAL_BATCH_BYTES / targets.all.len().max(1)).clamp(*BATCH.start(), *BATCH.end()),
-            unconfirmed: behind / streams.max(1) as u64,
+            unconfirmed: max_lag / streams.max(1) as u64,
         };
         let pipes = targets.all.iter().map(|_| None).collect();
-        Self { targets, pipes, sizes, is_import_source, kept_alive: Instant::now() }
+        Self { targets, pipes, limits, is_import_source, last_keepalive: Instant::now() }
     }
 
     /// Sends a command to the primary of a slot, or queues it.
     pub(crate) fn send(&mut self, slot: u16, database: u64, words: &[impl AsRef<[u8]>]) -> Result<()> {
         self.keep_alive()?;
-        let at = self.targets.owner_of(slot).unwrap_or(usize::MAX);
-        self.with_pipe(at, |pipe| pipe.select(database).and_then(|()| pipe.send(words)))
+        let index = self.targets.owner_of(slot).unwrap_or(usize::MAX);
+        self.with_pipe(index, |pipe| pipe.select(database).and_then(|()| pipe.send(words)))
     }
 
     /// Flushes the queue for a slot's primary, sends a command, and returns its reply.
     pub(crate) fn call(&mut self, slot: u16, database: u64, words: &[impl AsRef<[u8]>]) -> Result<Value> {
-        let (at, mut reply) = (self.targets.owner_of(slot).unwrap_or(usize::MAX), None);
-        self.with_pipe(at, |pipe| {
+        let (index, mut reply) = (self.targets.owner_of(slot).unwrap_or(usize::MAX), None);
+        self.with_pipe(index, |pipe| {
             pipe.select(database)?;
             reply = Some(pipe.call(words)?);
             Ok(())
@@ -75,17 +75,17 @@ impl<'a> Writer<'a> {
 
     /// Sends a command without keys to all primaries, or queues it.
     pub(crate) fn send_to_all(&mut self, words: &[impl AsRef<[u8]>]) -> Result<()> {
-        (0..self.pipes.len()).try_for_each(|at| self.with_pipe(at, |pipe| pipe.send(words)))
+        (0..self.pipes.len()).try_for_each(|index| self.with_pipe(index, |pipe| pipe.send(words)))
     }
 
     /// Periodically sends a command on every connection, because a node with `timeout` set closes idle
     /// connections. Long idle periods are normal: snapshots are ordered by slot, and a source may have
     /// no writes for hours.
     pub(crate) fn keep_alive(&mut self) -> Result<()> {
-        if self.kept_alive.elapsed() < KEEP_ALIVE_INTERVAL {
+        if self.last_keepalive.elapsed() < KEEP_ALIVE_INTERVAL {
             return Ok(());
         }
-        self.kept_alive = Instant::now();
+        self.last_keepalive = Instant::now();
         self.with_open_pipes(|pipe| {
             pipe.send(&["SELECT", &pipe.database.to_string()])?;
             pipe.send_batch()
@@ -94,27 +94,27 @@ impl<'a> Writer<'a> {
 
     /// Sends the queued commands and reads all replies.
     pub(crate) fn flush(&mut self) -> Result<()> {
-        self.with_open_pipes(Pipe::send_batch)?;
-        self.with_open_pipes(Pipe::read_replies)
+        self.with_open_pipes(Pipeline::send_batch)?;
+        self.with_open_pipes(Pipeline::read_replies)
     }
 
     /// Flushes, and waits until the replicas have all commands.
     pub(crate) fn finish(mut self) -> Result<()> {
         self.flush()?;
-        self.with_open_pipes(Pipe::confirm)
+        self.with_open_pipes(Pipeline::confirm)
     }
 
-    fn with_open_pipes(&mut self, work: impl Fn(&mut Pipe) -> Result<()>) -> Result<()> {
-        for at in 0..self.pipes.len() {
-            if self.pipes.get(at).is_some_and(Option::is_some) {
-                self.with_pipe(at, &work)?;
+    fn with_open_pipes(&mut self, work: impl Fn(&mut Pipeline) -> Result<()>) -> Result<()> {
+        for index in 0..self.pipes.len() {
+            if self.pipes.get(index).is_some_and(Option::is_some) {
+                self.with_pipe(index, &work)?;
             }
         }
         Ok(())
     }
 
-    fn with_pipe(&mut self, at: usize, work: impl FnOnce(&mut Pipe) -> Result<()>) -> Result<()> {
-        let (Some(target), Some(pipe)) = (self.targets.all.get(at), self.pipes.get_mut(at)) else {
+    fn with_pipe(&mut self, index: usize, work: impl FnOnce(&mut Pipeline) -> Result<()>) -> Result<()> {
+        let (Some(target), Some(pipe)) = (self.targets.all.get(index), self.pipes.get_mut(index)) else {
             return Err(Error::Refused("a key does not belong to any closed shard".to_owned()));
         };
         if target.interruption.get().is_some() {
@@ -122,7 +122,7 @@ impl<'a> Writer<'a> {
         }
         let result = match pipe {
             Some(pipe) => work(pipe),
-            None => Pipe::open(target, self.targets, self.sizes, self.is_import_source)
+            None => Pipeline::open(target, self.targets, self.limits, self.is_import_source)
                 .and_then(|new| work(pipe.insert(new))),
         };
         let Err(Error::Interrupted(why)) = result else { return result };
@@ -144,20 +144,20 @@ struct Batch {
 }
 
 /// The connection to one primary.
-struct Pipe {
+struct Pipeline {
     node: Connection,
-    sizes: Sizes,
+    limits: Limits,
     database: u64,
     queued: Batch,
     /// The batch that is awaiting replies. It is kept so that an error can name its key.
     sent: Batch,
     unconfirmed: u64,
     /// The last large command, reported as a possible cause if the primary fails over.
-    large: Option<String>,
+    last_large_command: Option<String>,
 }
 
-impl Pipe {
-    fn open(target: &Target, targets: &Targets<'_>, sizes: Sizes, is_import_source: bool) -> Result<Self> {
+impl Pipeline {
+    fn open(target: &Target, targets: &Targets<'_>, limits: Limits, is_import_source: bool) -> Result<Self> {
         let mut node = Connection::open(&target.shard.primary, targets.access)?;
         // A large value may exceed `maxmemory-clients`.
         node.call(&["CLIENT", "NO-EVICT", "ON"])?;
@@ -166,12 +166,12 @@ impl Pipe {
         }
         Ok(Self {
             node,
-            sizes,
+            limits,
             database: 0,
             queued: Batch::default(),
             sent: Batch::default(),
             unconfirmed: 0,
-            large: None,
+            last_large_command: None,
         })
     }
 
@@ -193,14 +193,14 @@ impl Pipe {
     fn send(&mut self, words: &[impl AsRef<[u8]>]) -> Result<()> {
         let size: usize = words.iter().map(|word| word.as_ref().len()).sum();
         if size >= LARGE {
-            self.large = Some(describe_command(words));
+            self.last_large_command = Some(describe_command(words));
         }
-        if size > self.sizes.batch {
+        if size > self.limits.batch {
             self.call(words)?;
         } else {
             write_command(&mut self.queued.bytes, words)?;
             self.queued.commands += 1;
-            if self.queued.bytes.len() >= self.sizes.batch {
+            if self.queued.bytes.len() >= self.limits.batch {
                 self.send_batch()?;
             }
         }
@@ -208,7 +208,7 @@ impl Pipe {
     }
 
     fn confirm_if_due(&mut self) -> Result<()> {
-        if self.unconfirmed >= self.sizes.unconfirmed { self.confirm() } else { Ok(()) }
+        if self.unconfirmed >= self.limits.unconfirmed { self.confirm() } else { Ok(()) }
     }
 
     /// Sends a command without copying it, and waits for its reply.
@@ -233,11 +233,11 @@ impl Pipe {
     }
 
     fn read_replies(&mut self) -> Result<()> {
-        for at in 0..std::mem::take(&mut self.sent.commands) {
+        for index in 0..std::mem::take(&mut self.sent.commands) {
             if let Value::Error(words) = self.node.receive()? {
                 let mut bytes = self.sent.bytes.as_slice();
                 let command =
-                    std::iter::from_fn(|| read_command(&mut bytes).ok()).nth(at).unwrap_or_default().0;
+                    std::iter::from_fn(|| read_command(&mut bytes).ok()).nth(index).unwrap_or_default().0;
                 return Err(self.explain(self.node.refusal(&words), &command));
             }
         }
@@ -254,7 +254,7 @@ impl Pipe {
 
     /// Adds the command and a remedy to an error.
     fn explain(&self, error: Error, words: &[impl AsRef<[u8]>]) -> Error {
-        match (error.within(describe_command(words)), &self.large) {
+        match (error.with_context(describe_command(words)), &self.last_large_command) {
             (Error::Refused(why), _) if error_replies::is_out_of_memory(&why) => {
                 // Do not suggest more shards, because the underestimated slots might still end up on
                 // the same shard.
@@ -270,8 +270,8 @@ impl Pipe {
                  spec.restore.excludeKeys",
                 quoted_key(words.get(1).map_or(&[], AsRef::as_ref))
             )),
-            (Error::Interrupted(why), Some(large)) => Error::Interrupted(format!(
-                "{why}; if loading the large value of {large} always exceeds the node timeout, raise \
+            (Error::Interrupted(why), Some(last_large_command)) => Error::Interrupted(format!(
+                "{why}; if loading the large value of {last_large_command} always exceeds the node timeout, raise \
                  cluster-node-timeout in spec.config"
             )),
             (error, _) => error,

@@ -129,11 +129,11 @@ impl Connection {
     }
 
     /// Like [`Connection::open`], with a custom read timeout.
-    pub(crate) fn open_with_timeout(address: &str, access: &Access, limit: Duration) -> Result<Self> {
-        let socket =
-            open_socket(address, access.tls.as_ref()).map_err(|error| Error::from(error).within(address))?;
+    pub(crate) fn open_with_timeout(address: &str, access: &Access, timeout: Duration) -> Result<Self> {
+        let socket = open_socket(address, access.tls.as_ref())
+            .map_err(|error| Error::from(error).with_context(address))?;
         let mut this = Self { address: address.to_owned(), stream: BufReader::with_capacity(BUFFER, socket) };
-        this.set_read_limit(LOGIN_TIMEOUT.min(limit))?;
+        this.set_reply_timeout(LOGIN_TIMEOUT.min(timeout))?;
         if let Some(Login { user, password }) = &access.login {
             this.send(&["AUTH", user, password])?;
             // Redact the password, because a server that does not know the command echoes its
@@ -142,7 +142,7 @@ impl Connection {
                 return Err(this.refusal(&words.replace(password, "…")));
             }
         }
-        this.set_read_limit(limit)?;
+        this.set_reply_timeout(timeout)?;
         Ok(this)
     }
 
@@ -216,7 +216,7 @@ impl Connection {
 
     /// Adds the server's address to an error.
     pub(crate) fn failure(&self, error: impl Into<Error>) -> Error {
-        error.into().within(&self.address)
+        error.into().with_context(&self.address)
     }
 
     /// Returns the raw input stream.
@@ -229,11 +229,11 @@ impl Connection {
         !self.stream.buffer().is_empty()
     }
 
-    /// Waits up to `limit` for input. Returns `true` if data has arrived or the connection was closed.
-    pub(crate) fn wait_for_input(&mut self, limit: Duration) -> Result<bool> {
-        self.set_read_limit(limit)?;
+    /// Waits up to `timeout` for input. Returns `true` if data has arrived or the connection was closed.
+    pub(crate) fn wait_for_input(&mut self, timeout: Duration) -> Result<bool> {
+        self.set_reply_timeout(timeout)?;
         let filled = self.stream.fill_buf().map(drop);
-        self.set_read_limit(IO_TIMEOUT)?;
+        self.set_reply_timeout(IO_TIMEOUT)?;
         match filled {
             Ok(()) => Ok(true),
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => Ok(false),
@@ -247,8 +247,8 @@ impl Connection {
     }
 
     /// Sets the read timeout.
-    pub(crate) fn set_read_limit(&self, limit: Duration) -> Result<()> {
-        self.stream.get_ref().tcp().set_read_timeout(Some(limit)).map_err(|error| self.failure(error))
+    pub(crate) fn set_reply_timeout(&self, timeout: Duration) -> Result<()> {
+        self.stream.get_ref().tcp().set_read_timeout(Some(timeout)).map_err(|error| self.failure(error))
     }
 }
 

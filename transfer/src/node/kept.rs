@@ -10,13 +10,13 @@ pub(crate) struct ReusableConnection<'a> {
     address: &'a str,
     access: &'a Access,
     /// Read timeout.
-    limit: Duration,
+    timeout: Duration,
     open: Option<Connection>,
 }
 
 impl<'a> ReusableConnection<'a> {
-    pub(crate) fn new(address: &'a str, access: &'a Access, limit: Duration) -> Self {
-        Self { address, access, limit, open: None }
+    pub(crate) fn new(address: &'a str, access: &'a Access, timeout: Duration) -> Self {
+        Self { address, access, timeout, open: None }
     }
 
     /// Runs a query on the cached connection. Retries on a new connection if that fails, because the
@@ -24,12 +24,12 @@ impl<'a> ReusableConnection<'a> {
     ///
     /// # Errors
     /// Fails if the query fails on a new connection.
-    pub(crate) fn ask<T>(&mut self, query: impl Fn(&mut Connection) -> Result<T>) -> Result<T> {
+    pub(crate) fn query<T>(&mut self, query: impl Fn(&mut Connection) -> Result<T>) -> Result<T> {
         if let Some(Ok(answer)) = self.open.as_mut().map(&query) {
             return Ok(answer);
         }
         self.open = None;
-        let mut connection = Connection::open_with_timeout(self.address, self.access, self.limit)?;
+        let mut connection = Connection::open_with_timeout(self.address, self.access, self.timeout)?;
         let answer = query(&mut connection);
         // After any other error, a late reply could be mistaken for the next query's reply.
         if matches!(answer, Ok(_) | Err(Error::Refused(_))) {

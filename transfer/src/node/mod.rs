@@ -13,9 +13,9 @@ pub use valkey_cluster_core::protocol::resp::Value;
 pub(crate) use connection::IO_TIMEOUT;
 pub(crate) use kept::ReusableConnection;
 pub(crate) use snapshot::{
-    PSYNC, continue_stream, introduce_replica, read_full_resync, read_snapshot, request_snapshot,
+    PSYNC, continue_stream, read_full_resync, read_snapshot, replica_handshake, request_snapshot,
 };
 pub(crate) use topology::{
-    ShardNodes, address_of, find_shard_without_slots, find_shards, own_id, own_line, shards_listed_by,
+    ShardNodes, find_shard_without_slots, find_shards, node_address, own_id, own_line, shards_listed_by,
 };
 pub(crate) use valkey_cluster_core::protocol::resp::{read_command, write_command};

@@ -18,7 +18,7 @@ pub(crate) const PSYNC: &str = "PSYNC";
 /// Without `capa eof`, a node would write the snapshot to disk. Without `version`, which older servers
 /// reject, Valkey 9 would use the old RDB format and abort at the first expiring hash field. With
 /// `only_snapshot`, the server does not buffer later writes for this client.
-pub(crate) fn introduce_replica(server: &mut Connection, only_snapshot: bool) -> Result<()> {
+pub(crate) fn replica_handshake(server: &mut Connection, only_snapshot: bool) -> Result<()> {
     server.call(&["REPLCONF", "capa", "eof", "capa", "psync2"])?;
     if only_snapshot {
         server.call(&["REPLCONF", "rdb-only", "1"])?;
@@ -32,9 +32,9 @@ pub(crate) fn request_snapshot(server: &mut Connection, psync: &str) -> Result<(
     server.send(&[psync, "?", "-1"])
 }
 
-/// Waits up to about `limit` for the server to fork, and returns the snapshot's replication position.
-pub(crate) fn read_full_resync(server: &mut Connection, limit: Duration) -> Result<StreamPosition> {
-    let line = next_line(server, limit)?;
+/// Waits up to about `timeout` for the server to fork, and returns the snapshot's replication position.
+pub(crate) fn read_full_resync(server: &mut Connection, timeout: Duration) -> Result<StreamPosition> {
+    let line = next_line(server, timeout)?;
     match line.split(' ').collect::<Vec<_>>()[..] {
         ["+FULLRESYNC", id, offset] => {
             Ok(StreamPosition { id: id.to_owned(), offset: parse_number(offset.as_bytes())? })
@@ -78,15 +78,15 @@ pub(crate) fn read_snapshot<W: Write, T>(
 
 /// Returns the next line that is not empty. A server sends an empty one each second while it
 /// prepares a snapshot.
-fn next_line(server: &mut Connection, limit: Duration) -> Result<String> {
+fn next_line(server: &mut Connection, timeout: Duration) -> Result<String> {
     let began = Instant::now();
-    while began.elapsed() < limit {
+    while began.elapsed() < timeout {
         let line = read_reply_line(server)?;
         if !line.is_empty() {
             return Ok(line);
         }
     }
-    Err(server.failure(Error::Interrupted(format!("the snapshot did not start within {limit:?}"))))
+    Err(server.failure(Error::Interrupted(format!("the snapshot did not start within {timeout:?}"))))
 }
 
 /// Returns the next line, unless it is an error.

@@ -32,7 +32,7 @@ pub(crate) fn find_shards(seeds: &[SocketAddr], access: &Access, slots: &Slots) 
 /// Returns the shards that own these slots, in slot order.
 pub(crate) fn shards_listed_by(node: &mut Connection, slots: &Slots) -> Result<Vec<ShardNodes>> {
     let lines = read_lines(node)?;
-    let address = |line: &NodeLine| address_of(line, node);
+    let address = |line: &NodeLine| node_address(line, node);
     let is_eligible = |line: &&NodeLine| {
         ![Flag::Suspected, Flag::Failed, Flag::NoFailover].iter().any(|flag| line.has_flag(*flag))
     };
@@ -61,7 +61,7 @@ pub(crate) fn shards_listed_by(node: &mut Connection, slots: &Slots) -> Result<V
 /// Looks up a primary without slots in the `CLUSTER NODES` output of `lister`. Omits its replicas.
 pub(crate) fn find_shard_without_slots(lister: &mut Connection, id: &NodeId) -> Result<ShardNodes> {
     let line = read_lines(lister)?.into_iter().find(|line| line.id == *id && line.primary.is_none());
-    match line.and_then(|line| address_of(&line, lister)) {
+    match line.and_then(|line| node_address(&line, lister)) {
         Some(primary) => {
             Ok(ShardNodes { id: id.clone(), primary, replicas: Vec::new(), slots: Slots::none() })
         }
@@ -71,7 +71,7 @@ pub(crate) fn find_shard_without_slots(lister: &mut Connection, id: &NodeId) -> 
 
 /// Returns the address of a node listed by `lister`. A node that has never met a peer does not know its
 /// own IP, so this falls back to the connection's address.
-pub(crate) fn address_of(line: &NodeLine, lister: &Connection) -> Option<String> {
+pub(crate) fn node_address(line: &NodeLine, lister: &Connection) -> Option<String> {
     let connected_port = lister.address().rsplit(':').next().and_then(|port| port.parse().ok());
     match line.ip {
         Some(ip) => Some(SocketAddr::new(ip, line.port_at_address(connected_port)).to_string()),

@@ -77,7 +77,7 @@ pub(super) fn read_file<T>(
         check_trailing_data(&mut bytes)?;
         Ok(result)
     };
-    read_all().map_err(|error: Error| error.within(&file.path))
+    read_all().map_err(|error: Error| error.with_context(&file.path))
 }
 
 /// Recognises the archives that an RDB file is commonly packed in, by their magic numbers.

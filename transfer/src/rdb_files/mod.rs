@@ -6,10 +6,10 @@ mod survey;
 use valkey_cluster_core::model::transfer::{Loaded, RdbFiles, Task, TransferPhase};
 
 use self::folder::{find_files, read_file};
-use self::survey::{Survey, needs_of};
+use self::survey::{Survey, load_requirements};
 use crate::error::{Result, with_retries};
 use crate::load::{
-    Screen, Selection, SourceModules, Targets, Writer, count_streams, load_snapshot, summary_of,
+    KeyValidator, Selection, SourceModules, Targets, Writer, count_streams, load_snapshot, summarize_load,
 };
 use crate::mounts::Mounts;
 use crate::node::Access;
@@ -34,27 +34,27 @@ pub fn load_rdb_files(
     let targets = with_retries(|| Targets::find(task, access, &task.slots))?;
 
     progress.begin(TransferPhase::Verifying, 0);
-    let screen = Screen::new(&requested.filter, &modules);
+    let screen = KeyValidator::new(&requested.filter, &modules);
     // Scan one file at a time, because each reader buffers a whole value and the largest size is not
     // known yet.
     let surveys = map_parallel(&files, 1, |file, stop| {
         read_file(&storage, file, |reader| Survey::read(reader, &screen, &targets, (progress, stop)))
     })?;
     screen.check()?;
-    let needs = needs_of(&surveys);
+    let needs = load_requirements(&surveys);
 
     let streams = count_streams(files.len(), needs.data.largest_value);
     with_retries(|| {
         let targets = Targets::find(task, access, &task.slots)?;
         targets.check(task, &needs)?;
-        targets.empty(true)?;
+        targets.flush_all(true)?;
         progress.begin(TransferPhase::Copying, surveys.iter().map(|survey| survey.keys).sum());
-        let screen = Screen::new(&requested.filter, &modules);
+        let screen = KeyValidator::new(&requested.filter, &modules);
         let selection = Selection {
             slots: &task.slots,
             libraries: true,
             modules: &modules,
-            except: None,
+            protected_keys: None,
             screen: Some(&screen),
         };
         let loaded = map_parallel(&files, streams, |file, stop| {
@@ -64,10 +64,10 @@ pub fn load_rdb_files(
                 writer.finish()
             })
         });
-        loaded.map_err(Screen::with_remedy)?;
+        loaded.map_err(KeyValidator::with_remedy)?;
         screen.check()?;
         let (shards, failure) = targets.loaded_shards()?;
-        let summary = summary_of(describe(&files), &shards, modules.warning());
+        let summary = summarize_load(describe(&files), &shards, modules.warning());
         failure.map_or(Ok(Loaded { excluded_keys: screen.excluded_keys(), ..summary }), Err)
     })
 }

@@ -10,7 +10,7 @@ use valkey_cluster_core::protocol::rdb::{Entry, Reader};
 
 use crate::archive::sum_by_slot;
 use crate::error::Result;
-use crate::load::{Needs, Screen, Targets};
+use crate::load::{KeyValidator, Requirements, Targets};
 use crate::parallel::Stop;
 use crate::progress::Progress;
 
@@ -33,7 +33,7 @@ pub(super) struct Survey {
 impl Survey {
     pub(super) fn read<R: BufRead, W: Write>(
         reader: &mut Reader<R, W>,
-        screen: &Screen<'_>,
+        screen: &KeyValidator<'_>,
         targets: &Targets<'_>,
         (progress, stop): (&Progress, &Stop),
     ) -> Result<Self> {
@@ -63,8 +63,8 @@ impl Survey {
 }
 
 /// Returns the combined requirements of these files.
-pub(super) fn needs_of(surveys: &[Survey]) -> Needs {
-    Needs {
+pub(super) fn load_requirements(surveys: &[Survey]) -> Requirements {
+    Requirements {
         version: surveys.iter().filter_map(|survey| survey.version).max(),
         databases: surveys.iter().map(|survey| survey.databases).max().unwrap_or(0),
         data: SourceData {

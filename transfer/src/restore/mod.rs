@@ -43,7 +43,7 @@ pub fn restore(
         BackupChoice::Latest => load_latest(shards, sources, false),
         BackupChoice::LatestOfAny => load_latest(shards, sources, true),
         BackupChoice::LatestOwn => refill(shards, sources),
-        BackupChoice::At(time, among) => load_time(shards, sources, *time, among).map(Some),
+        BackupChoice::At(time, backup_choice) => load_time(shards, sources, *time, backup_choice).map(Some),
     };
     match loaded {
         Ok(Some(loaded)) => Ok(loaded),
@@ -113,9 +113,9 @@ fn load_time(
     shards: ClosedShards<'_>,
     sources: Sources<'_>,
     time: Moment,
-    among: &BackupChoice,
+    backup_choice: &BackupChoice,
 ) -> Result<Loaded> {
-    let (loaded, warning) = sources.read_at(time, among, &|source| shards.load(source))?;
+    let (loaded, warning) = sources.read_at(time, backup_choice, &|source| shards.load(source))?;
     Ok(incomplete_if(loaded, warning))
 }
 

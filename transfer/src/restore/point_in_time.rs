@@ -17,18 +17,18 @@ impl<'a> Sources<'a> {
     pub(super) fn read_at<T>(
         self,
         time: Moment,
-        among: &BackupChoice,
+        choice: &BackupChoice,
         read: &impl Fn(&Source<'a>) -> Result<T>,
     ) -> Result<(T, Option<String>)> {
         let mut first_damage = None;
-        for backup in self.backups_at(time, among)?.into_iter().take(MAX_CANDIDATES) {
-            match self.read_from(backup, time, among, read) {
+        for backup in self.backups_at(time, choice)?.into_iter().take(MAX_CANDIDATES) {
+            match self.read_from(backup, time, choice, read) {
                 Err(Error::Damaged(why)) => first_damage = first_damage.or(Some((backup, why))),
                 result => return result,
             }
         }
         Err(match first_damage {
-            Some((backup, why)) => self.refusal(backup, among, &why),
+            Some((backup, why)) => self.refusal(backup, choice, &why),
             None => Error::Refused(format!("no backup leads to {}", time.rfc_3339())),
         })
     }
@@ -37,7 +37,7 @@ impl<'a> Sources<'a> {
         self,
         backup: &'a Backup,
         time: Moment,
-        among: &BackupChoice,
+        choice: &BackupChoice,
         read: &impl Fn(&Source<'a>) -> Result<T>,
     ) -> Result<(T, Option<String>)> {
         let source = self.best_from(backup, Extent::Until(time))?;
@@ -46,14 +46,14 @@ impl<'a> Sources<'a> {
         }
         let Some(period) = source.untimed_around(time) else { return Ok((read(&source)?, None)) };
         let why = format!("the journal has no timestamps for some writes from {period}");
-        if let Err(Error::Refused(_)) = self.backups_at(period.from, among) {
+        if let Err(Error::Refused(_)) = self.backups_at(period.from, choice) {
             return Err(Error::Refused(format!(
                 "{why}, and the time before that cannot be restored; {} {} or later",
-                how_to_choose_time(among),
+                how_to_choose_time(choice),
                 period.until.rfc_3339()
             )));
         }
-        let (result, _) = self.read_at(period.from, among, read)?;
+        let (result, _) = self.read_at(period.from, choice, read)?;
         Ok((
             result,
             Some(format!(
@@ -66,12 +66,13 @@ impl<'a> Sources<'a> {
 
     /// Builds the error for a damaged backup or journal, suggesting the newest data that can still be
     /// loaded. There is no automatic fallback, because the user may prefer to wait for a repair.
-    pub(super) fn refusal(self, backup: &Backup, among: &BackupChoice, why: &str) -> Error {
+    pub(super) fn refusal(self, backup: &Backup, choice: &BackupChoice, why: &str) -> Error {
         let mut choices = vec!["repair it, or wait until the storage is fully copied".to_owned()];
         let (name, time) = self.newest_intact(backup);
-        choices
-            .extend(time.map(|time| format!("{} {} or earlier", how_to_choose_time(among), time.rfc_3339())));
-        if let Some(name) = name.filter(|_| *among != BackupChoice::LatestOwn) {
+        choices.extend(
+            time.map(|time| format!("{} {} or earlier", how_to_choose_time(choice), time.rfc_3339())),
+        );
+        if let Some(name) = name.filter(|_| *choice != BackupChoice::LatestOwn) {
             choices.push(format!(
                 "set spec.restore.backup.name to {name} without a pointInTime to load only that backup"
             ));

@@ -14,7 +14,7 @@ use crate::load::{Routed, Router, Targets, Writer};
 use crate::progress::Progress;
 
 /// Replays one [`Leg`]: the writes to a set of slots, along one route through the replication streams.
-pub(super) struct Player<'a> {
+pub(super) struct LegReplayer<'a> {
     leg: &'a Leg,
     router: Router<'a>,
     /// The offset of the next byte that it needs.
@@ -28,11 +28,11 @@ pub(super) struct Player<'a> {
 /// Replays all legs in a single pass over the journal. Returns the names of the skipped commands.
 pub(super) fn replay(
     (journal, scan): (&Journal<'_>, &Scan),
-    mut players: Vec<Player<'_>>,
+    mut players: Vec<LegReplayer<'_>>,
     targets: &Targets<'_>,
     progress: &Progress,
 ) -> Result<BTreeSet<String>> {
-    if players.iter().all(Player::has_ended) {
+    if players.iter().all(LegReplayer::has_ended) {
         return Ok(BTreeSet::new());
     }
     progress.begin(TransferPhase::Replaying, scan.segments());
@@ -43,7 +43,7 @@ pub(super) fn replay(
         }
         writer.keep_alive()?;
         progress.add_keys(1);
-        Ok(if players.iter().all(Player::has_ended) {
+        Ok(if players.iter().all(LegReplayer::has_ended) {
             ControlFlow::Break(())
         } else {
             ControlFlow::Continue(())
@@ -56,7 +56,7 @@ pub(super) fn replay(
     Ok(players.into_iter().flat_map(|player| player.keyless).collect())
 }
 
-impl<'a> Player<'a> {
+impl<'a> LegReplayer<'a> {
     pub(super) fn new(leg: &'a Leg, router: Router<'a>) -> Self {
         Self { leg, router, next: leg.route.start(), unfinished: Vec::new(), keyless: BTreeSet::new() }
     }

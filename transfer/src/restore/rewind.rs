@@ -3,7 +3,7 @@
 use valkey_cluster_core::model::Moment;
 use valkey_cluster_core::model::transfer::{BackupChoice, Task};
 
-use super::run::{check_modules, needs_of};
+use super::run::{check_modules, load_requirements};
 use super::source::{Extent, Source, Sources};
 use crate::archive::Archive;
 use crate::error::{Error, Result, with_retries};
@@ -54,7 +54,8 @@ fn check_undo(sources: Sources<'_>, access: &Access, verified: &str) -> Result<(
 fn check_fit(task: &Task, access: &Access, source: &Source<'_>) -> Result<()> {
     let files = Vec::from_iter(&source.manifest.shards);
     let targets = Targets::find(task, access, &task.slots)?;
-    let new_layout = targets.layout_for(task, &needs_of(&files, source.scan.as_ref(), &task.slots)?)?;
+    let new_layout =
+        targets.layout_for(task, &load_requirements(&files, source.scan.as_ref(), &task.slots)?)?;
     if let Some(scan) = &source.scan {
         targets.check_peak(&scan.peak_memory, new_layout.and_then(|division| division.parts(&task.slots)))?;
     }

@@ -10,13 +10,13 @@ use valkey_cluster_core::model::{Slots, Version};
 use valkey_cluster_core::plan::algorithms::restore_layout::SourceData;
 use valkey_cluster_core::protocol::rdb::{self, Reader};
 
-use super::replay::{Player, replay};
+use super::replay::{LegReplayer, replay};
 use super::source::Source;
 use crate::archive::{Archive, Manifest, Scan, ShardFile, Window, sum_by_slot};
 use crate::error::{Error, Result, with_retries};
 use crate::load::{
-    LoadedShard, Needs, Router, Selection, SourceModules, Targets, Writer, count_streams, load_snapshot,
-    summary_of,
+    LoadedShard, Requirements, Router, Selection, SourceModules, Targets, Writer, count_streams,
+    load_snapshot, summarize_load,
 };
 use crate::node::Access;
 use crate::parallel::map_parallel;
@@ -43,16 +43,17 @@ impl ClosedShards<'_> {
         archive.verify(name, manifest, &run.files_with(&task.slots), progress)?;
         let (mut loaded, mut keyless) = (Vec::<LoadedShard>::new(), BTreeSet::new());
         with_retries(|| {
-            let left = loaded.iter().fold(task.slots.clone(), |left, shard| left.minus(&shard.slots));
+            let remaining =
+                loaded.iter().fold(task.slots.clone(), |remaining, shard| remaining.minus(&shard.slots));
             let (shards, failure) =
-                run.load(&left, &mut keyless).map_err(|error| run.with_module_settings(error))?;
+                run.load(&remaining, &mut keyless).map_err(|error| run.with_module_settings(error))?;
             loaded.extend(shards);
             failure.map_or(Ok(()), Err)
         })?;
         let mut summary = Loaded {
             cluster: source.backup.entry(&task.cluster).cluster,
             replayed_until: source.replayed_until(),
-            ..summary_of(name.to_owned(), &loaded, run.modules.warning())
+            ..summarize_load(name.to_owned(), &loaded, run.modules.warning())
         };
         if !keyless.is_empty() {
             let names = Vec::from_iter(keyless).join(", ");
@@ -67,7 +68,7 @@ impl ClosedShards<'_> {
     pub(super) fn start_empty(self) -> Result<Loaded> {
         let shards = with_retries(|| {
             let targets = Targets::find(self.task, self.access, &self.task.slots)?;
-            targets.empty(self.task.slots.is_all())?;
+            targets.flush_all(self.task.slots.is_all())?;
             let (shards, failure) = targets.loaded_shards()?;
             failure.map_or(Ok(shards), Err)
         })?;
@@ -76,7 +77,7 @@ impl ClosedShards<'_> {
              changed, set storage.path to the previous path, by default NAMESPACE/NAME",
             self.archive.folder
         );
-        Ok(summary_of(String::new(), &shards, Some(why)))
+        Ok(summarize_load(String::new(), &shards, Some(why)))
     }
 }
 
@@ -105,7 +106,7 @@ impl Run<'_> {
 
     fn check_fit(&self) -> Result<()> {
         let files = self.files_with(&self.task.slots);
-        let needs = needs_of(&files, self.scan, &self.task.slots)?;
+        let needs = load_requirements(&files, self.scan, &self.task.slots)?;
         let targets = Targets::find(self.task, self.access, &self.task.slots)?;
         targets.check(self.task, &needs)?;
         let old = targets.oldest_version();
@@ -125,7 +126,7 @@ impl Run<'_> {
         keyless: &mut BTreeSet<String>,
     ) -> Result<(Vec<LoadedShard>, Option<Error>)> {
         let (targets, files) = (Targets::find(self.task, self.access, slots)?, self.files_with(slots));
-        targets.empty(self.loads_libraries())?;
+        targets.flush_all(self.loads_libraries())?;
         self.progress.begin(TransferPhase::Copying, ShardFile::count_keys(&files));
         if let Some(scan) = self.scan {
             targets.suspend_expiry()?;
@@ -134,8 +135,8 @@ impl Run<'_> {
             // In a partially migrated slot, the owner's copy of a key wins, as it does for clients.
             let open =
                 scan.replay.importers.iter().fold(Slots::none(), |all, leg| all.or(&leg.slots)).and(slots);
-            let kept = targets.list_keys(&open)?;
-            let importers = Selection { except: Some(&kept), ..self.selection(slots, false) };
+            let owner_keys = targets.list_keys(&open)?;
+            let importers = Selection { protected_keys: Some(&owner_keys), ..self.selection(slots, false) };
             keyless.extend(self.load_legs(&targets, (scan, &scan.replay.importers), importers)?);
         } else {
             // Load the slot owner's keys last, so that they overwrite the migration target's copies.
@@ -145,14 +146,14 @@ impl Run<'_> {
         targets.loaded_shards()
     }
 
-    /// From each file, loads the slots that `part_of` selects.
+    /// From each file, loads the slots that `select_slots` selects.
     fn load_parts(
         &self,
         targets: &Targets<'_>,
         files: &[&ShardFile],
-        part_of: impl Fn(&ShardFile) -> Slots,
+        select_slots: impl Fn(&ShardFile) -> Slots,
     ) -> Result<()> {
-        let parts: Vec<Slots> = files.iter().map(|file| part_of(file)).collect();
+        let parts: Vec<Slots> = files.iter().map(|file| select_slots(file)).collect();
         let all = files.iter().zip(&parts).filter(|(_, part)| !part.is_empty());
         let all = all.map(|(file, part)| (*file, self.selection(part, self.loads_libraries())));
         self.load_files(targets, &all.collect::<Vec<_>>()).map(drop)
@@ -187,13 +188,13 @@ impl Run<'_> {
         let mut players = Vec::new();
         for (leg, file, selection) in chosen {
             let database = file.and_then(|_| databases.next()).unwrap_or(0);
-            players.push(Player::new(leg, Router::new(targets, selection, database)));
+            players.push(LegReplayer::new(leg, Router::new(targets, selection, database)));
         }
-        replay((&self.archive.journal_of(&self.manifest.cluster), scan), players, targets, self.progress)
+        replay((&self.archive.cluster_journal(&self.manifest.cluster), scan), players, targets, self.progress)
     }
 
     fn selection<'s>(&'s self, slots: &'s Slots, libraries: bool) -> Selection<'s> {
-        Selection { slots, libraries, modules: &self.modules, except: None, screen: None }
+        Selection { slots, libraries, modules: &self.modules, protected_keys: None, screen: None }
     }
 
     /// Loads the selected part of each file. Returns the database that each file's replication stream
@@ -227,7 +228,7 @@ impl Run<'_> {
             "the backup was taken with {}; if a module rejects a value, use the same settings in spec.config",
             settings.join(", ")
         );
-        error.reworded(|why| format!("{why}; {advice}"))
+        error.map_message(|why| format!("{why}; {advice}"))
     }
 
     /// Whether to load function libraries. In a refill, the operator copies the current libraries from
@@ -238,11 +239,15 @@ impl Run<'_> {
 }
 
 /// Returns what the nodes need in order to load these slots from the files and the journal.
-pub(super) fn needs_of(files: &[&ShardFile], scan: Option<&Scan>, slots: &Slots) -> Result<Needs> {
+pub(super) fn load_requirements(
+    files: &[&ShardFile],
+    scan: Option<&Scan>,
+    slots: &Slots,
+) -> Result<Requirements> {
     files.iter().try_for_each(|file| rdb::check_version(file.rdb_version))?;
     let versions = files.iter().filter_map(|file| file.server_version.parse::<Version>().ok());
     let owners = files.iter().filter(|file| file.slots.overlaps(slots));
-    Ok(Needs {
+    Ok(Requirements {
         version: versions.chain(scan.and_then(|scan| scan.version)).max(),
         databases: files.iter().map(|file| file.databases).max().unwrap_or(0),
         data: SourceData {

@@ -51,14 +51,15 @@ impl<'a> Sources<'a> {
         }
         let mut earlier =
             self.catalog.made_by(&backup.cluster).skip_while(|other| other.name != backup.name).skip(1);
-        let Some(before) = earlier.next().filter(|before| before.lineage.id == backup.lineage.id) else {
+        let Some(previous) = earlier.next().filter(|previous| previous.lineage.id == backup.lineage.id)
+        else {
             return Ok(source);
         };
-        let other = self.open(before, extent)?;
-        let is_whole =
+        let other = self.open(previous, extent)?;
+        let is_intact =
             other.scan.as_ref().is_some_and(|scan| scan.damage.is_none() && scan.replay.behind.is_empty());
         let end_of = |source: &Source<'_>| source.scan.as_ref().and_then(Scan::complete_until);
-        Ok(if is_whole && end_of(&other) >= end_of(&source) { other } else { source })
+        Ok(if is_intact && end_of(&other) >= end_of(&source) { other } else { source })
     }
 
     pub(super) fn open(self, backup: &'a Backup, extent: Extent) -> Result<Source<'a>> {
@@ -82,8 +83,8 @@ impl<'a> Sources<'a> {
     ///
     /// # Errors
     /// Fails if no backup matches, or if backups from several clusters do.
-    pub(super) fn backups_at(self, time: Moment, among: &BackupChoice) -> Result<Vec<&'a Backup>> {
-        let is_allowed = |backup: &&Backup| match among {
+    pub(super) fn backups_at(self, time: Moment, choice: &BackupChoice) -> Result<Vec<&'a Backup>> {
+        let is_allowed = |backup: &&Backup| match choice {
             BackupChoice::Named(name) => backup.name == *name,
             BackupChoice::LatestOfAny => true,
             _ => backup.has_name_of(&self.task.cluster),
@@ -99,18 +100,18 @@ impl<'a> Sources<'a> {
         clusters.dedup();
         let (mut found, mut windows, mut unreadable) = (Vec::new(), Vec::new(), None);
         for cluster in clusters {
-            let mut own = match self.archive.windows_of(self.catalog, cluster) {
-                Ok(own) => own,
+            let mut cluster_windows = match self.archive.recovery_windows(self.catalog, cluster) {
+                Ok(cluster_windows) => cluster_windows,
                 Err(error @ Error::UnknownKey(_)) => {
                     unreadable = Some(error);
                     continue;
                 }
                 Err(error) => return Err(error),
             };
-            own.retain(|(backup, _)| is_allowed(backup));
-            windows.extend(own.iter().map(|(_, window)| *window));
-            own.retain(|(_, window)| window.contains(time));
-            let backups: Vec<&Backup> = own.into_iter().map(|(backup, _)| backup).collect();
+            cluster_windows.retain(|(backup, _)| is_allowed(backup));
+            windows.extend(cluster_windows.iter().map(|(_, window)| *window));
+            cluster_windows.retain(|(_, window)| window.contains(time));
+            let backups: Vec<&Backup> = cluster_windows.into_iter().map(|(backup, _)| backup).collect();
             if backups.is_empty() {
                 continue;
             }
@@ -130,13 +131,13 @@ impl<'a> Sources<'a> {
             )));
         }
         found.pop().ok_or_else(|| {
-            unreadable.unwrap_or_else(|| self.outside_windows_error(&Span::union(windows), time, among))
+            unreadable.unwrap_or_else(|| self.outside_windows_error(&Span::union(windows), time, choice))
         })
     }
 
-    fn outside_windows_error(self, windows: &[Span], time: Moment, among: &BackupChoice) -> Error {
+    fn outside_windows_error(self, windows: &[Span], time: Moment, choice: &BackupChoice) -> Error {
         let (time, folder) = (time.rfc_3339(), &self.archive.folder);
-        let subject = match among {
+        let subject = match choice {
             BackupChoice::Named(name) => format!("backup {name} in {folder}"),
             _ => folder.clone(),
         };
@@ -150,7 +151,7 @@ impl<'a> Sources<'a> {
         } else {
             format!(
                 "{time} is outside the recovery windows of {subject}; {} a time from {}",
-                how_to_choose_time(among),
+                how_to_choose_time(choice),
                 newest.join(", or from ")
             )
         })
@@ -158,8 +159,8 @@ impl<'a> Sources<'a> {
 }
 
 /// Returns the phrase that introduces a suggested time in an error. `LatestOwn` implies a rewind.
-pub(super) fn how_to_choose_time(among: &BackupChoice) -> &'static str {
-    match among {
+pub(super) fn how_to_choose_time(choice: &BackupChoice) -> &'static str {
+    match choice {
         BackupChoice::LatestOwn => "rewind to",
         _ => "set spec.restore.backup.pointInTime to",
     }

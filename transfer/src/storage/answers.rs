@@ -13,8 +13,8 @@ use reqwest::StatusCode;
 use reqwest::header::CONTENT_RANGE;
 use serde::Deserialize;
 
-use super::failure::{NoAnswer, Refusal};
-use super::retry::Contact;
+use super::failure::{NoResponse, Refusal};
+use super::retry::RetryPolicy;
 
 /// An error response body: XML from S3, Google, Azure or AWS STS, or JSON from OAuth.
 #[derive(Default, Deserialize)]
@@ -42,7 +42,7 @@ impl ErrorBody {
 pub(super) struct Connector {
     /// The URL prefix that distinguishes storage requests from token requests.
     pub(super) base_url: String,
-    pub(super) contact: Arc<Contact>,
+    pub(super) retry_policy: Arc<RetryPolicy>,
 }
 
 impl HttpConnector for Connector {
@@ -65,12 +65,12 @@ impl HttpService for Client {
         let is_from_storage = request.uri().to_string().starts_with(&self.storage.base_url);
         let mut response = match self.client.execute(request).await {
             Ok(response) => response,
-            Err(source) => return Err(HttpError::new(source.kind(), NoAnswer { host, source })),
+            Err(source) => return Err(HttpError::new(source.kind(), NoResponse { host, source })),
         };
         let status = response.status();
         if status.is_success() {
             if is_from_storage {
-                self.storage.contact.establish();
+                self.storage.retry_policy.mark_responded();
             }
             // `rclone serve s3` 1.73 answers range requests with status 200, which `object_store` would
             // reject.
@@ -86,7 +86,7 @@ impl HttpService for Client {
         // Any web server can return 503, but an error code such as SlowDown or ServerBusy identifies an
         // object store.
         if is_from_storage && !code.is_empty() {
-            self.storage.contact.establish();
+            self.storage.retry_policy.mark_responded();
         }
         Err(HttpError::new(
             HttpErrorKind::Unknown,

@@ -21,7 +21,7 @@ use valkey_cluster_core::model::transfer::{
 use super::ObjectStorage;
 use super::answers::Connector;
 use super::failure::Failure;
-use super::retry::Contact;
+use super::retry::RetryPolicy;
 use crate::error::{Error, Result};
 use crate::secret::Secret;
 
@@ -32,7 +32,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_mins(2);
 const LOCAL_HOSTS: &str = "169.254.0.0/16,fd00:ec2::23,metadata.google.internal";
 
 /// The credentials available to the Pod.
-pub(crate) struct Logins<'a> {
+pub(crate) struct Credentials<'a> {
     /// The Secret with the credentials.
     pub(crate) storage: Option<Secret<'a>>,
     /// The Secret with the CA.
@@ -43,7 +43,7 @@ pub(crate) struct Logins<'a> {
     pub(crate) variables: &'a BTreeMap<String, String>,
 }
 
-impl Logins<'_> {
+impl Credentials<'_> {
     fn variable(&self, name: &str) -> Option<String> {
         self.variables.get(name).filter(|value| !value.is_empty()).cloned()
     }
@@ -53,38 +53,38 @@ impl Logins<'_> {
 ///
 /// # Errors
 /// If a name, a URL or a Secret cannot be used.
-pub(crate) fn open_bucket(storage: &Storage, logins: &Logins<'_>) -> Result<ObjectStorage> {
+pub(crate) fn open_bucket(storage: &Storage, credentials: &Credentials<'_>) -> Result<ObjectStorage> {
     // This only fails if a provider is already installed.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let mut client = Client {
-        options: client_options(storage.proxy.as_ref(), logins)?,
-        contact: Arc::new(Contact::default()),
+        options: client_options(storage.proxy.as_ref(), credentials)?,
+        retry_policy: Arc::new(RetryPolicy::default()),
         path: &storage.path,
-        secrets: logins.storage.iter().flat_map(Secret::values).collect(),
+        secrets: credentials.storage.iter().flat_map(Secret::values).collect(),
     };
     let (store, with_checksums) = match &storage.place {
         Place::S3(bucket) => {
-            let builder = s3_builder(bucket, logins, &mut client)?;
+            let builder = s3_builder(bucket, credentials, &mut client)?;
             let with_checksums = builder.clone().with_checksum_algorithm(Checksum::SHA256);
             (client.folder_in(builder.build())?, Some(client.folder_in(with_checksums.build())?))
         }
-        Place::Gcs(bucket) => (client.folder_in(gcs_builder(bucket, logins, &client)?.build())?, None),
+        Place::Gcs(bucket) => (client.folder_in(gcs_builder(bucket, credentials, &client)?.build())?, None),
         Place::Azure(container) => {
-            (client.folder_in(azure_builder(container, logins, &client)?.build())?, None)
+            (client.folder_in(azure_builder(container, credentials, &client)?.build())?, None)
         }
         Place::Volume(claim) => return Err(Error::Refused(format!("{claim} is a volume, not a bucket"))),
     };
     Ok(ObjectStorage {
         with_checksums,
         secrets: client.secrets,
-        ..ObjectStorage::new(store, client.contact)?
+        ..ObjectStorage::new(store, client.retry_policy)?
     })
 }
 
 /// Client settings shared by all cloud providers.
 struct Client<'a> {
     options: ClientOptions,
-    contact: Arc<Contact>,
+    retry_policy: Arc<RetryPolicy>,
     path: &'a str,
     secrets: Vec<String>,
 }
@@ -92,18 +92,19 @@ struct Client<'a> {
 impl Client<'_> {
     /// Returns the client options and connector for this endpoint.
     fn for_endpoint(&self, url: &Url) -> (ClientOptions, Connector) {
-        let connector = Connector { base_url: text_of(url), contact: Arc::clone(&self.contact) };
+        let connector =
+            Connector { base_url: trimmed_url(url), retry_policy: Arc::clone(&self.retry_policy) };
         (self.options.clone().with_allow_http(url.scheme() == "http"), connector)
     }
 
     fn folder_in(&self, bucket: object_store::Result<impl ObjectStore>) -> Result<Box<dyn ObjectStore>> {
-        let bucket =
-            bucket.map_err(|error| Failure::of(&error).into_error("open", "the storage", &self.secrets))?;
+        let bucket = bucket
+            .map_err(|error| Failure::classify(&error).into_error("open", "the storage", &self.secrets))?;
         Ok(Box::new(PrefixStore::new(bucket, self.path)))
     }
 }
 
-/// Disables `object_store`'s retries. [`Contact`] retries instead, because it knows whether the storage
+/// Disables `object_store`'s retries. [`RetryPolicy`] retries instead, because it knows whether the storage
 /// has ever responded.
 fn no_retries() -> RetryConfig {
     RetryConfig { max_retries: 0, ..RetryConfig::default() }
@@ -111,17 +112,17 @@ fn no_retries() -> RetryConfig {
 
 /// Returns the HTTP client options, using built-in root certificates because the image has no CA
 /// bundle.
-fn client_options(proxy: Option<&Proxy>, logins: &Logins<'_>) -> Result<ClientOptions> {
-    let own = logins.authority.as_ref().map(Secret::authorities).transpose()?.unwrap_or_default();
+fn client_options(proxy: Option<&Proxy>, credentials: &Credentials<'_>) -> Result<ClientOptions> {
+    let own = credentials.authority.as_ref().map(Secret::authorities).transpose()?.unwrap_or_default();
     let mut options = ClientOptions::new().with_no_system_certificates(true).with_timeout(REQUEST_TIMEOUT);
     for root in webpki_root_certs::TLS_SERVER_ROOT_CERTS.iter().chain(&own) {
         let root = Certificate::from_der(root)
-            .map_err(|error| Failure::of(&error).into_error("read", "a CA", &[]))?;
+            .map_err(|error| Failure::classify(&error).into_error("read", "a CA", &[]))?;
         options = options.with_root_certificate(root);
     }
     let Some(proxy) = proxy else { return Ok(options) };
     let mut url = parse_url("storage.proxy.url", &proxy.url)?;
-    if let Some(login) = &logins.proxy {
+    if let Some(login) = &credentials.proxy {
         // `Url` does not escape percent signs, but the client decodes them.
         let escaped = |key| login.text(key).map(|text| text.replace('%', "%25"));
         let (user, password) = (escaped(secret_keys::PROXY_USER)?, escaped(secret_keys::PROXY_PASSWORD)?);
@@ -137,13 +138,13 @@ fn parse_url(field: &str, text: &str) -> Result<Url> {
         .map_err(|why| Error::Refused(format!("{field} {text:?} is not a valid URL ({why}); correct it")))
 }
 
-fn text_of(url: &Url) -> String {
+fn trimmed_url(url: &Url) -> String {
     url.as_str().trim_end_matches('/').to_owned()
 }
 
 /// Validates a name for use in a URL or header. The `ValkeyCluster` may predate the CRD rules that
 /// reject other characters.
-fn plain_name<'a>(field: &str, name: &'a str) -> Result<&'a str> {
+fn validate_name<'a>(field: &str, name: &'a str) -> Result<&'a str> {
     if name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.:".contains(&byte)) {
         return Ok(name);
     }
@@ -152,14 +153,18 @@ fn plain_name<'a>(field: &str, name: &'a str) -> Result<&'a str> {
     )))
 }
 
-fn s3_builder(bucket: &Bucket, logins: &Logins<'_>, client: &mut Client<'_>) -> Result<AmazonS3Builder> {
-    let name = plain_name("storage.s3.bucket", &bucket.name)?;
-    let own_region = logins.variable("AWS_REGION");
+fn s3_builder(
+    bucket: &Bucket,
+    credentials: &Credentials<'_>,
+    client: &mut Client<'_>,
+) -> Result<AmazonS3Builder> {
+    let name = validate_name("storage.s3.bucket", &bucket.name)?;
+    let own_region = credentials.variable("AWS_REGION");
     // Identities in China and GovCloud cannot access the default region.
     let partition =
         own_region.as_deref().filter(|region| region.starts_with("cn-") || region.starts_with("us-gov-"));
     let region =
-        plain_name("storage.s3.region", bucket.region.as_deref().or(partition).unwrap_or("us-east-1"))?;
+        validate_name("storage.s3.region", bucket.region.as_deref().or(partition).unwrap_or("us-east-1"))?;
     let endpoint = bucket.endpoint.clone().unwrap_or_else(|| aws_service_url("s3", region));
     let mut url = parse_url("storage.s3.endpoint", &endpoint)?;
     if bucket.is_virtual_hosted {
@@ -172,14 +177,16 @@ fn s3_builder(bucket: &Bucket, logins: &Logins<'_>, client: &mut Client<'_>) -> 
     let mut builder = AmazonS3Builder::new()
         .with_bucket_name(name)
         .with_region(region)
-        .with_endpoint(text_of(&url))
+        .with_endpoint(trimmed_url(&url))
         .with_virtual_hosted_style_request(bucket.is_virtual_hosted)
         .with_client_options(options)
         .with_http_connector(connector)
         .with_retry(no_retries())
         // Some S3-compatible stores do not support bulk deletes.
         .with_disable_bulk_delete(true);
-    for (key, value) in s3_identity(logins, own_region.as_deref().unwrap_or(region), &mut client.secrets)? {
+    for (key, value) in
+        s3_identity(credentials, own_region.as_deref().unwrap_or(region), &mut client.secrets)?
+    {
         builder = builder.with_config(key, value);
     }
     Ok(match &bucket.server_side_encryption {
@@ -194,7 +201,7 @@ fn s3_builder(bucket: &Bucket, logins: &Logins<'_>, client: &mut Client<'_>) -> 
 fn encryption_setting() -> Result<AmazonS3ConfigKey> {
     "aws_server_side_encryption"
         .parse()
-        .map_err(|error| Failure::of(&error).into_error("open", "the storage", &[]))
+        .map_err(|error| Failure::classify(&error).into_error("open", "the storage", &[]))
 }
 
 fn aws_service_url(service: &str, region: &str) -> String {
@@ -204,26 +211,27 @@ fn aws_service_url(service: &str, region: &str) -> String {
 
 /// Returns the settings for an access key, IAM roles for service accounts, or EKS Pod Identity.
 fn s3_identity(
-    logins: &Logins<'_>,
+    credentials: &Credentials<'_>,
     own_region: &str,
     secrets: &mut Vec<String>,
 ) -> Result<Vec<(AmazonS3ConfigKey, String)>> {
     use AmazonS3ConfigKey as Key;
-    if let Some(login) = &logins.storage {
+    if let Some(login) = &credentials.storage {
         let mut settings = vec![
-            (Key::AccessKeyId, login.word(secret_keys::S3_KEY_ID)?),
+            (Key::AccessKeyId, login.header_value(secret_keys::S3_KEY_ID)?),
             (Key::SecretAccessKey, login.text(secret_keys::S3_SECRET)?),
         ];
         if login.has(secret_keys::S3_TOKEN) {
-            settings.push((Key::Token, login.word(secret_keys::S3_TOKEN)?));
+            settings.push((Key::Token, login.header_value(secret_keys::S3_TOKEN)?));
         }
         return Ok(settings);
     }
-    let pair = |first, second| logins.variable(first).zip(logins.variable(second));
+    let pair = |first, second| credentials.variable(first).zip(credentials.variable(second));
     if let Some((token_file, role)) = pair("AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ROLE_ARN") {
         secrets.extend(std::fs::read_to_string(&token_file).ok().filter(|token| !token.is_empty()));
-        let service =
-            logins.variable("AWS_ENDPOINT_URL_STS").unwrap_or_else(|| aws_service_url("sts", own_region));
+        let service = credentials
+            .variable("AWS_ENDPOINT_URL_STS")
+            .unwrap_or_else(|| aws_service_url("sts", own_region));
         return Ok(vec![
             (Key::WebIdentityTokenFile, token_file),
             (Key::RoleArn, role),
@@ -242,7 +250,7 @@ fn no_credentials(remedy: &str) -> Error {
 
 fn gcs_builder(
     bucket: &GcsBucket,
-    logins: &Logins<'_>,
+    credentials: &Credentials<'_>,
     client: &Client<'_>,
 ) -> Result<GoogleCloudStorageBuilder> {
     let url = parse_url(
@@ -251,12 +259,12 @@ fn gcs_builder(
     )?;
     let (options, connector) = client.for_endpoint(&url);
     let builder = GoogleCloudStorageBuilder::new()
-        .with_bucket_name(plain_name("storage.gcs.bucket", &bucket.name)?)
-        .with_base_url(&text_of(&url))
+        .with_bucket_name(validate_name("storage.gcs.bucket", &bucket.name)?)
+        .with_base_url(&trimmed_url(&url))
         .with_client_options(options)
         .with_http_connector(connector)
         .with_retry(no_retries());
-    Ok(match &logins.storage {
+    Ok(match &credentials.storage {
         Some(login) => builder.with_service_account_key(login.text(secret_keys::GCS_KEY_FILE)?),
         None => builder,
     })
@@ -264,29 +272,29 @@ fn gcs_builder(
 
 fn azure_builder(
     container: &AzureContainer,
-    logins: &Logins<'_>,
+    credentials: &Credentials<'_>,
     client: &Client<'_>,
 ) -> Result<MicrosoftAzureBuilder> {
-    let account = plain_name("storage.azure.account", &container.account)?;
+    let account = validate_name("storage.azure.account", &container.account)?;
     let endpoint =
         container.endpoint.clone().unwrap_or_else(|| format!("https://{account}.blob.core.windows.net"));
     let url = parse_url("storage.azure.endpoint", &endpoint)?;
     let (options, connector) = client.for_endpoint(&url);
     let builder = MicrosoftAzureBuilder::new()
         .with_account(account)
-        .with_container_name(plain_name("storage.azure.container", &container.name)?)
-        .with_endpoint(text_of(&url))
+        .with_container_name(validate_name("storage.azure.container", &container.name)?)
+        .with_endpoint(trimmed_url(&url))
         .with_client_options(options)
         .with_http_connector(connector)
         .with_retry(no_retries());
-    match &logins.storage {
+    match &credentials.storage {
         Some(login) if login.has(secret_keys::AZURE_SAS) && !login.has(secret_keys::AZURE_KEY) => Ok(builder
             .with_credential_type("sas_token")
-            .with_config(AzureConfigKey::SasKey, login.word(secret_keys::AZURE_SAS)?)),
+            .with_config(AzureConfigKey::SasKey, login.header_value(secret_keys::AZURE_SAS)?)),
         Some(login) => Ok(builder
             .with_credential_type("access_key")
-            .with_access_key(login.word(secret_keys::AZURE_KEY)?)),
-        None => with_workload_identity(builder, logins).ok_or_else(|| {
+            .with_access_key(login.header_value(secret_keys::AZURE_KEY)?)),
+        None => with_workload_identity(builder, credentials).ok_or_else(|| {
             no_credentials(
                 "storage.azure.secretName, or a serviceAccountName with Microsoft Entra Workload ID",
             )
@@ -296,15 +304,15 @@ fn azure_builder(
 
 fn with_workload_identity(
     builder: MicrosoftAzureBuilder,
-    logins: &Logins<'_>,
+    credentials: &Credentials<'_>,
 ) -> Option<MicrosoftAzureBuilder> {
     let builder = builder
         .with_credential_type("workload_identity")
-        .with_client_id(logins.variable("AZURE_CLIENT_ID")?)
-        .with_tenant_id(logins.variable("AZURE_TENANT_ID")?)
-        .with_federated_token_file(logins.variable("AZURE_FEDERATED_TOKEN_FILE")?);
+        .with_client_id(credentials.variable("AZURE_CLIENT_ID")?)
+        .with_tenant_id(credentials.variable("AZURE_TENANT_ID")?)
+        .with_federated_token_file(credentials.variable("AZURE_FEDERATED_TOKEN_FILE")?);
     // The webhook's value has a trailing slash, and `object_store` adds another.
-    Some(match logins.variable("AZURE_AUTHORITY_HOST") {
+    Some(match credentials.variable("AZURE_AUTHORITY_HOST") {
         Some(authority) => builder.with_authority_host(authority.trim_end_matches('/')),
         None => builder,
     })
@@ -318,8 +326,8 @@ mod tests {
     fn sts_endpoint_uses_pod_region() {
         let variables = [("AWS_WEB_IDENTITY_TOKEN_FILE", "token"), ("AWS_ROLE_ARN", "role")];
         let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
-        let logins = Logins { storage: None, authority: None, proxy: None, variables: &variables };
-        let service = |region| s3_identity(&logins, region, &mut Vec::new()).unwrap().pop().unwrap().1;
+        let credentials = Credentials { storage: None, authority: None, proxy: None, variables: &variables };
+        let service = |region| s3_identity(&credentials, region, &mut Vec::new()).unwrap().pop().unwrap().1;
         assert_eq!(service("eu-central-1"), "https://sts.eu-central-1.amazonaws.com");
         assert_eq!(service("cn-north-1"), "https://sts.cn-north-1.amazonaws.com.cn");
     }

@@ -33,7 +33,7 @@ pub(super) struct Refusal {
 /// A request without a response.
 #[derive(Debug, thiserror::Error)]
 #[error("{host} is not responding")]
-pub(super) struct NoAnswer {
+pub(super) struct NoResponse {
     pub(super) host: String,
     pub(super) source: HttpError,
 }
@@ -44,7 +44,7 @@ pub(super) enum Failure {
     /// The storage or its token service returned an error.
     Refused(Box<Refusal>),
     /// The host did not send a complete response.
-    NoAnswer { host: String, cause: String, is_tls_error: bool },
+    NoResponse { host: String, cause: String, is_tls_error: bool },
     /// The host does not speak TLS.
     NoTls { host: String },
     /// The response was successful but is not storage API XML. It may be a web page, for example.
@@ -66,7 +66,7 @@ fn find_cause<T: StdError + 'static>(error: &object_store::Error) -> Option<&T> 
 }
 
 impl Failure {
-    pub(super) fn of(error: &object_store::Error) -> Self {
+    pub(super) fn classify(error: &object_store::Error) -> Self {
         if let Some(refusal) = find_cause::<Refusal>(error) {
             return Self::Refused(Box::new(refusal.clone()));
         }
@@ -77,12 +77,12 @@ impl Failure {
         let cause = cause.map(without_os_code).unwrap_or_default();
         if find_cause::<HttpError>(error).is_some() {
             let host =
-                find_cause::<NoAnswer>(error).map_or("the storage", |request| &request.host).to_owned();
+                find_cause::<NoResponse>(error).map_or("the storage", |request| &request.host).to_owned();
             return match io_error.and_then(tls_error) {
                 Some(rustls::Error::InvalidMessage(rustls::InvalidMessage::InvalidContentType)) => {
                     Self::NoTls { host }
                 }
-                tls => Self::NoAnswer { host, cause, is_tls_error: tls.is_some() },
+                tls => Self::NoResponse { host, cause, is_tls_error: tls.is_some() },
             };
         }
         if find_cause::<quick_xml::DeError>(error).is_some() {
@@ -97,7 +97,7 @@ impl Failure {
 
     /// Returns the failure for a request that timed out without a response or an error.
     pub(super) fn no_response() -> Self {
-        Self::NoAnswer {
+        Self::NoResponse {
             host: "the storage".to_owned(),
             cause: "no response".to_owned(),
             is_tls_error: false,
@@ -115,7 +115,7 @@ impl Failure {
                         "RequestTimeout" | "OperationAborted" | "IncompleteBody"
                     )
             }
-            Self::NoAnswer { is_tls_error, .. } => has_answered || !is_tls_error,
+            Self::NoResponse { is_tls_error, .. } => has_answered || !is_tls_error,
             Self::NoTls { .. } => has_answered,
             Self::Missing | Self::OnVolume { .. } | Self::OtherApi | Self::Other(_) => false,
         }
@@ -136,7 +136,7 @@ impl Failure {
         match self {
             Self::Refused(refusal) => refusal.is_from_storage && !refusal.code.is_empty(),
             Self::Missing | Self::OnVolume { .. } => true,
-            Self::NoAnswer { .. } | Self::NoTls { .. } | Self::OtherApi | Self::Other(_) => false,
+            Self::NoResponse { .. } | Self::NoTls { .. } | Self::OtherApi | Self::Other(_) => false,
         }
     }
 
@@ -150,7 +150,9 @@ impl Failure {
     pub(super) fn summary(&self) -> String {
         match self {
             Self::Refused(refusal) => refusal.status.to_string(),
-            Self::NoAnswer { cause, .. } | Self::OnVolume { cause, .. } | Self::Other(cause) => cause.clone(),
+            Self::NoResponse { cause, .. } | Self::OnVolume { cause, .. } | Self::Other(cause) => {
+                cause.clone()
+            }
             Self::NoTls { .. } => "no TLS".to_owned(),
             Self::OtherApi => "not a storage API response".to_owned(),
             Self::Missing => "not found".to_owned(),
@@ -187,11 +189,11 @@ impl Failure {
                     advice_for(refusal, verb)
                 )
             }
-            Self::NoAnswer { host, cause, is_tls_error: true } => format!(
+            Self::NoResponse { host, cause, is_tls_error: true } => format!(
                 "the TLS connection to {host} failed ({}); check the endpoint and the CA in caSecretName",
                 quoted(cause)
             ),
-            Self::NoAnswer { host, cause, .. } => format!(
+            Self::NoResponse { host, cause, .. } => format!(
                 "{host} cannot be reached to {verb} {what} ({}); check the endpoint, the proxy, and that the \
                  Pod is allowed to connect to them",
                 quoted(cause)

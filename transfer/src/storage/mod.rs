@@ -18,9 +18,9 @@ use object_store::{ObjectStore, ObjectStoreExt as _, PutPayload};
 use tokio::runtime::Runtime;
 use valkey_cluster_core::model::Moment;
 
-pub(crate) use self::buckets::{Logins, open_bucket};
+pub(crate) use self::buckets::{Credentials, open_bucket};
 use self::failure::Failure;
-use self::retry::Contact;
+use self::retry::RetryPolicy;
 use crate::error::{Error, Result};
 
 /// Access to the files in one directory. Paths are relative and slash-separated.
@@ -72,7 +72,7 @@ pub(crate) struct ObjectStorage {
     with_checksums: Option<Box<dyn ObjectStore>>,
     /// Whether the storage has rejected the checksum header.
     rejects_checksums: AtomicBool,
-    contact: Arc<Contact>,
+    retry_policy: Arc<RetryPolicy>,
     runtime: Runtime,
     /// The directory, if it is on a volume.
     local: Option<PathBuf>,
@@ -84,19 +84,22 @@ impl ObjectStorage {
     /// Opens the directory `path` of the volume that is mounted at `root`.
     pub(crate) fn on_volume(root: &LocalPath, path: &str) -> Result<Self> {
         let files = LocalFileSystem::new_with_prefix(root)
-            .map_err(|error| Failure::of(&error).into_error("open", "its directory", &[]))?;
+            .map_err(|error| Failure::classify(&error).into_error("open", "its directory", &[]))?;
         let store = Box::new(PrefixStore::new(files.with_fsync(true), path));
         // Skip the short first-contact timeout: a volume may be slow, but has no endpoint to
         // misconfigure.
-        Ok(Self { local: Some(root.join(path)), ..Self::new(store, Arc::new(Contact::established()))? })
+        Ok(Self {
+            local: Some(root.join(path)),
+            ..Self::new(store, Arc::new(RetryPolicy::already_responded()))?
+        })
     }
 
-    fn new(store: Box<dyn ObjectStore>, contact: Arc<Contact>) -> Result<Self> {
+    fn new(store: Box<dyn ObjectStore>, retry_policy: Arc<RetryPolicy>) -> Result<Self> {
         Ok(Self {
             store,
             with_checksums: None,
             rejects_checksums: AtomicBool::new(false),
-            contact,
+            retry_policy,
             runtime: tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?,
             local: None,
             secrets: Vec::new(),
@@ -105,8 +108,8 @@ impl ObjectStorage {
 
     /// Blocks on a request and retries transient errors.
     fn run<T>(&self, request: impl AsyncFn() -> object_store::Result<T>) -> std::result::Result<T, Failure> {
-        let attempt = async || request().await.map_err(|error| Failure::of(&error));
-        self.runtime.block_on(self.contact.retry(attempt))
+        let attempt = async || request().await.map_err(|error| Failure::classify(&error));
+        self.runtime.block_on(self.retry_policy.retry(attempt))
     }
 
     /// Uploads with a checksum if the storage supports it. Amazon S3 requires a checksum for buckets
@@ -225,7 +228,7 @@ impl Storage for ObjectStorage {
             let mut results = self.store.delete_stream(files);
             while let Some(result) = results.next().await {
                 match result {
-                    Err(error) if !Failure::of(&error).is_missing_file() => return Err(error),
+                    Err(error) if !Failure::classify(&error).is_missing_file() => return Err(error),
                     _ => {}
                 }
             }

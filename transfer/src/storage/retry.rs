@@ -19,18 +19,18 @@ const MAX_BACKOFF: Duration = Duration::from_secs(2);
 
 /// Tracks whether the storage has responded, which determines how long to retry.
 #[derive(Debug, Default)]
-pub(super) struct Contact(AtomicBool);
+pub(super) struct RetryPolicy(AtomicBool);
 
-impl Contact {
-    pub(super) fn established() -> Self {
+impl RetryPolicy {
+    pub(super) fn already_responded() -> Self {
         Self(AtomicBool::new(true))
     }
 
-    pub(super) fn establish(&self) {
+    pub(super) fn mark_responded(&self) {
         self.0.store(true, Relaxed);
     }
 
-    fn is_established(&self) -> bool {
+    fn has_responded(&self) -> bool {
         self.0.load(Relaxed)
     }
 
@@ -46,7 +46,7 @@ impl Contact {
                     Err(failure) => failure,
                 },
             };
-            if !failure.is_transient(self.is_established()) {
+            if !failure.is_transient(self.has_responded()) {
                 return Err(failure);
             }
             if began.elapsed() >= RETRY_TIMEOUT {
@@ -63,7 +63,7 @@ impl Contact {
     /// Completes at `deadline` if the storage has not responded by then, and otherwise stays pending.
     async fn first_contact_timeout(&self, deadline: Instant) {
         sleep_until(deadline).await;
-        if self.is_established() {
+        if self.has_responded() {
             std::future::pending::<()>().await;
         }
     }
@@ -75,29 +75,29 @@ mod tests {
 
     /// Retries a request that has a latency of `latency` and fails until `fails_for` has elapsed. Returns
     /// whether it succeeded, and the elapsed seconds.
-    async fn outcome(contact: &Contact, latency: Duration, fails_for: Duration) -> (bool, u64) {
+    async fn outcome(retry_policy: &RetryPolicy, latency: Duration, fails_for: Duration) -> (bool, u64) {
         let began = Instant::now();
         let request = async || {
             let fails = began.elapsed() < fails_for;
             sleep(latency).await;
             if fails { Err(Failure::no_response()) } else { Ok(()) }
         };
-        (contact.retry(request).await.is_ok(), began.elapsed().as_secs())
+        (retry_policy.retry(request).await.is_ok(), began.elapsed().as_secs())
     }
 
     #[tokio::test(start_paused = true)]
     async fn wrong_endpoint_fails_fast() {
         for latency in [Duration::ZERO, Duration::from_mins(2)] {
-            assert_eq!(outcome(&Contact::default(), latency, Duration::MAX).await, (false, 9));
+            assert_eq!(outcome(&RetryPolicy::default(), latency, Duration::MAX).await, (false, 9));
         }
     }
 
     #[tokio::test(start_paused = true)]
     async fn retries_for_minutes_after_first_response() {
-        let contact = Contact::established();
-        assert_eq!(outcome(&contact, Duration::ZERO, Duration::from_mins(4)).await, (true, 241));
-        assert_eq!(outcome(&contact, Duration::from_secs(6), Duration::from_secs(1)).await, (true, 12));
-        assert_eq!(outcome(&contact, Duration::ZERO, Duration::MAX).await, (false, 301));
-        assert_eq!(outcome(&contact, Duration::ZERO, Duration::MAX).await, (false, 9));
+        let retry_policy = RetryPolicy::already_responded();
+        assert_eq!(outcome(&retry_policy, Duration::ZERO, Duration::from_mins(4)).await, (true, 241));
+        assert_eq!(outcome(&retry_policy, Duration::from_secs(6), Duration::from_secs(1)).await, (true, 12));
+        assert_eq!(outcome(&retry_policy, Duration::ZERO, Duration::MAX).await, (false, 301));
+        assert_eq!(outcome(&retry_policy, Duration::ZERO, Duration::MAX).await, (false, 9));
     }
 }

@@ -9,19 +9,19 @@ use valkey_cluster_transfer::Error;
 
 use crate::support::{
     Cluster, Folder, assert_equal, assert_refused, back_up, call, clusters, contents, count, fill,
-    fill_parts, restore, valkey, wait_until, with_background,
+    fill_large, restore, valkey, wait_until, with_background,
 };
 
 /// Fault injection point: the first shard's snapshot has started, and most of it is still unread.
 const FIRST_PART: (usize, &str) = (1, "/0/000000.zst");
 
 /// Backs up two shards with replicas, runs `fault` in the middle, and restores the backup.
-fn survives(consistency: Consistency, fault: impl FnOnce(&mut Cluster)) {
+fn assert_survives(consistency: Consistency, fault: impl FnOnce(&mut Cluster)) {
     let [mut source, target] =
         clusters([(2, 1), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
     fill(&source);
-    fill_parts(&source);
-    source.wait_until_whole();
+    fill_large(&source);
+    source.wait_until_ready();
     let (task, folder) = (source.task(), Folder::new());
     let interrupt = || {
         // This write only reaches the backup if the snapshot is retaken.
@@ -37,13 +37,13 @@ fn survives(consistency: Consistency, fault: impl FnOnce(&mut Cluster)) {
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn retries_shard_when_source_dies() {
-    survives(Consistency::Shard, |source| source.replicas[0].kill());
+    assert_survives(Consistency::Shard, |source| source.replicas[0].kill());
 }
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn retries_cluster_wide_snapshot_after_failover() {
-    survives(Consistency::Cluster, |source| {
+    assert_survives(Consistency::Cluster, |source| {
         source.client().run("INCR {a}later; WAIT 1 0");
         source.fail_over(0);
     });
@@ -52,7 +52,7 @@ fn retries_cluster_wide_snapshot_after_failover() {
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn retries_shard_after_storage_hang() {
-    survives(Consistency::Shard, |source| {
+    assert_survives(Consistency::Shard, |source| {
         let replica = &source.replicas[0];
         call(&source.primaries[0], "CONFIG SET repl-ping-replica-period 1");
         call(replica, "CONFIG SET repl-timeout 2");
@@ -65,7 +65,7 @@ fn retries_shard_after_storage_hang() {
 #[ignore = "needs VALKEY_SERVERS"]
 fn failed_backup_leaves_storage_unchanged() {
     let [source] = clusters([Cluster::start(&valkey("9."), (2, 0), "")]);
-    fill_parts(&source);
+    fill_large(&source);
     let (task, folder) = (source.task(), Folder::new());
     let good = back_up(&task, &folder.plain(), Consistency::Shard).unwrap().recent.remove(0).name;
     let assert_clean = || {
@@ -120,8 +120,8 @@ fn fails_when_shard_has_no_primary() {
 #[ignore = "needs VALKEY_SERVERS"]
 fn blocks_other_forks_under_memory_limit() {
     let [source] = clusters([Cluster::start(&valkey("9."), (1, 1), "")]);
-    fill_parts(&source);
-    source.wait_until_whole();
+    fill_large(&source);
+    source.wait_until_ready();
     let replica = &source.replicas[0];
     call(replica, &format!("CONFIG SET {SYNC_DELAY} {SYNCS_WAIT}"));
     let memory = Some(NodeMemory { limit: 1 << 30, data: 512 << 20, replica_buffer: 128 << 20 });
@@ -131,15 +131,15 @@ fn blocks_other_forks_under_memory_limit() {
         wait_until("full syncs are blocked", || delay() == SYNCS_WAIT);
         source.client().run("SET writes go-on");
     };
-    let made = folder.interrupt(FIRST_PART, |archive| back_up(&task, archive, Consistency::Cluster), check);
-    assert_eq!(made.unwrap().recent[0].keys, 48);
+    let report = folder.interrupt(FIRST_PART, |archive| back_up(&task, archive, Consistency::Cluster), check);
+    assert_eq!(report.unwrap().recent[0].keys, 48);
 }
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn primary_backup_yields_to_full_sync() {
     let [source] = clusters([Cluster::start(&valkey("9."), (1, 0), "")]);
-    fill_parts(&source);
+    fill_large(&source);
     let (task, folder) = (source.task(), Folder::new());
     let sync = || {
         // Announce a different IP, because replicas are identified by address and the backup also
@@ -152,16 +152,16 @@ fn primary_backup_yields_to_full_sync() {
         // The node sends an empty line each second, and would drop a stalled reader after a minute.
         assert!(lines.take(30).any(|line| line.starts_with("+FULLRESYNC")));
     };
-    let made = folder.interrupt(FIRST_PART, |archive| back_up(&task, archive, Consistency::Shard), sync);
-    assert_eq!(made.unwrap().recent[0].keys, 48);
+    let report = folder.interrupt(FIRST_PART, |archive| back_up(&task, archive, Consistency::Shard), sync);
+    assert_eq!(report.unwrap().recent[0].keys, 48);
 }
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn low_memory_throttles_writers_or_prevents_fork() {
     let [source] = clusters([Cluster::start(&valkey("9."), (1, 1), "")]);
-    fill_parts(&source);
-    source.wait_until_whole();
+    fill_large(&source);
+    source.wait_until_ready();
     let (primary, replica, folder) = (&source.primaries[0], &source.replicas[0], Folder::new());
     let task = |room: u64| {
         let used = count(replica, "used_memory_rss").max(count(replica, "used_memory"));
@@ -180,8 +180,8 @@ fn low_memory_throttles_writers_or_prevents_fork() {
     };
     let task = task(256 << 20);
     let wait = || wait_until("the writers are paused", is_paused);
-    let ((), made) = with_background(write, || {
+    let ((), report) = with_background(write, || {
         folder.interrupt(FIRST_PART, |to| back_up(&task, to, Consistency::Shard), wait)
     });
-    assert!(made.unwrap().recent[0].keys >= 48 && !is_paused());
+    assert!(report.unwrap().recent[0].keys >= 48 && !is_paused());
 }

@@ -18,8 +18,8 @@ use crate::support::bucket::{
     BUCKET, Bucket, Fault, Request, SECRET_KEY, s3_bucket, s3_login, s3_storage, storage_in,
 };
 use crate::support::{
-    Cluster, Secrets, assert_equal, assert_refused, back_up, clusters, contents, count, fill_parts, restore,
-    valkey, wait_until,
+    Cluster, PodMounts, assert_equal, assert_refused, back_up, clusters, contents, count, fill_large,
+    restore, valkey, wait_until,
 };
 
 /// Writes, lists, reads and deletes a file.
@@ -49,7 +49,7 @@ fn recording() -> (Bucket, Arc<Mutex<Vec<Request>>>) {
 #[ignore = "needs VALKEY_SERVERS"]
 fn survives_one_failure_per_request() {
     let [source, target] = clusters([2, 1].map(|shards| Cluster::start(&valkey("9."), (shards, 0), "")));
-    fill_parts(&source);
+    fill_large(&source);
     let (attempts, failures) = (Mutex::new(BTreeMap::new()), AtomicUsize::new(0));
     let bucket = Bucket::start(move |request| {
         let mut attempts = attempts.lock().unwrap();
@@ -74,7 +74,7 @@ fn survives_one_failure_per_request() {
 #[ignore = "needs VALKEY_SERVERS"]
 fn slow_part_does_not_block_others() {
     let [source] = clusters([Cluster::start(&valkey("9."), (1, 0), "")]);
-    fill_parts(&source);
+    fill_large(&source);
     let (is_uploaded, is_downloaded) = (AtomicBool::new(false), AtomicBool::new(false));
     let bucket = Bucket::start(move |request| {
         for (method, later, was_requested) in
@@ -167,7 +167,7 @@ fn virtual_hosted_bucket_uses_authenticated_proxy() {
 #[test]
 fn missing_secret_error_lists_required_keys() {
     let (server, _) = recording();
-    let opened = Secrets::new().open(&s3_storage(s3_bucket(&server.endpoint)));
+    let opened = PodMounts::new().open(&s3_storage(s3_bucket(&server.endpoint)));
     assert_refused(opened.map(drop), "create it with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY");
 }
 
@@ -178,10 +178,10 @@ fn gcs_authenticates_with_key_file() {
     let (name, endpoint, secret) = (BUCKET.to_owned(), Some(server.endpoint), Some("key".to_owned()));
     let storage = storage_in(Place::Gcs(GcsBucket { name, endpoint, secret, ca_secret: None }));
     assert_usable(
-        &Secrets::new().with_file(folders::LOGIN, secret_keys::GCS_KEY_FILE, key).open(&storage).unwrap(),
+        &PodMounts::new().with_file(folders::LOGIN, secret_keys::GCS_KEY_FILE, key).open(&storage).unwrap(),
     );
     assert_refused(
-        Secrets::new().open(&storage).map(drop),
+        PodMounts::new().open(&storage).map(drop),
         "the Secret key does not exist or is empty; create it with the key key.json",
     );
 }
@@ -198,7 +198,7 @@ fn azure_authenticates_with_workload_identity() {
     let (account, name, endpoint) = ("account".to_owned(), BUCKET.to_owned(), Some(server.endpoint.clone()));
     let storage =
         storage_in(Place::Azure(AzureContainer { account, name, endpoint, ..AzureContainer::default() }));
-    let pod = Secrets::new().with_file("identity", "token", "federated");
+    let pod = PodMounts::new().with_file("identity", "token", "federated");
     assert_refused(pod.open(&storage).map(drop), "there are no credentials");
     let file = pod.path("identity").join("token");
     let pod = pod
@@ -280,14 +280,14 @@ fn distinguishes_gateway_404_from_missing_file() {
 fn rejects_invalid_settings_before_any_request() {
     let (server, requests) = recording();
     let usual = || s3_bucket(&server.endpoint);
-    for (bucket, words) in [
+    for (bucket, message) in [
         (transfer::Bucket { name: "my bucket".to_owned(), ..usual() }, "storage.s3.bucket \"my bucket\""),
         (transfer::Bucket { name: "s3://b".to_owned(), ..usual() }, "storage.s3.bucket"),
         (transfer::Bucket { region: Some("eu\n".to_owned()), ..usual() }, "storage.s3.region"),
         (transfer::Bucket { is_virtual_hosted: true, ..usual() }, "set storage.s3.addressingStyle to Path"),
         (s3_bucket("http://127.0.0.1:99999"), "is not a valid URL"),
     ] {
-        assert_refused(s3_login().open(&s3_storage(bucket)).map(drop), words);
+        assert_refused(s3_login().open(&s3_storage(bucket)).map(drop), message);
     }
     let pod = s3_login().with_file(folders::LOGIN, secret_keys::S3_TOKEN, "two\nlines");
     assert_refused(

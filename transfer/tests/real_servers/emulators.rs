@@ -13,7 +13,7 @@ use valkey_cluster_transfer::archive::Archive;
 use crate::buckets::assert_usable;
 use crate::support::bucket::{BUCKET, read_request, storage_in};
 use crate::support::{
-    Cluster, Secrets, assert_equal, assert_refused, back_up, clusters, contents, fill, fill_parts, restore,
+    Cluster, PodMounts, assert_equal, assert_refused, back_up, clusters, contents, fill, fill_large, restore,
     valkey, wait_until,
 };
 
@@ -31,7 +31,7 @@ impl Emulator {
     /// Starts a binary from the `EMULATORS` directory on a free port, and returns it with its URL.
     fn start(program: &str, prepare: impl FnOnce(&mut Command, u16) -> &mut Command) -> (Self, String) {
         let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        let mut command = Command::new(format!("{}/{program}", installed()));
+        let mut command = Command::new(format!("{}/{program}", emulators_dir()));
         let child = prepare(&mut command, address.port()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
         let emulator = Self(child.unwrap());
         wait_until("the emulator listens", || TcpStream::connect(address).is_ok());
@@ -83,11 +83,11 @@ fn relay_to(emulator: &str) -> String {
     url
 }
 
-fn installed() -> String {
+fn emulators_dir() -> String {
     std::env::var("EMULATORS").expect("EMULATORS should be set by `just emulators`")
 }
 
-fn output_of(command: &mut Command) -> String {
+fn run_for_stdout(command: &mut Command) -> String {
     let output = command.output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()
@@ -98,11 +98,11 @@ fn assert_round_trip(archive: &Archive) {
     assert_usable(archive);
     let [source, target] = clusters([2, 1].map(|shards| Cluster::start(&valkey("9."), (shards, 0), "")));
     fill(&source);
-    fill_parts(&source);
+    fill_large(&source);
     for listed in [1, 2, 2] {
         source.wait_for_forks();
-        let made = back_up(&source.task(), archive, Shard).unwrap();
-        assert_eq!((made.recent.len(), made.warning, made.findings), (listed, None, Vec::new()));
+        let report = back_up(&source.task(), archive, Shard).unwrap();
+        assert_eq!((report.recent.len(), report.warning, report.findings), (listed, None, Vec::new()));
     }
     assert_eq!(archive.storage.list("").unwrap().folders.len(), 2);
     restore(&target.task(), archive).unwrap();
@@ -123,11 +123,11 @@ fn by_hand_emulator_azure() {
         let (account, name, secret) = ("account".to_owned(), container.to_owned(), Some("key".to_owned()));
         let place =
             AzureContainer { account, name, endpoint: Some(endpoint.clone()), secret, ca_secret: None };
-        let pod = Secrets::new().with_default_memory().with_file(folders::LOGIN, entry, value);
+        let pod = PodMounts::new().with_default_memory().with_file(folders::LOGIN, entry, value);
         pod.open(&storage_in(Place::Azure(place))).unwrap()
     };
     let prepare = |container| {
-        output_of(Command::new("node").current_dir(installed()).args([
+        run_for_stdout(Command::new("node").current_dir(emulators_dir()).args([
             "-e",
             PREPARE_CONTAINER,
             &endpoint,
@@ -167,7 +167,7 @@ fn by_hand_emulator_gcs() {
         command.args(["-public-host", &format!("127.0.0.1:{port}"), "-data"]).arg(data.path())
     });
     // The client signs its own token with this key, so it does not contact a token service.
-    let private_key = output_of(Command::new("openssl").args(["genpkey", "-algorithm", "RSA"]));
+    let private_key = run_for_stdout(Command::new("openssl").args(["genpkey", "-algorithm", "RSA"]));
     let key = serde_json::json!({ "private_key": private_key, "private_key_id": "id", "client_email": "me@example.com" });
     let place = GcsBucket {
         name: BUCKET.to_owned(),
@@ -175,7 +175,7 @@ fn by_hand_emulator_gcs() {
         secret: Some("key".to_owned()),
         ca_secret: None,
     };
-    let pod = Secrets::new().with_default_memory().with_file(
+    let pod = PodMounts::new().with_default_memory().with_file(
         folders::LOGIN,
         secret_keys::GCS_KEY_FILE,
         &key.to_string(),

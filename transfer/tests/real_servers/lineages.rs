@@ -14,7 +14,7 @@ use valkey_cluster_core::model::{Fingerprint, Moment};
 use valkey_cluster_transfer::{Progress, Result, verify};
 
 use crate::support::{
-    Cluster, Folder, KEY, assert_refused, back_up_keeping, clusters, restore_choosing, valkey,
+    Cluster, Folder, KEY, assert_refused, back_up_retaining, clusters, restore_backup, valkey,
 };
 
 /// A single-shard cluster and its backup directory.
@@ -37,7 +37,7 @@ impl Fixture {
     fn back_up(&self, order: &str) -> BackedUp {
         self.cluster.wait_for_forks();
         self.cluster.client().run(&format!("SET order {order}"));
-        back_up_keeping(&self.task, &self.folder.plain(), (&self.keep, Shard)).unwrap()
+        back_up_retaining(&self.task, &self.folder.plain(), (&self.keep, Shard)).unwrap()
     }
 
     fn back_up_and_get_name(&self, order: &str) -> String {
@@ -46,7 +46,7 @@ impl Fixture {
 
     /// Restores a backup. Returns the value of the key `order` and the restore's result.
     fn restore(&self, choice: &BackupChoice) -> Result<(String, Loaded)> {
-        let loaded = restore_choosing(&self.task, &self.folder.plain(), (choice, true))?;
+        let loaded = restore_backup(&self.task, &self.folder.plain(), (choice, true))?;
         Ok((self.cluster.client().run("GET order").text(), loaded))
     }
 
@@ -125,10 +125,10 @@ fn only_complete_latest_restore_continues_lineage() {
         ("eeeeeeee", LineageCause::StartedEmpty, None),
     ] {
         fixture.recreate(uid, cause, source);
-        let made = fixture.back_up("damaged");
-        assert_eq!(made.held.iter().map(|held| &held.backup.name).collect::<Vec<_>>(), [&later], "{cause}");
+        let report = fixture.back_up("damaged");
+        assert_eq!(report.held.iter().map(|held| &held.backup.name).collect::<Vec<_>>(), [&later], "{cause}");
         assert_refused(fixture.restore(&BackupChoice::Latest), &later);
-        fs::remove_dir_all(fixture.folder.path().join(&made.recent[0].name)).unwrap();
+        fs::remove_dir_all(fixture.folder.path().join(&report.recent[0].name)).unwrap();
     }
 }
 
@@ -147,9 +147,9 @@ fn shared_folder_makes_latest_ambiguous() {
     assert_eq!(fixture.back_up("TEST").held[0].reason, HoldReason::OtherCluster);
     fixture.task = production;
     assert_refused(fixture.restore(&BackupChoice::Latest), "from shop/rehearsal");
-    let made = fixture.back_up("paid");
+    let report = fixture.back_up("paid");
     assert_eq!(
-        (made.held[0].reason, made.recent[1].cluster.as_deref()),
+        (report.held[0].reason, report.recent[1].cluster.as_deref()),
         (HoldReason::OtherCluster, Some("shop/rehearsal"))
     );
 }
@@ -162,12 +162,12 @@ fn reports_future_timestamp_without_deleting_backups() {
     let (_, newest) = (fixture.back_up("first"), fixture.back_up_and_get_name("second"));
     let future = format!("2999{}", &newest[4..]);
     copy_folder(&fixture.folder.path().join(&newest), &fixture.folder.path().join(&future));
-    let made = fixture.back_up("third");
+    let report = fixture.back_up("third");
     assert!(
-        made.findings[0].starts_with(&format!("backup {future} has a future timestamp in its name")),
-        "{made:?}"
+        report.findings[0].starts_with(&format!("backup {future} has a future timestamp in its name")),
+        "{report:?}"
     );
-    assert!(fixture.folder.names().len() == 4 && made.recent[0].name < future && made.held.is_empty());
+    assert!(fixture.folder.names().len() == 4 && report.recent[0].name < future && report.held.is_empty());
     assert_eq!(fixture.restore(&BackupChoice::Latest).unwrap().0, "third");
 }
 
@@ -177,17 +177,17 @@ fn keeps_pinned_backup_and_reports_problems() {
     let mut fixture = Fixture::new();
     let encrypted = fixture.folder.encrypted(KEY, &[]);
     let pinned =
-        back_up_keeping(&fixture.task, &encrypted, (&fixture.keep, Shard)).unwrap().recent.remove(0).name;
+        back_up_retaining(&fixture.task, &encrypted, (&fixture.keep, Shard)).unwrap().recent.remove(0).name;
     fixture.keep.pinned = [pinned.clone(), "20200101T000000Z-00000000".to_owned()].into();
-    let (_, made) = (fixture.back_up("first"), fixture.back_up("second"));
-    assert_eq!(fixture.folder.names(), [&*pinned, &made.recent[0].name]);
+    let (_, report) = (fixture.back_up("first"), fixture.back_up("second"));
+    assert_eq!(fixture.folder.names(), [&*pinned, &report.recent[0].name]);
     assert!(
-        made.findings[0].starts_with("the pinned backup 20200101T000000Z-00000000 is not in"),
-        "{made:?}"
+        report.findings[0].starts_with("the pinned backup 20200101T000000Z-00000000 is not in"),
+        "{report:?}"
     );
     assert!(
-        made.findings[1].starts_with(&format!("backup {pinned} is encrypted with a key that")),
-        "{made:?}"
+        report.findings[1].starts_with(&format!("backup {pinned} is encrypted with a key that")),
+        "{report:?}"
     );
 }
 
@@ -227,13 +227,13 @@ fn verify_detects_damage_and_refill_falls_back() {
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn legacy_backup_expires_unless_data_was_lost() {
-    let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/kept_backups/format-1/plain");
+    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/kept_backups/format-1/plain");
     let mut fixture = Fixture::new();
     for (lost_at, remaining) in [(None, 1), (Some(Moment(i64::MAX)), 2)] {
         fixture.folder = Folder::new();
-        copy_folder(&kept, &fixture.folder.path());
+        copy_folder(&fixtures, &fixture.folder.path());
         fixture.task.origin.lost_at = lost_at;
-        let (_, made) = (fixture.back_up("first"), fixture.back_up("second"));
-        assert_eq!((fixture.folder.names().len(), made.held.len()), (remaining, remaining - 1));
+        let (_, report) = (fixture.back_up("first"), fixture.back_up("second"));
+        assert_eq!((fixture.folder.names().len(), report.held.len()), (remaining, remaining - 1));
     }
 }

@@ -12,9 +12,9 @@ use crate::support::{
     Cluster, Folder, assert_equal, assert_refused, back_up, call, clusters, contents, fill, restore, valkey,
 };
 
-const LACKS_NOTE: &str = "keys of the type note-text, which requires a module that the cluster does not \
+const MISSING_MODULE_ERROR: &str = "keys of the type note-text, which requires a module that the cluster does not \
                           have (only the source has the module note); add it to spec.modules";
-const LEFT_OUT: &str = "affected types: Vk-Search (the source has the modules note, search)";
+const SKIPPED_WARNING: &str = "affected types: Vk-Search (the source has the modules note, search)";
 
 /// The compiled test modules, and the `valkey.conf` lines that load them.
 struct Modules {
@@ -67,7 +67,7 @@ fn restores_module_keys_across_shard_counts() {
         assert_eq!(restore(&target.task(), &folder.plain()).unwrap().warning, None);
         assert_equal(&target, &expected);
         (0..3).for_each(|shard| target.fail_over(shard));
-        target.wait_until_whole();
+        target.wait_until_ready();
         assert_equal(&target, &expected);
     }
 }
@@ -85,7 +85,7 @@ fn restore_fails_early_without_module() {
         for target in [bare, other] {
             target.client().run("SET untouched 1");
             let before = contents(&target);
-            assert_refused(restore(&target.task(), &folder.plain()), LACKS_NOTE);
+            assert_refused(restore(&target.task(), &folder.plain()), MISSING_MODULE_ERROR);
             assert_equal(&target, &before);
         }
     }
@@ -105,7 +105,7 @@ fn warns_about_skipped_indexes() {
         [&|| restore(&target.task(), &folder.plain()), &|| import_from(&source, &target, None)];
     for load in loads {
         let warning = load().unwrap().warning.unwrap();
-        assert!(warning.ends_with(LEFT_OUT), "{warning}");
+        assert!(warning.ends_with(SKIPPED_WARNING), "{warning}");
         assert_equal(&target, &contents(&source));
     }
 }
@@ -152,7 +152,7 @@ fn import_fails_without_module() {
         import_from(&source, &target, Some(&|| write_notes(&source, 0..1))),
         "has no command NOTE.SET (spec.modules is missing the module note)",
     );
-    assert_refused(import_from(&source, &target, None), &LACKS_NOTE.replace("keys of ", ""));
+    assert_refused(import_from(&source, &target, None), &MISSING_MODULE_ERROR.replace("keys of ", ""));
 }
 
 #[test]

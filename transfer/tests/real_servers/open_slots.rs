@@ -25,7 +25,7 @@ pub(crate) fn open_slot(cluster: &Cluster) {
 }
 
 #[track_caller]
-fn assert_slot_is_whole(cluster: &Cluster) {
+fn assert_slot_is_complete(cluster: &Cluster) {
     let values =
         ["stays", "both", "moved"].map(|key| cluster.client().run(&format!("GET {{b}}{key}")).text());
     assert_eq!(values, ["source", "source", "target"]);
@@ -42,7 +42,7 @@ fn restores_keys_from_source_and_target() {
     for slots in [Slots::all(), Slots::share(0, 2)] {
         target.call_all("FLUSHALL");
         restore(&Task { slots, ..target.task() }, &folder.plain()).unwrap();
-        assert_slot_is_whole(&target);
+        assert_slot_is_complete(&target);
     }
 }
 
@@ -61,5 +61,5 @@ fn backs_up_target_without_slots() {
     let folder = Folder::new();
     back_up(&source.task(), &folder.plain(), Consistency::Shard).unwrap();
     restore(&target.task(), &folder.plain()).unwrap();
-    assert_slot_is_whole(&target);
+    assert_slot_is_complete(&target);
 }

@@ -14,16 +14,16 @@ use valkey_cluster_transfer::{Result, Value};
 use crate::support::bucket::{Bucket, Fault, s3_bucket, s3_login, s3_storage};
 use crate::support::import::filter;
 use crate::support::{
-    Cluster, Secrets, assert_equal, assert_refused, clusters, contents, fill, fill_newer, fill_parts, redis,
-    saved, valkey,
+    Cluster, PodMounts, assert_equal, assert_refused, clusters, contents, fill, fill_large, fill_valkey_9,
+    redis, save_rdb, valkey,
 };
 
 /// A volume with files.
-struct Volume(Secrets);
+struct Volume(PodMounts);
 
 impl Volume {
     fn new() -> Self {
-        let pod = Secrets::new();
+        let pod = PodMounts::new();
         fs::create_dir_all(pod.path(folders::BACKUPS).join("an export")).unwrap();
         Self(pod)
     }
@@ -38,7 +38,7 @@ impl Volume {
 }
 
 /// Returns the base RDB of a server's append-only file.
-fn base_of_aof(cluster: &Cluster) -> Vec<u8> {
+fn aof_base(cluster: &Cluster) -> Vec<u8> {
     fs::read(cluster.primaries[0].dir().join("appendonlydir/appendonly.aof.1.base.rdb")).unwrap()
 }
 
@@ -57,11 +57,11 @@ fn loads_export_into_any_shard_count() {
         Cluster::start(&valkey("9."), (4, 1), ""),
     ]);
     fill(&source);
-    fill_parts(&source);
+    fill_large(&source);
     let volume = Volume::new();
-    volume.put("an export/shop-0001.rdb", &saved(&source.primaries[0]));
-    volume.put("an export/shop-0002.rdb.gz", &gzipped(&saved(&source.primaries[1])));
-    volume.put("an export/shop-[3]#.rdb", &[saved(&source.primaries[2]), vec![0; 500]].concat());
+    volume.put("an export/shop-0001.rdb", &save_rdb(&source.primaries[0]));
+    volume.put("an export/shop-0002.rdb.gz", &gzipped(&save_rdb(&source.primaries[1])));
+    volume.put("an export/shop-[3]#.rdb", &[save_rdb(&source.primaries[2]), vec![0; 500]].concat());
     volume.put("an export/notes.txt", b"no RDB");
     let expected = contents(&source);
     for target in [one, more] {
@@ -80,12 +80,12 @@ fn rejects_invalid_file_before_loading() {
     let [source, target] =
         clusters([Cluster::standalone(&valkey("8.1"), 0), Cluster::start(&valkey("8.1"), (2, 0), "")]);
     fill(&source);
-    let (volume, good) = (Volume::new(), saved(&source.primaries[0]));
+    let (volume, good) = (Volume::new(), save_rdb(&source.primaries[0]));
     let mut changed = good.clone();
     *changed.last_mut().unwrap() ^= 1;
     let newer = Cluster::start(&valkey("9."), (1, 0), "appendonly yes\ncluster-databases 4");
-    newer.wait_until_whole();
-    fill_newer(&newer);
+    newer.wait_until_ready();
+    fill_valkey_9(&newer);
     source.client().run("SELECT 2; SET other 1");
     target.client().run("SET untouched 1");
     let before = contents(&target);
@@ -99,11 +99,11 @@ fn rejects_invalid_file_before_loading() {
         (b"some other file", "does not start with REDIS or VALKEY"),
         (&gzipped(&good)[..100], "bad.rdb: it cannot be decompressed"),
         (&[&good[..], b"*1\r\n$4\r\nPING\r\n"].concat(), "part of an append-only file"),
-        (&base_of_aof(&newer), "part of an append-only file"),
+        (&aof_base(&newer), "part of an append-only file"),
         (&[&good[..], &good].concat(), "it contains multiple snapshots"),
-        (&saved(&source.primaries[0]), "keys in database 2"),
+        (&save_rdb(&source.primaries[0]), "keys in database 2"),
         (
-            &saved(&newer.primaries[0]),
+            &save_rdb(&newer.primaries[0]),
             "\"fields\" (a hash with expiring fields; set spec.image to Valkey 9.0",
         ),
     ] {
@@ -122,9 +122,9 @@ fn rejects_duplicate_key_unless_excluded() {
         clusters([Cluster::standalone(&valkey("8.1"), 0), Cluster::start(&valkey("8.1"), (2, 0), "")]);
     let volume = Volume::new();
     source.client().run("SET both 1; SET first 1");
-    volume.put("1.rdb", &saved(&source.primaries[0]));
+    volume.put("1.rdb", &save_rdb(&source.primaries[0]));
     source.client().run("DEL first; SELECT 4; SET second 1");
-    volume.put("2.rdb", &saved(&source.primaries[0]));
+    volume.put("2.rdb", &save_rdb(&source.primaries[0]));
     assert_refused(
         volume.load(&target, &["*.rdb"], filter(&[], &[0])),
         "the key \"both\" is in more than one file",
@@ -142,12 +142,12 @@ fn retries_failed_range_requests() {
     let source = Cluster::standalone(&valkey("8.1"), 0);
     let [target] = clusters([Cluster::start(&valkey("8.1"), (2, 0), "")]);
     source.client().run("CONFIG SET rdbcompression no");
-    fill_parts(&source);
+    fill_large(&source);
     let requests = AtomicUsize::new(0);
     let bucket = Bucket::start(move |request| {
         (request.is("GET", ".rdb") && requests.fetch_add(1, SeqCst) % 5 == 1).then_some(Fault::BrokenBody)
     });
-    bucket.archive().storage.put("dump.rdb", saved(&source.primaries[0])).unwrap();
+    bucket.archive().storage.put("dump.rdb", save_rdb(&source.primaries[0])).unwrap();
     let top = Storage { path: String::new(), ..s3_storage(s3_bucket(&bucket.endpoint)) };
     let loaded = s3_login().load_files(&target, top, &["shop/cache/*.rdb"], KeyFilter::default()).unwrap();
     assert_eq!(loaded.source, "shop/cache/dump.rdb");

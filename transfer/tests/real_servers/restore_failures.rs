@@ -10,8 +10,8 @@ use valkey_cluster_transfer::Connection;
 use valkey_cluster_transfer::archive::Archive;
 
 use crate::support::{
-    Cluster, Folder, KEY, assert_equal, assert_refused, back_up, call, clusters, contents, fill, fill_newer,
-    fill_parts, restore, valkey,
+    Cluster, Folder, KEY, assert_equal, assert_refused, back_up, call, clusters, contents, fill, fill_large,
+    fill_valkey_9, restore, valkey,
 };
 
 /// Fault injection point: the backup has been verified, and its first part has been loaded.
@@ -22,15 +22,15 @@ fn source_and_target(shape: (u16, u16)) -> [Cluster; 2] {
     let source = Cluster::start(&valkey("9."), (2, 0), "cluster-databases 4");
     let [source, target] = clusters([source, Cluster::start(&valkey("9."), shape, "")]);
     fill(&source);
-    fill_parts(&source);
+    fill_large(&source);
     [source, target]
 }
 
 #[track_caller]
-fn assert_refused_before_loading(target: &Cluster, task: &Task, archive: &Archive, words: &str) {
+fn assert_refused_before_loading(target: &Cluster, task: &Task, archive: &Archive, message: &str) {
     target.client().run("SET untouched 1");
     let before = contents(target);
-    assert_refused(restore(task, archive), words);
+    assert_refused(restore(task, archive), message);
     assert_equal(target, &before);
 }
 
@@ -43,11 +43,11 @@ fn rejects_damaged_backup_without_fallback() {
         source.wait_for_forks();
         let backup = folder.path().join(&back_up(&source.task(), &archive, Shard).unwrap().recent[0].name);
         let suffix = if archive.keys.is_some() { ".enc" } else { "" };
-        let refuses = |file: &str, change: &dyn Fn(Vec<u8>) -> Option<Vec<u8>>, words| {
+        let refuses = |file: &str, change: &dyn Fn(Vec<u8>) -> Option<Vec<u8>>, message| {
             let (path, aside) = (backup.join(file), backup.join("aside"));
             fs::rename(&path, &aside).unwrap();
             change(fs::read(&aside).unwrap()).inspect(|bytes| fs::write(&path, bytes).unwrap());
-            assert_refused_before_loading(&target, &target.task(), &archive, words);
+            assert_refused_before_loading(&target, &target.task(), &archive, message);
             fs::rename(aside, path).unwrap();
         };
         let flip = |mut bytes: Vec<u8>| {
@@ -70,20 +70,20 @@ fn rejects_damaged_backup_without_fallback() {
             ("0-8191", "0-8190", "every slot exactly once"),
             ("\"shard\":1", "\"shard\":0", "is damaged"),
         ];
-        for (from, to, words) in edits.into_iter().chain(salt) {
+        for (from, to, message) in edits.into_iter().chain(salt) {
             refuses(
                 "manifest.json",
                 &|json| Some(String::from_utf8(json).ok()?.replace(from, to).into()),
-                words,
+                message,
             );
         }
     }
     let other = b"another key that has enough characters";
-    for (archive, words) in [
+    for (archive, message) in [
         (folder.plain(), "is encrypted; set storage.encryption"),
         (folder.encrypted(other, &[]), "an unknown key"),
     ] {
-        assert_refused_before_loading(&target, &target.task(), &archive, words);
+        assert_refused_before_loading(&target, &target.task(), &archive, message);
     }
     restore(&target.task(), &folder.encrypted(other, &[[KEY, b"\n"].concat()])).unwrap();
     assert_equal(&target, &contents(&source));
@@ -113,14 +113,14 @@ fn rejects_oversized_data_with_advice() {
         assert_refused_before_loading(&target, &task, &folder.plain(), setting);
         call(node, &format!("CONFIG SET {setting} {large}"));
     }
-    let fails = |command, words| {
+    let fails = |command, message| {
         let result = folder.interrupt(THIRD_PART, |from| restore(&task, from), || drop(call(node, command)));
-        assert_refused(result, words);
+        assert_refused(result, message);
     };
     fails("CONFIG SET maxmemory 20mb", "OOM command not allowed");
     call(node, "CONFIG SET maxmemory 0");
     fails("ACL SETUSER _restore -restore", "RESTORE \"");
-    fill_newer(&source);
+    fill_valkey_9(&source);
     back_up(&source.task(), &folder.plain(), Shard).unwrap();
     assert_refused_before_loading(
         &target,
@@ -130,7 +130,7 @@ fn rejects_oversized_data_with_advice() {
     );
 }
 
-fn survives(shape: (u16, u16), fault: impl FnOnce(&mut Cluster)) {
+fn assert_survives(shape: (u16, u16), fault: impl FnOnce(&mut Cluster)) {
     let [source, mut target] = source_and_target(shape);
     let (folder, task) = (Folder::new(), target.task());
     back_up(&source.task(), &folder.plain(), Shard).unwrap();
@@ -143,13 +143,13 @@ fn survives(shape: (u16, u16), fault: impl FnOnce(&mut Cluster)) {
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn reloads_shard_after_failover() {
-    survives((2, 1), |target| target.fail_over(0));
+    assert_survives((2, 1), |target| target.fail_over(0));
 }
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn reloads_node_after_restart() {
-    survives((2, 0), |target| {
+    assert_survives((2, 0), |target| {
         target.primaries.iter_mut().for_each(testkit::valkey::Server::restart_keeping_id);
     });
 }

@@ -35,7 +35,7 @@ fn assign_slots(target: &Cluster, layout: &[Slots]) {
     wait_until("the primaries know each other", || {
         target.call_all("CLUSTER INFO").iter().all(|info| info.text().contains("cluster_size:2"))
     });
-    target.wait_until_whole();
+    target.wait_until_ready();
 }
 
 #[test]

@@ -12,8 +12,8 @@ use valkey_cluster_transfer::{Error, Value};
 
 use crate::open_slots::open_slot;
 use crate::support::{
-    Cluster, Folder, KEY, assert_equal, assert_refused, back_up, back_up_keeping, call, clusters, contents,
-    count, fill, fill_newer, on_volume, restore, restore_choosing, valkey, wait_until,
+    Cluster, Folder, KEY, assert_equal, assert_refused, back_up, back_up_retaining, call, clusters, contents,
+    count, fill, fill_valkey_9, on_volume, restore, restore_backup, valkey, wait_until,
 };
 
 const DATABASES: &str = "cluster-databases 4";
@@ -25,14 +25,14 @@ fn restores_all_types_across_shard_counts() {
     let [source, five, two] =
         clusters([(3, 1), (5, 1), (2, 0)].map(|shape| Cluster::start(&program, shape, DATABASES)));
     fill(&source);
-    fill_newer(&source);
+    fill_valkey_9(&source);
     source
         .client()
         .run(&format!("SETRANGE large {} end", if is_full_suite() { 100 << 20 } else { 20 << 20 }));
     let expected = contents(&source);
     let (plain, encrypted) = (Folder::new(), Folder::new());
     for (archive, target) in [(plain.plain(), &five), (encrypted.encrypted(KEY, &[]), &two)] {
-        source.wait_until_whole();
+        source.wait_until_ready();
         let backup = back_up(&source.task(), &archive, Shard).unwrap().recent.remove(0);
         target.client().run("SET left-by-an-earlier-attempt 1");
         let loaded = restore(&target.task(), &archive).unwrap();
@@ -92,7 +92,7 @@ fn retention_spares_other_clusters() {
     let make = |task: &Task, archive: &Archive, last, days| {
         cluster.wait_for_forks();
         cluster.client().run("INCR backups");
-        back_up_keeping(task, archive, (&Retention::new(last, days), Shard)).unwrap()
+        back_up_retaining(task, archive, (&Retention::new(last, days), Shard)).unwrap()
     };
     let name = |task: &Task, last, days| make(task, &folder.plain(), last, days).recent.remove(0).name;
     // A Pod that is killed leaves parts without a manifest.
@@ -110,7 +110,7 @@ fn retention_spares_other_clusters() {
     assert_eq!((backup.recent.len(), backup.warning.as_deref()), (4, Some("locked")));
 
     let load = |task: &Task, choice: BackupChoice, may_be_missing| {
-        restore_choosing(task, &folder.plain(), (&choice, may_be_missing))
+        restore_backup(task, &folder.plain(), (&choice, may_be_missing))
             .map(|_| cluster.client().run("GET backups").text())
     };
     assert_eq!(load(&other, BackupChoice::LatestOwn, false).unwrap(), "2");
@@ -129,15 +129,15 @@ fn retention_spares_other_clusters() {
 #[ignore = "needs VALKEY_SERVERS"]
 fn restores_backups_from_older_releases() {
     let [cluster] = clusters([Cluster::start(&valkey("9."), (2, 0), DATABASES)]);
-    let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/kept_backups");
+    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/kept_backups");
     let archives = |folder: &Path| {
         [("plain", None), ("encrypted", Keys::new(KEY, &[]).ok())]
             .map(|(path, keys)| Archive { keys, ..on_volume(folder, path) })
     };
-    if let Some(folder) = std::env::var_os("KEEP_BACKUP").map(|name| kept.join(name)) {
+    if let Some(folder) = std::env::var_os("KEEP_BACKUP").map(|name| fixtures.join(name)) {
         fs::create_dir(&folder).unwrap();
         fill(&cluster);
-        fill_newer(&cluster);
+        fill_valkey_9(&cluster);
         cluster.client().run("SET {b}stays source; SET {b}both source; SET {b}moved target");
         fs::write(folder.join("contents.json"), serde_json::to_vec_pretty(&contents(&cluster)).unwrap())
             .unwrap();
@@ -148,7 +148,7 @@ fn restores_backups_from_older_releases() {
         }
         return;
     }
-    let folders: Vec<_> = fs::read_dir(kept).unwrap().map(|entry| entry.unwrap().path()).collect();
+    let folders: Vec<_> = fs::read_dir(fixtures).unwrap().map(|entry| entry.unwrap().path()).collect();
     assert!(!folders.is_empty());
     for folder in folders {
         let expected = serde_json::from_slice(&fs::read(folder.join("contents.json")).unwrap()).unwrap();

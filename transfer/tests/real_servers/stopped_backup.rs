@@ -7,7 +7,7 @@ use testkit::valkey::server_binaries;
 use valkey_cluster_core::model::transfer::{Consistency, NodeMemory, Task};
 
 use crate::support::{
-    Cluster, Folder, back_up, call, clusters, count, fill_parts, wait_until, with_background,
+    Cluster, Folder, back_up, call, clusters, count, fill_large, wait_until, with_background,
 };
 
 /// If this environment variable holds a task, the test acts as the backup child process.
@@ -34,17 +34,17 @@ fn fork_exits_before_writes_resume() {
         for program in server_binaries() {
             scope.spawn(move || {
                 for (replicas, signal) in [(0, "STOP"), (1, "STOP"), (1, "KILL")] {
-                    survives(&program, replicas, signal);
+                    assert_survives(&program, replicas, signal);
                 }
             });
         }
     });
 }
 
-fn survives(program: &str, replicas: u16, signal: &str) {
+fn assert_survives(program: &str, replicas: u16, signal: &str) {
     let [source] = clusters([Cluster::start(program, (1, replicas), "")]);
-    fill_parts(&source);
-    source.wait_until_whole();
+    fill_large(&source);
+    source.wait_until_ready();
     let node = source.servers().last().unwrap();
     call(node, "CONFIG SET rdb-key-save-delay 900000");
     let used = count(node, "used_memory_rss").max(count(node, "used_memory"));
@@ -91,9 +91,9 @@ fn survives(program: &str, replicas: u16, signal: &str) {
         });
         let (fork_ended, at_end) = (stopped.elapsed(), writes());
         wait_until("writes resume", || writes() > at_end + 10);
-        let free = stopped.elapsed();
+        let resumed_after = stopped.elapsed();
         println!(
-            "{program}, {replicas} replicas, {signal}: fork ended after {fork_ended:.1?}, writes after {free:.1?}"
+            "{program}, {replicas} replicas, {signal}: fork ended after {fork_ended:.1?}, writes after {resumed_after:.1?}"
         );
     });
 }

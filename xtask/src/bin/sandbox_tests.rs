@@ -110,8 +110,8 @@ fn run_action(arguments: Arguments) -> Result<ExitCode> {
         }
         Action::Chaos { seed, minutes, round, shape, full } => {
             let seed = seed.unwrap_or_else(rand::random);
-            let play = scenarios::ChaosOptions { seed, minutes, round, shape, is_full: full };
-            let rounds = scenarios::run_chaos(&arguments.name, play, &progress);
+            let chaos_options = scenarios::ChaosOptions { seed, minutes, round, shape, is_full: full };
+            let rounds = scenarios::run_chaos(&arguments.name, chaos_options, &progress);
             report_count(new_runtime()?.block_on(rounds))
         }
         Action::Bench(options) => {

@@ -43,13 +43,13 @@ pub(super) fn default_thresholds() -> Value {
 pub(super) fn groups_with_placeholders() -> Result<Value> {
     let mut groups = rule_groups();
     for Threshold { alert, default, uses } in THRESHOLDS {
-        for (user, operator) in *uses {
+        for (alert_name, operator) in *uses {
             let comparison = format!("{operator} {default}");
-            let expression = expression_of(&mut groups, user);
+            let expression = alert_expression(&mut groups, alert_name);
             let text = expression.as_deref().and_then(Value::as_str).unwrap_or_default();
             ensure!(
                 text.matches(&comparison).count() == 1,
-                "the alert {user} must contain `{comparison}` exactly once: fix {}",
+                "the alert {alert_name} must contain `{comparison}` exactly once: fix {}",
                 file!()
             );
             let text = text.replace(&comparison, &format!("{operator} ${{{alert}}}"));
@@ -61,7 +61,7 @@ pub(super) fn groups_with_placeholders() -> Result<Value> {
     Ok(groups)
 }
 
-fn expression_of<'a>(groups: &'a mut Value, alert: &str) -> Option<&'a mut Value> {
+fn alert_expression<'a>(groups: &'a mut Value, alert: &str) -> Option<&'a mut Value> {
     let groups = groups.get_mut("groups")?.as_array_mut()?.iter_mut();
     let mut rules = groups.filter_map(|group| group.get_mut("rules")?.as_array_mut()).flatten();
     rules.find(|rule| rule.get("alert").is_some_and(|name| name == alert))?.get_mut("expr")

@@ -41,7 +41,7 @@ pub fn chart_files(image: &str, repository: Option<&Repository>) -> Result<Vec<F
 }
 
 fn operator_chart(source: &Path, image: &str, repository: Option<&Repository>) -> Result<Vec<File>> {
-    let runbook_base = repository.map(Repository::files_address).unwrap_or_default();
+    let runbook_base = repository.map(Repository::files_url).unwrap_or_default();
     let values = values_file::with_default_image(&read_text(&source.join("values.yaml"))?, image);
     let values = values_file::with_fields(&values, &[("  runbookBase", &runbook_base)]);
     let mut files = common_files(source, &values, repository)?;
@@ -57,7 +57,7 @@ fn cluster_chart(source: &Path, repository: Option<&Repository>) -> Result<Vec<F
 fn common_files(source: &Path, values: &str, repository: Option<&Repository>) -> Result<Vec<File>> {
     let mut readme = read_text(&source.join("README.md"))?;
     if let Some(repository) = repository {
-        readme = readme.replace(LINK_TO_ROOT, &format!("]({}", repository.files_address()));
+        readme = readme.replace(LINK_TO_ROOT, &format!("]({}", repository.files_url()));
     }
     let schema = values_schema::chart_schema(&values_file::documented_values(values)?)?;
     let mut files = vec![

@@ -14,7 +14,7 @@ use valkey_cluster_core::installation::NAMESPACE;
 use valkey_cluster_core::resources::labels::{MANAGED_BY, OPERATOR, own_labels};
 
 use crate::files::File;
-use crate::manifests::{PLACEHOLDER, is_kept};
+use crate::manifests::{PLACEHOLDER, survives_uninstall};
 
 const NAMESPACED_HEADER: &str = "\
 # An operator that watches only its own namespace. Install the CRD once: kubectl apply --server-side -f crds
@@ -61,7 +61,8 @@ const TIMEOUT: Duration = Duration::from_mins(2);
 pub fn plain_manifests() -> Result<Vec<File>> {
     let mut install = vec![operator_namespace()];
     install.extend(render_chart(NAMESPACE, &[])?);
-    let uninstall: Vec<Value> = install.iter().filter(|object| !is_kept(object)).map(reference_to).collect();
+    let uninstall: Vec<Value> =
+        install.iter().filter(|object| !survives_uninstall(object)).map(reference_to).collect();
     let namespaced =
         render_chart(PLACEHOLDER, &[&format!("--set=crds.install=false,namespaces={{{PLACEHOLDER}}}")])?;
     let protection = render_chart(NAMESPACE, &PROTECTION_ONLY)?;

@@ -21,7 +21,7 @@ const SHARED: [&str; 13] = [
 ];
 
 /// Returns the schema of `spec`, or of one of its fields.
-pub(super) fn schema_of_spec(field: Option<&str>) -> Value {
+pub(super) fn spec_json_schema(field: Option<&str>) -> Value {
     let crd = api::crd();
     let schema = crd.spec.versions.first().and_then(|version| version.schema.as_ref());
     let root = schema.and_then(|schema| schema.open_api_v3_schema.as_ref());
@@ -77,11 +77,11 @@ mod tests {
 
     #[test]
     fn rejects_unknown_fields_unless_preserved() {
-        let spec = schema_of_spec(None);
+        let spec = spec_json_schema(None);
         assert_eq!(spec["additionalProperties"], false);
         assert_eq!(spec["properties"]["shards"]["type"], "integer");
         assert_eq!(spec["required"], json!(["shards"]));
-        assert!(schema_of_spec(Some("affinity")).get("additionalProperties").is_none());
+        assert!(spec_json_schema(Some("affinity")).get("additionalProperties").is_none());
         assert!(!spec.to_string().contains("x-kubernetes"));
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::{Result, bail};
 use serde_json::{Map, Value, json};
 
-use super::spec_schema::schema_of_spec;
+use super::spec_schema::spec_json_schema;
 use super::values_file::ChartValue;
 use crate::monitoring::alerts::GROUPS;
 
@@ -35,7 +35,7 @@ fn value_schema(value: &ChartValue) -> Result<Value> {
         ("monitoring.alerts", _) => alerts_schema(),
         // `--set` parses an all-digit tag as a number.
         ("image.tag", _) => json!({ "type": ["string", "integer"] }),
-        (field @ ("imagePullSecrets" | "resources"), _) => schema_of_spec(Some(field)),
+        (field @ ("imagePullSecrets" | "resources"), _) => spec_json_schema(Some(field)),
         ("affinity", _) => json!({ "type": "object" }),
         ("networkPolicy.egress", _) => {
             let rules = json!({ "type": "array", "items": { "type": "object" } });
@@ -71,7 +71,7 @@ fn value_schema(value: &ChartValue) -> Result<Value> {
 /// Returns the schema of a cluster's spec. The template fills in the number of shards if it is
 /// missing.
 fn cluster_schema() -> Value {
-    let mut spec = schema_of_spec(None);
+    let mut spec = spec_json_schema(None);
     if let Some(Value::Array(required)) = spec.get_mut("required") {
         required.retain(|field| field != "shards");
     }

@@ -10,7 +10,7 @@ use e2e::scenarios::Count;
 use sandbox::background::Background;
 use sandbox::build_cache::Cache;
 use sandbox::command::{cargo_command, last_lines, run_for_output};
-use sandbox::crd::{self, Answer, Versions};
+use sandbox::crd::{self, Validation, Versions};
 use sandbox::progress::Progress;
 use sandbox::{servers, valkey_releases};
 
@@ -47,7 +47,7 @@ const SEARCHES: [&str; 8] = [
 ];
 /// Name filters for tests that take minutes or need external files, and are run manually with
 /// `just mutants`, `just bench-transfer` and `just rdb-files`.
-const BY_HAND: [&str; 2] = ["every_mutant_is_noticed", "::by_hand_"];
+const MANUAL_TESTS: [&str; 2] = ["every_mutant_is_noticed", "::by_hand_"];
 /// Long enough for a clean build on two slow CPUs while scenarios are running.
 const CARGO_TIMEOUT: Duration = Duration::from_mins(80);
 /// Number of output lines shown for a failed command.
@@ -92,7 +92,7 @@ pub fn validate_crd(file: &Path, versions: Versions, progress: &Progress) -> Res
     let step = progress.step(&format!("validate {}", file.display()));
     let mut count = Count::default();
     let mut accepted = Vec::new();
-    for Answer { version, refusal } in crd::validate(file, versions, &Cache::open()?, progress)? {
+    for Validation { version, refusal } in crd::validate(file, versions, &Cache::open()?, progress)? {
         count.add(match refusal {
             None => {
                 accepted.push(version);
@@ -113,7 +113,7 @@ pub(crate) fn compile_tests(progress: &Progress) -> Result<Count> {
 /// Runs the tests that need no Kubernetes, except for the searches.
 pub(crate) fn run_tests(progress: &Progress) -> Result<Count> {
     let mut arguments = vec!["test", "--workspace", "--locked", "--no-fail-fast", "--", "--include-ignored"];
-    for name in SEARCHES.iter().chain(&BY_HAND) {
+    for name in SEARCHES.iter().chain(&MANUAL_TESTS) {
         arguments.extend(["--skip", name]);
     }
     let cache = Cache::open()?;

@@ -59,7 +59,7 @@ fn check_down_after_killed_up(progress: &Progress) -> Result<()> {
     Sandbox::down(CRASHED, progress)?;
     let rules = packet_filter_rules();
     let mut up = spawn_up()?;
-    let half_way = wait_for("`up` to start its machines", MACHINE_START_TIMEOUT, || {
+    let started = wait_for("`up` to start its machines", MACHINE_START_TIMEOUT, || {
         let machines =
             Sandbox::leftovers(CRASHED)?.iter().filter(|trace| trace.starts_with("process")).count();
         ensure!(machines >= MACHINES, "only {machines} machines are running");
@@ -68,10 +68,10 @@ fn check_down_after_killed_up(progress: &Progress) -> Result<()> {
     let has_finished = up.try_wait()?.is_some();
     up.kill()?;
     up.wait()?;
-    let ended = check_down(CRASHED, progress);
-    half_way?;
+    let teardown = check_down(CRASHED, progress);
+    started?;
     ensure!(!has_finished, "`up` finished before it could be killed");
-    ended?;
+    teardown?;
     ensure!(packet_filter_rules() == rules, "`down` left iptables rules on the host");
     Ok(())
 }

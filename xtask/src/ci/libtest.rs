@@ -53,8 +53,8 @@ fn panic_reports(text: &str) -> Vec<String> {
             }
         }
     }
-    let shown = |lines: Vec<&str>| lines.into_iter().take(SUMMARY_LINES).collect::<Vec<_>>().join("\n  ");
-    out.into_iter().map(|(name, lines)| format!("{name}: {}", shown(lines).trim_end())).collect()
+    let excerpt = |lines: Vec<&str>| lines.into_iter().take(SUMMARY_LINES).collect::<Vec<_>>().join("\n  ");
+    out.into_iter().map(|(name, lines)| format!("{name}: {}", excerpt(lines).trim_end())).collect()
 }
 
 #[cfg(test)]

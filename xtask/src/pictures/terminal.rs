@@ -33,8 +33,8 @@ pub(super) fn draw_terminal(command: &str, frames: &[Frame]) -> String {
     let begin = frames.first().map_or(Duration::ZERO, |frame| frame.at);
     let length = frames.last().map_or(begin, |frame| frame.at).saturating_sub(begin) + PAUSE;
     let (mut moves, mut film) = (String::new(), String::new());
-    for (place, frame) in frames.iter().enumerate() {
-        let top = place * height;
+    for (index, frame) in frames.iter().enumerate() {
+        let top = index * height;
         let part = frame.at.saturating_sub(begin).div_duration_f64(length) * 100.0;
         let _ = write!(moves, "{part:.1}%{{transform:translateY(-{top}px)}}");
         for (row, line) in frame.text.lines().enumerate().filter(|(_, line)| !line.is_empty()) {
@@ -64,17 +64,17 @@ fn escape_text(text: &str) -> String {
 /// Drops duplicate frames, and keeps only the last of any frames that follow each other too quickly to
 /// read. This also removes frames that were captured mid-redraw.
 fn readable_frames(frames: &[Frame]) -> Vec<Frame> {
-    let mut shown: Vec<Frame> = Vec::new();
+    let mut readable: Vec<Frame> = Vec::new();
     for frame in frames {
-        match shown.last_mut() {
+        match readable.last_mut() {
             Some(last) if frame.at.saturating_sub(last.at) < MIN_FRAME_TIME => {
                 last.text.clone_from(&frame.text);
             }
-            _ => shown.push(frame.clone()),
+            _ => readable.push(frame.clone()),
         }
     }
-    shown.dedup_by(|next, before| next.text == before.text);
-    shown
+    readable.dedup_by(|next, before| next.text == before.text);
+    readable
 }
 
 fn write_line(out: &mut String, top: usize, row: usize, content: &str) {

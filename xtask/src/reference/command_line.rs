@@ -8,7 +8,7 @@ use kubectl_valkey::args::Arguments;
 use kubectl_valkey::permissions::{COMMANDS, role_manifest};
 use valkey_cluster_operator::cli::Flags;
 
-use super::page::{Page, code, enumeration};
+use super::page::{Page, code, join_names};
 
 const FLAGS: &str = "\
 `valkey-cluster-operator` reads each setting from a flag, falling back to an environment variable. The Helm chart has
@@ -23,7 +23,7 @@ Each section lists the RBAC permissions the command requires. Some commands can 
 which `kubectl valkey rights` includes as comments in the Role it prints.";
 
 pub(super) fn flags_page() -> Page {
-    let program = built(Flags::command());
+    let program = finalize(Flags::command());
     let mut page = Page::new("flags.md", "Operator flags", "src/cli.rs");
     page.text(FLAGS);
     page.heading(2, "Flags");
@@ -38,7 +38,7 @@ pub(super) fn flags_page() -> Page {
 }
 
 pub(super) fn plugin_page() -> Result<Page> {
-    let program = built(Arguments::command());
+    let program = finalize(Arguments::command());
     let mut page = Page::new("kubectl-valkey.md", "kubectl valkey", "cli/src/args.rs");
     page.text(PLUGIN);
     let commands = runnable_commands(&program);
@@ -60,7 +60,7 @@ pub(super) fn plugin_page() -> Result<Page> {
 }
 
 /// Finalizes a clap command for introspection, omitting `help` and `version`.
-fn built(program: Command) -> Command {
+fn finalize(program: Command) -> Command {
     let mut program =
         program.disable_help_subcommand(true).disable_help_flag(true).disable_version_flag(true);
     program.build();
@@ -108,7 +108,7 @@ fn add_options<'a>(page: &mut Page, options: impl Iterator<Item = &'a Arg>) {
 fn option_row(argument: &Arg) -> [String; 3] {
     let short = argument.get_short().map(|letter| format!("-{letter}, ")).unwrap_or_default();
     let values = argument.get_possible_values();
-    let names = enumeration(values.iter().map(clap::builder::PossibleValue::get_name), "or");
+    let names = join_names(values.iter().map(clap::builder::PossibleValue::get_name), "or");
     let choices = if values.is_empty() { String::new() } else { format!(" Accepts {names}.") };
     [
         format!("`{short}{argument}`"),
@@ -146,7 +146,7 @@ fn add_permissions(page: &mut Page, command: &str) -> Result<()> {
 }
 
 fn describe_rule(rule: &PolicyRule) -> String {
-    format!("{} on {}", enumeration(&rule.verbs, "and"), enumeration(rule.resources.iter().flatten(), "and"))
+    format!("{} on {}", join_names(&rule.verbs, "and"), join_names(rule.resources.iter().flatten(), "and"))
 }
 
 /// Adds the exit codes listed at the end of `--help`.

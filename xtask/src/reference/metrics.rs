@@ -7,7 +7,7 @@ use valkey_cluster_core::model::{Reason, StepKind};
 use valkey_cluster_core::protocol::node_metrics::Detail;
 
 use super::families::{Family, exporter_families, node_families, operator_families};
-use super::page::{Page, code, enumeration};
+use super::page::{Page, code, join_names};
 
 const INTRODUCTION: &str = "\
 Every operator Pod serves metrics on port 8080, without authentication. They contain no keys, passwords or client
@@ -103,7 +103,7 @@ fn add_table(page: &mut Page, families: impl IntoIterator<Item = (String, Family
     let mut rows = Vec::new();
     for (name, family) in families {
         page.link_here(&name);
-        rows.push([code(name), family.kind, enumeration(family.labels, "and"), family.help]);
+        rows.push([code(name), family.kind, join_names(family.labels, "and"), family.help]);
     }
     page.table(["Metric", "Type", "Labels", "Description"], rows);
 }

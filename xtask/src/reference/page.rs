@@ -160,7 +160,7 @@ pub(super) fn code(text: impl AsRef<str>) -> String {
 }
 
 /// Formats names as "`a`, `b` and `c`", using the given conjunction.
-pub(super) fn enumeration(names: impl IntoIterator<Item = impl AsRef<str>>, conjunction: &str) -> String {
+pub(super) fn join_names(names: impl IntoIterator<Item = impl AsRef<str>>, conjunction: &str) -> String {
     let names: Vec<String> = names.into_iter().map(code).collect();
     match names.split_last() {
         Some((last, others)) if !others.is_empty() => format!("{} {conjunction} {last}", others.join(", ")),

@@ -6,7 +6,7 @@ use valkey_cluster_core::api::config_keys::{MANAGED, ManagedClass};
 use valkey_cluster_core::model::valkey_config::IMMUTABLE;
 
 use super::field_tables::{Columns, FieldTables};
-use super::page::{Page, code, enumeration};
+use super::page::{Page, code, join_names};
 use super::schema::{Field, crd_version};
 
 const SOURCE: &str = "the descriptions in core/src/api/";
@@ -59,14 +59,14 @@ fn add_special_settings(page: &mut Page) {
     page.list(MANAGED.iter().map(managed_settings));
     page.text(&format!(
         "Some or all Valkey versions read these settings only at startup: {}.",
-        enumeration(IMMUTABLE, "and")
+        join_names(IMMUTABLE, "and")
     ));
 }
 
 fn managed_settings(class: &ManagedClass) -> String {
     let names = class.keys.iter().map(|key| (*key).to_owned());
     let patterns = class.prefixes.iter().map(|prefix| format!("{prefix}*"));
-    format!("**{}:** {}.", class.name, enumeration(names.chain(patterns), "and"))
+    format!("**{}:** {}.", class.name, join_names(names.chain(patterns), "and"))
 }
 
 fn add_compatibility_fields(page: &mut Page, spec: &Field) {
@@ -78,7 +78,7 @@ fn add_compatibility_fields(page: &mut Page, spec: &Field) {
     let rejected = spec.descendants().into_iter().filter(|field| field.is_rejected());
     page.text(&format!(
         "These fields, mostly from other operators, are rejected rather than silently dropped: {}.",
-        enumeration(rejected.map(|field| field.path_within(spec)), "and")
+        join_names(rejected.map(|field| field.path_within(spec)), "and")
     ));
     page.text(ALTERNATIVES);
 }

@@ -7,7 +7,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
 use serde_json::Value;
 use valkey_cluster_core::api::{self, unsupported_fields};
 
-use super::page::{code, enumeration};
+use super::page::{code, join_names};
 
 /// Fields whose value, or each entry, is a Kubernetes type. These are not expanded.
 const KUBERNETES_TYPES: [(&str, &str); 11] = [
@@ -156,7 +156,7 @@ impl Field {
     pub(super) fn type_name(&self) -> String {
         if let Some(values) = &self.schema.enum_ {
             let values = values.iter().filter(|value| !value.0.is_null());
-            return enumeration(values.map(|value| plain_value(&value.0)), "or");
+            return join_names(values.map(|value| plain_value(&value.0)), "or");
         }
         let name = |schema| self.kubernetes_type().unwrap_or(simple_type(schema));
         match (list_entry(&self.schema), map_value(&self.schema)) {

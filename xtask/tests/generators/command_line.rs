@@ -25,7 +25,7 @@ fn run_crdgen(arguments: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_xtask")).arg("crdgen").args(arguments).output().unwrap()
 }
 
-fn printed_by(arguments: &[&str]) -> String {
+fn crdgen_stdout(arguments: &[&str]) -> String {
     let output = run_crdgen(arguments);
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()
@@ -34,16 +34,16 @@ fn printed_by(arguments: &[&str]) -> String {
 #[test]
 fn output_matches_checked_in_files() {
     let crd = "crds/valkeyclusters.valkey.io.yaml";
-    assert!(printed_by(&[]) == fs::read_to_string(root().join(crd)).unwrap());
+    assert!(crdgen_stdout(&[]) == fs::read_to_string(root().join(crd)).unwrap());
     for command in ["install", "namespaced", "deletion-protection", "uninstall"] {
         let checked_in = fs::read_to_string(root().join(format!("manifests/{command}.yaml"))).unwrap();
-        assert!(printed_by(&[command]) == checked_in, "{command}");
+        assert!(crdgen_stdout(&[command]) == checked_in, "{command}");
     }
 }
 
 #[test]
 fn options_set_image_and_namespaces() {
-    let printed = printed_by(&["--image", "example.com/operator", "install", "--namespaces", "b,a"]);
+    let printed = crdgen_stdout(&["--image", "example.com/operator", "install", "--namespaces", "b,a"]);
     assert!(printed.contains("image: example.com/operator\n") && printed.contains("a,b"));
     assert!(!run_crdgen(&["install", "--namespaces", "a;b"]).status.success());
     assert!(!run_crdgen(&["uninstall", "--namespaces", "a"]).status.success());
@@ -52,7 +52,7 @@ fn options_set_image_and_namespaces() {
 #[test]
 fn released_chart_uses_release_image() {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("charts");
-    printed_by(&["chart", folder.to_str().unwrap(), "--image", "example.com/team/operator@sha256:01"]);
+    crdgen_stdout(&["chart", folder.to_str().unwrap(), "--image", "example.com/team/operator@sha256:01"]);
     let values = read_yaml(&folder.join("valkey-cluster-operator/values.yaml"));
     let image =
         json!({ "registry": "example.com", "repository": "team/operator", "tag": "", "digest": "sha256:01" });
@@ -71,7 +71,7 @@ fn chart_versions_match_crate() {
 #[test]
 fn released_charts_link_to_repository() {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("linked-charts");
-    printed_by(&["chart", folder.to_str().unwrap(), "--repository", &format!("{REPOSITORY}.git")]);
+    crdgen_stdout(&["chart", folder.to_str().unwrap(), "--repository", &format!("{REPOSITORY}.git")]);
     for chart in CHARTS {
         let metadata = read_yaml(&folder.join(chart).join("Chart.yaml"));
         assert_eq!([&metadata["home"], &metadata["sources"][0]], [REPOSITORY, REPOSITORY]);
@@ -88,7 +88,7 @@ fn released_charts_link_to_repository() {
 #[test]
 fn released_alerts_link_to_their_runbooks() {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("monitoring");
-    printed_by(&["monitoring", folder.to_str().unwrap(), "--repository", REPOSITORY]);
+    crdgen_stdout(&["monitoring", folder.to_str().unwrap(), "--repository", REPOSITORY]);
     for group in read_yaml(&folder.join("prometheus-rule.yaml"))["spec"]["groups"].as_array().unwrap() {
         for rule in group["rules"].as_array().unwrap() {
             assert_is_released_file(rule["annotations"]["runbook_url"].as_str().unwrap());

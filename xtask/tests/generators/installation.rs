@@ -27,7 +27,7 @@ fn identities(objects: &[Value]) -> BTreeSet<[String; 3]> {
 }
 
 /// Returns the permissions of a role in the form `verb group/resource`.
-fn permissions_of(role: &Value) -> BTreeSet<String> {
+fn role_permissions(role: &Value) -> BTreeSet<String> {
     let list =
         |v: &Value| v.as_array().unwrap().iter().map(|x| x.as_str().unwrap().to_owned()).collect::<Vec<_>>();
     let mut all = BTreeSet::new();
@@ -41,41 +41,41 @@ fn permissions_of(role: &Value) -> BTreeSet<String> {
     all
 }
 
-fn of_kind<'a>(all: &'a [Value], kind: &str) -> Vec<&'a Value> {
+fn filter_by_kind<'a>(all: &'a [Value], kind: &str) -> Vec<&'a Value> {
     all.iter().filter(|o| o["kind"] == kind).collect()
 }
 
 #[test]
 fn limits_permissions_to_watched_namespaces() {
-    let everywhere = installed_objects(&[]);
-    let some = installed_objects(&["a".into(), "b".into()]);
-    let mut all = permissions_of(of_kind(&everywhere, "ClusterRole")[0]);
+    let cluster_wide = installed_objects(&[]);
+    let restricted = installed_objects(&["a".into(), "b".into()]);
+    let mut all = role_permissions(filter_by_kind(&cluster_wide, "ClusterRole")[0]);
     // Only a cluster-wide installation watches Namespaces.
     all.retain(|permission| !permission.ends_with("/namespaces"));
-    let global = permissions_of(of_kind(&some, "ClusterRole")[0]);
+    let global = role_permissions(filter_by_kind(&restricted, "ClusterRole")[0]);
     let workers: BTreeSet<String> = ["list", "watch"].map(|v| format!("{v} /nodes")).into();
     assert_eq!(global, workers, "cluster-wide permissions should only cover Nodes");
-    let roles = of_kind(&some, "Role");
+    let roles = filter_by_kind(&restricted, "Role");
     for namespace in ["a", "b"] {
         let role = roles.iter().find(|r| r["metadata"]["namespace"] == namespace).unwrap();
-        let together: BTreeSet<String> = permissions_of(role).union(&global).cloned().collect();
+        let together: BTreeSet<String> = role_permissions(role).union(&global).cloned().collect();
         assert_eq!(together, all, "permissions in {namespace} should match a cluster-wide installation");
     }
-    let bindings = of_kind(&some, "RoleBinding");
+    let bindings = filter_by_kind(&restricted, "RoleBinding");
     assert_eq!((roles.len(), bindings.len()), (3, 3), "expected one per namespace, plus one for the Lease");
     for binding in bindings {
         let role = roles.iter().find(|r| r["metadata"]["namespace"] == binding["metadata"]["namespace"]);
         assert_eq!(role.unwrap()["metadata"]["name"], binding["roleRef"]["name"]);
     }
-    let deployment = of_kind(&some, "Deployment")[0].to_string();
+    let deployment = filter_by_kind(&restricted, "Deployment")[0].to_string();
     assert!(deployment.contains(r#"{"name":"VALKEY_OPERATOR_NAMESPACES","value":"a,b"}"#), "{deployment}");
 }
 
 #[test]
 fn grants_no_wildcard_or_escalating_permissions() {
     for all in [installed_objects(&[]), installed_objects(&["a".into()])] {
-        for role in of_kind(&all, "ClusterRole").into_iter().chain(of_kind(&all, "Role")) {
-            for permission in permissions_of(role) {
+        for role in filter_by_kind(&all, "ClusterRole").into_iter().chain(filter_by_kind(&all, "Role")) {
+            for permission in role_permissions(role) {
                 for forbidden in
                     ["*", "escalate", "bind", "impersonate", "pods/exec", "deletecollection", "roles"]
                 {
@@ -112,14 +112,14 @@ fn deletion_protection_is_separate_manifest() {
 #[test]
 fn operator_requires_linux_workers() {
     let objects = installed_objects(&[]);
-    let pod = &of_kind(&objects, "Deployment")[0]["spec"]["template"]["spec"];
+    let pod = &filter_by_kind(&objects, "Deployment")[0]["spec"]["template"]["spec"];
     assert_eq!(pod["nodeSelector"]["kubernetes.io/os"], "linux");
 }
 
 #[test]
 fn deployment_matches_constants() {
     let objects = installed_objects(&[]);
-    let spec = &of_kind(&objects, "Deployment")[0]["spec"];
+    let spec = &filter_by_kind(&objects, "Deployment")[0]["spec"];
     let mut labels = own_labels();
     labels.extend(operator_selector());
     assert_eq!(spec["template"]["metadata"]["labels"], json!(labels));
@@ -132,7 +132,7 @@ fn deployment_matches_constants() {
 #[test]
 fn installed_crd_is_current() {
     let objects = installed_objects(&[]);
-    let installed = &of_kind(&objects, "CustomResourceDefinition")[0]["spec"];
+    let installed = &filter_by_kind(&objects, "CustomResourceDefinition")[0]["spec"];
     assert!(*installed == json!(valkey_cluster_core::api::crd().spec), "run `cargo xtask generate`");
 }
 
@@ -166,7 +166,8 @@ fn namespaced_operators_share_no_object() {
     }
     // Required by the OwnerReferencesPermissionEnforcement admission plugin.
     assert!(
-        permissions_of(of_kind(&objects, "Role")[0]).contains("update valkey.io/valkeyclusters/finalizers")
+        role_permissions(filter_by_kind(&objects, "Role")[0])
+            .contains("update valkey.io/valkeyclusters/finalizers")
     );
 }
 

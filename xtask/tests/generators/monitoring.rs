@@ -147,17 +147,17 @@ fn all_rules() -> Vec<Value> {
 }
 
 /// Returns the panels of a dashboard, without the rows.
-fn panels_of(dashboard: &str) -> Vec<Value> {
+fn dashboard_panels(dashboard: &str) -> Vec<Value> {
     let (_, board) = dashboards::all_dashboards().into_iter().find(|(name, _)| *name == dashboard).unwrap();
     board["panels"].as_array().unwrap().iter().filter(|panel| panel["type"] != "row").cloned().collect()
 }
 
 fn all_panels() -> Vec<Value> {
-    [panels_of("fleet.json"), panels_of("cluster.json")].concat()
+    [dashboard_panels("fleet.json"), dashboard_panels("cluster.json")].concat()
 }
 
 /// Returns a panel's queries with the variables expanded for all clusters and a 30 s scrape interval.
-fn queries_of(panel: &Value) -> Vec<String> {
+fn panel_queries(panel: &Value) -> Vec<String> {
     let mut queries = Vec::new();
     collect_texts(panel, "expr", &mut queries);
     let filled = queries.iter().map(|query| query.replace("$namespace", ".*").replace("$cluster", ".*"));
@@ -167,10 +167,10 @@ fn queries_of(panel: &Value) -> Vec<String> {
 #[test]
 fn alert_templates_use_grouping_labels() {
     for rule in all_rules() {
-        let kept: Vec<&str> = grouping_labels(rule["expr"].as_str().unwrap()).collect();
+        let grouped_by: Vec<&str> = grouping_labels(rule["expr"].as_str().unwrap()).collect();
         for used in rule.to_string().split("$labels.").skip(1) {
             let label = used.split(' ').next().unwrap();
-            assert!(kept.contains(&label), "{}: {label} is not in {kept:?}", rule["alert"]);
+            assert!(grouped_by.contains(&label), "{}: {label} is not in {grouped_by:?}", rule["alert"]);
         }
     }
 }
@@ -178,7 +178,7 @@ fn alert_templates_use_grouping_labels() {
 #[test]
 fn avoids_labels_overwritten_by_thanos_or_openshift() {
     let rule_expressions = all_rules().into_iter().map(|rule| rule["expr"].as_str().unwrap().to_owned());
-    for expression in rule_expressions.chain(all_panels().iter().flat_map(queries_of)) {
+    for expression in rule_expressions.chain(all_panels().iter().flat_map(panel_queries)) {
         let words: BTreeSet<&str> = expression.split(|c: char| !c.is_alphanumeric() && c != '_').collect();
         assert!(!words.contains("cluster") && !words.contains("namespace"), "{expression}");
         // `pod` is only safe on operator metrics, where it really is the scraped Pod.
@@ -193,7 +193,8 @@ fn panels_have_instant_stats_and_cluster_links() {
             assert_eq!(target["instant"], panel["type"] == "stat", "{}", panel["title"]);
         }
     }
-    let panel = panels_of("fleet.json").into_iter().find(|panel| panel["title"] == "Commands").unwrap();
+    let panel =
+        dashboard_panels("fleet.json").into_iter().find(|panel| panel["title"] == "Commands").unwrap();
     let link = panel["fieldConfig"]["defaults"]["links"][0]["url"].as_str().unwrap();
     let (_, cluster) = &dashboards::all_dashboards()[1];
     assert!(link.starts_with(&format!("/d/{}?", cluster["uid"].as_str().unwrap())), "{link}");
@@ -240,12 +241,13 @@ fn alerts_match_promtool_cases() {
 #[test]
 #[ignore = "needs promtool, on the PATH or in PROMTOOL"]
 fn panels_show_only_reported_data() {
-    let own = r#"valkey_namespace="a", valkey_cluster="b""#;
-    let node = |name: &str, more: &str, values: &str| json!({ "series": format!(r#"{name}{{{own}, shard="0", {more}}}"#), "values": values });
-    let shown = |title: &str, labels: &str, value: f64| {
-        let panel = panels_of("cluster.json").into_iter().find(|panel| panel["title"] == title).unwrap();
+    let cluster_labels = r#"valkey_namespace="a", valkey_cluster="b""#;
+    let node = |name: &str, extra_labels: &str, values: &str| json!({ "series": format!(r#"{name}{{{cluster_labels}, shard="0", {extra_labels}}}"#), "values": values });
+    let expect_sample = |title: &str, labels: &str, value: f64| {
+        let panel =
+            dashboard_panels("cluster.json").into_iter().find(|panel| panel["title"] == title).unwrap();
         let samples = json!([{ "labels": labels, "value": value }]);
-        json!({ "expr": queries_of(&panel)[0], "eval_time": "130s", "exp_samples": samples })
+        json!({ "expr": panel_queries(&panel)[0], "eval_time": "130s", "exp_samples": samples })
     };
     let primary = r#"valkey_pod="p", role="master""#;
     let reported = json!({
@@ -256,16 +258,16 @@ fn panels_show_only_reported_data() {
             node("redis_memory_used_bytes", primary, "25x9"),
             node("redis_memory_max_bytes", primary, "0x9"),
             node("redis_total_system_memory_bytes", primary, "100x9"),
-            { "series": format!("valkey_operator_forced_failovers_total{{{own}}}"), "values": "0x3 1x5" },
+            { "series": format!("valkey_operator_forced_failovers_total{{{cluster_labels}}}"), "values": "0x3 1x5" },
         ],
         "promql_expr_test": [
-            shown("Roles", r#"{shard="0", valkey_pod="p"}"#, 1.0),
-            shown("Memory utilisation", r#"{valkey_pod="p"}"#, 0.25),
-            shown("Keys", r#"{shard="0"}"#, 0.0),
-            shown("Failovers and purges", "{}", 1.0),
+            expect_sample("Roles", r#"{shard="0", valkey_pod="p"}"#, 1.0),
+            expect_sample("Memory utilisation", r#"{valkey_pod="p"}"#, 0.25),
+            expect_sample("Keys", r#"{shard="0"}"#, 0.0),
+            expect_sample("Failovers and purges", "{}", 1.0),
         ],
     });
-    let queries = all_panels().iter().flat_map(queries_of).collect::<Vec<_>>();
+    let queries = all_panels().iter().flat_map(panel_queries).collect::<Vec<_>>();
     let empty: Vec<Value> =
         queries.iter().map(|query| json!({ "expr": query, "eval_time": "130s" })).collect();
     let without_operator = json!({

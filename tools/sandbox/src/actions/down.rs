@@ -45,9 +45,9 @@ pub(crate) fn remove_sandbox(instance: &Instance, progress: &Progress) -> Result
         fs::remove_dir_all(instance.dir())
             .with_context(|| format!("cannot remove {}", instance.dir().display()))?;
     }
-    let left = list_leftovers(instance);
-    if !left.is_empty() {
-        bail!("the sandbox left behind: {}", left.join(", "));
+    let leftovers = list_leftovers(instance);
+    if !leftovers.is_empty() {
+        bail!("the sandbox left behind: {}", leftovers.join(", "));
     }
     step.done("");
     Ok(true)
@@ -55,13 +55,14 @@ pub(crate) fn remove_sandbox(instance: &Instance, progress: &Progress) -> Result
 
 /// Describes each of the sandbox's remaining kernel resources.
 pub(crate) fn list_leftovers(instance: &Instance) -> Vec<String> {
-    let mut left: Vec<String> = processes(instance).iter().map(|pid| format!("process {pid}")).collect();
-    left.extend(
+    let mut leftovers: Vec<String> = processes(instance).iter().map(|pid| format!("process {pid}")).collect();
+    leftovers.extend(
         network::list_namespaces(instance).iter().map(|path| format!("network namespace {}", path.display())),
     );
-    left.extend(mounts(instance).iter().map(|path| format!("mount {}", path.display())));
-    left.extend(cgroup::existing_cgroups(instance).iter().map(|path| format!("cgroup {}", path.display())));
-    left
+    leftovers.extend(mounts(instance).iter().map(|path| format!("mount {}", path.display())));
+    leftovers
+        .extend(cgroup::existing_cgroups(instance).iter().map(|path| format!("cgroup {}", path.display())));
+    leftovers
 }
 
 /// Returns the next group of processes to kill. Init processes come first, since killing one takes down
@@ -69,9 +70,10 @@ pub(crate) fn list_leftovers(instance: &Instance) -> Vec<String> {
 /// network namespaces and cgroups.
 fn processes(instance: &Instance) -> Vec<i32> {
     let marked = procfs::marked_processes(&instance.mark(""));
-    let first: Vec<i32> = marked.iter().filter(|process| process.first).map(|process| process.pid).collect();
-    if !first.is_empty() {
-        return first;
+    let init_pids: Vec<i32> =
+        marked.iter().filter(|process| process.is_init).map(|process| process.pid).collect();
+    if !init_pids.is_empty() {
+        return init_pids;
     }
     if !marked.is_empty() {
         return marked.into_iter().map(|process| process.pid).collect();

@@ -18,8 +18,8 @@ pub struct Status {
     name: String,
     kubeconfig: String,
     shape: Shape,
-    control: Part,
-    relay: Part,
+    control: ComponentState,
+    relay: ComponentState,
     workers: Vec<WorkerStatus>,
     images: Vec<String>,
 }
@@ -28,11 +28,11 @@ pub struct Status {
 struct WorkerStatus {
     worker: Worker,
     machine: &'static str,
-    why: Option<String>,
+    unready_reason: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Part {
+enum ComponentState {
     Ready,
     Running,
     Down,
@@ -41,20 +41,20 @@ enum Part {
 impl Status {
     /// Returns whether everything is running, as after `up`.
     pub fn is_healthy(&self) -> bool {
-        self.control == Part::Ready
-            && self.relay != Part::Down
-            && self.workers.iter().all(|worker| worker.machine == "up" && worker.why.is_none())
+        self.control == ComponentState::Ready
+            && self.relay != ComponentState::Down
+            && self.workers.iter().all(|worker| worker.machine == "up" && worker.unready_reason.is_none())
     }
 }
 
 /// Checks every component once, without waiting.
 pub fn check_status(instance: &Instance, shape: &Shape) -> Status {
     let control = match (machine::is_running(instance, Machine::Control), cluster::is_ready(instance)) {
-        (true, true) => Part::Ready,
-        (true, false) => Part::Running,
-        (false, _) => Part::Down,
+        (true, true) => ComponentState::Ready,
+        (true, false) => ComponentState::Running,
+        (false, _) => ComponentState::Down,
     };
-    let states = if control == Part::Ready {
+    let states = if control == ComponentState::Ready {
         cluster::block_on(cluster::worker_states(instance)).unwrap_or_default()
     } else {
         BTreeMap::new()
@@ -64,7 +64,7 @@ pub fn check_status(instance: &Instance, shape: &Shape) -> Status {
     let images = Worker::first(1)
         .flat_map(|worker| load_images::imported_images(instance, worker).into_keys())
         .collect();
-    let relay = if relay::is_running(instance) { Part::Running } else { Part::Down };
+    let relay = if relay::is_running(instance) { ComponentState::Running } else { ComponentState::Down };
     let kubeconfig = instance.kubeconfig().display().to_string();
     Status {
         name: instance.name().to_owned(),
@@ -84,28 +84,30 @@ fn worker_status(instance: &Instance, worker: Worker, states: &BTreeMap<String, 
         (true, false) => "cut",
         (false, _) => "lost",
     };
-    let why = match states.get(&worker.to_string()) {
-        Some(state) => state.why.clone(),
+    let unready_reason = match states.get(&worker.to_string()) {
+        Some(state) => state.unready_reason.clone(),
         None => Some("unknown to Kubernetes".to_owned()),
     };
-    WorkerStatus { worker, machine, why }
+    WorkerStatus { worker, machine, unready_reason }
 }
 
 impl fmt::Display for Status {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let word = |part| match part {
-            Part::Ready => "ready",
-            Part::Running => "running",
-            Part::Down => "down",
+            ComponentState::Ready => "ready",
+            ComponentState::Running => "running",
+            ComponentState::Down => "down",
         };
         writeln!(f, "sandbox {}: API server {}, relay {}", self.name, word(self.control), word(self.relay))?;
         writeln!(f, "Kubernetes {}", self.shape.kubernetes)?;
         writeln!(f, "kubeconfig {} (https://127.0.0.1:{})", self.kubeconfig, self.shape.port)?;
         let mut table = Builder::default();
         table.push_record(["WORKER", "ADDRESS", "MACHINE", "KUBERNETES", "ZONE"]);
-        for WorkerStatus { worker, machine, why } in &self.workers {
+        for WorkerStatus { worker, machine, unready_reason } in &self.workers {
             let zone = if self.shape.zones > 0 { worker.zone(self.shape.zones) } else { "-".to_owned() };
-            let ready = why.as_ref().map_or_else(|| "Ready".to_owned(), |why| format!("not Ready: {why}"));
+            let ready = unready_reason
+                .as_ref()
+                .map_or_else(|| "Ready".to_owned(), |unready_reason| format!("not Ready: {unready_reason}"));
             let machine = (*machine).to_owned();
             let address = self.shape.ip_family.primary().worker(*worker).to_string();
             table.push_record([worker.to_string(), address, machine, ready, zone]);

@@ -45,7 +45,7 @@ pub(crate) fn start_sandbox(instance: &Instance, options: UpOptions, progress: &
     let _lock = instance.lock()?;
     let cache = Cache::open()?;
     let shape = resolve_shape(instance, options)?;
-    let Artifacts { kube, third_party, own } =
+    let Artifacts { kube, third_party, own_images } =
         prepare_artifacts(shape.kubernetes, options, &cache, progress)?;
     sysctl::save_values(instance)?;
     instance.set_shape(&shape)?;
@@ -60,15 +60,15 @@ pub(crate) fn start_sandbox(instance: &Instance, options: UpOptions, progress: &
     std::thread::scope(|scope| {
         let api = scope.spawn(|| wait_for_api(instance, progress));
         // The kubelets wait for the API server and for these images.
-        let fixed = import_images(instance, &workers, &third_party, progress);
+        let imported = import_images(instance, &workers, &third_party, progress);
         api.join().unwrap_or_else(|_| bail!("the thread waiting for the API server panicked"))?;
-        fixed
+        imported
     })?;
     std::thread::scope(|scope| {
-        let own = scope.spawn(|| import_images(instance, &workers, &own?, progress));
+        let own_images = scope.spawn(|| import_images(instance, &workers, &own_images?, progress));
         finish(instance, &shape, &started, progress)?;
-        let own = own.join().unwrap_or_else(|_| bail!("the image import thread panicked"));
-        own.context(
+        let own_images = own_images.join().unwrap_or_else(|_| bail!("the image import thread panicked"));
+        own_images.context(
             "Kubernetes is up, but this repository's images are missing: run `cargo sandbox load` to retry",
         )
     })?;
@@ -80,7 +80,7 @@ struct Artifacts {
     kube: Programs,
     third_party: Vec<Archive>,
     /// This repository's images. A compile error does not prevent Kubernetes from starting.
-    own: Result<Vec<Archive>>,
+    own_images: Result<Vec<Archive>>,
 }
 
 /// Downloads and compiles concurrently. Kubernetes starts afterwards, since it would slow the compiler down.
@@ -93,7 +93,7 @@ fn prepare_artifacts(
     std::thread::scope(|scope| {
         let kube = scope.spawn(|| version.programs(cache, progress));
         let third_party = scope.spawn(|| images::third_party_images(cache, progress));
-        let own = if options.for_demo {
+        let own_images = if options.for_demo {
             images::build_operator_image(images::Profile::Demo, cache, progress).map(|image| vec![image])
         } else {
             images::build_own_images(cache, progress)
@@ -101,40 +101,40 @@ fn prepare_artifacts(
         Ok(Artifacts {
             kube: kube.join().unwrap_or_else(|panic| resume_unwind(panic))?,
             third_party: third_party.join().unwrap_or_else(|panic| resume_unwind(panic))?,
-            own,
+            own_images,
         })
     })
 }
 
 /// Merges the options with the existing sandbox's configuration.
 fn resolve_shape(instance: &Instance, options: UpOptions) -> Result<Shape> {
-    let before = instance.shape()?;
-    let workers = options.workers.or(before.as_ref().map(|shape| shape.workers)).unwrap_or(3);
-    let zones = options.zones.or(before.as_ref().map(|shape| shape.zones)).unwrap_or(0);
+    let saved = instance.shape()?;
+    let workers = options.workers.or(saved.as_ref().map(|shape| shape.workers)).unwrap_or(3);
+    let zones = options.zones.or(saved.as_ref().map(|shape| shape.zones)).unwrap_or(0);
     if !(1..=MAX_WORKERS).contains(&workers) {
         bail!("a sandbox has 1 to {MAX_WORKERS} workers, not {workers}");
     }
-    if let Some(before) = &before
-        && workers < before.workers
+    if let Some(saved) = &saved
+        && workers < saved.workers
     {
         bail!(
             "the sandbox has {} workers and cannot shrink to {workers}: `sandbox down` first, or `sandbox kill` some",
-            before.workers
+            saved.workers
         );
     }
-    let running = before.as_ref().map(|shape| shape.kubernetes);
-    let kubernetes = unchanged("Kubernetes", running, options.kubernetes)?;
-    let running = before.as_ref().map(|shape| shape.ip_family);
-    let ip_family = unchanged("the IP family", running, options.ip_family)?;
-    let port = match before {
-        Some(before) => before.port,
+    let running = saved.as_ref().map(|shape| shape.kubernetes);
+    let kubernetes = resolve_immutable("Kubernetes", running, options.kubernetes)?;
+    let running = saved.as_ref().map(|shape| shape.ip_family);
+    let ip_family = resolve_immutable("the IP family", running, options.ip_family)?;
+    let port = match saved {
+        Some(saved) => saved.port,
         None => relay::free_port()?,
     };
     Ok(Shape { workers, zones, port, kubernetes, ip_family })
 }
 
 /// Resolves an option that cannot be changed on an existing sandbox.
-fn unchanged<T: Copy + Default + PartialEq + Display>(
+fn resolve_immutable<T: Copy + Default + PartialEq + Display>(
     name: &str,
     existing: Option<T>,
     requested: Option<T>,
@@ -163,7 +163,7 @@ fn start(instance: &Instance, shape: &Shape) -> Result<Started> {
         machine::start_machine(
             instance,
             Machine::Control,
-            &control_plane::machine_description(instance, shape.ip_family),
+            &control_plane::machine_config(instance, shape.ip_family),
         )?;
     }
     relay::ensure_running(instance, shape)?;
@@ -191,7 +191,7 @@ pub(crate) fn start_worker(
     machine::start_machine(
         instance,
         Machine::Worker(worker),
-        &worker::machine_description(instance, worker, family),
+        &worker::machine_config(instance, worker, family),
     )?;
     Ok(Some(now))
 }
@@ -243,7 +243,8 @@ fn finish(
 /// Returns the kubelet log name for the first worker that is not Ready.
 fn unready_kubelet_log(instance: &Instance, workers: &[(Worker, Option<Timestamp>)]) -> String {
     let states = cluster::block_on(cluster::worker_states(instance)).unwrap_or_default();
-    let ready = |worker: &Worker| states.get(&worker.to_string()).is_some_and(|state| state.why.is_none());
-    let late = workers.iter().find(|(worker, _)| !ready(worker));
-    late.map_or_else(|| "w1-kubelet".to_owned(), |(worker, _)| format!("{worker}-kubelet"))
+    let ready =
+        |worker: &Worker| states.get(&worker.to_string()).is_some_and(|state| state.unready_reason.is_none());
+    let unready = workers.iter().find(|(worker, _)| !ready(worker));
+    unready.map_or_else(|| "w1-kubelet".to_owned(), |(worker, _)| format!("{worker}-kubelet"))
 }

@@ -65,12 +65,12 @@ pub(crate) fn block_on<T: Send>(future: impl Future<Output = Result<T>> + Send) 
 /// # Errors
 /// If it is not ready in time.
 pub(crate) fn wait_api(instance: &Instance, step: &Step) -> Result<()> {
-    wait_with_progress("the API server", API_TIMEOUT, step, || block_on(bounded(ready(instance))))
+    wait_with_progress("the API server", API_TIMEOUT, step, || block_on(with_timeout(ready(instance))))
 }
 
 /// Returns whether the API server is ready now.
 pub(crate) fn is_ready(instance: &Instance) -> bool {
-    block_on(bounded(ready(instance))).is_ok()
+    block_on(with_timeout(ready(instance))).is_ok()
 }
 
 async fn ready(instance: &Instance) -> Result<()> {
@@ -93,18 +93,20 @@ pub(crate) fn wait_workers(
     step: &Step,
 ) -> Result<()> {
     wait_with_progress("the workers to be Ready", WORKERS_TIMEOUT, step, || {
-        let states = block_on(bounded(worker_states(instance)))?;
+        let states = block_on(with_timeout(worker_states(instance)))?;
         let unready: Vec<String> = workers
             .iter()
             .filter_map(|(worker, since)| match states.get(&worker.to_string()) {
                 // Heartbeat timestamps have one-second resolution.
-                Some(NodeState { reported, .. })
-                    if since.is_some_and(|since| reported.as_second() <= since.as_second()) =>
+                Some(NodeState { last_heartbeat, .. })
+                    if since.is_some_and(|since| last_heartbeat.as_second() <= since.as_second()) =>
                 {
                     Some(format!("{worker} (no heartbeat since it started)"))
                 }
-                Some(NodeState { why: None, .. }) => None,
-                Some(NodeState { why: Some(why), .. }) => Some(format!("{worker} ({why})")),
+                Some(NodeState { unready_reason: None, .. }) => None,
+                Some(NodeState { unready_reason: Some(unready_reason), .. }) => {
+                    Some(format!("{worker} ({unready_reason})"))
+                }
                 None => Some(format!("{worker} (has not registered)")),
             })
             .collect();
@@ -119,9 +121,9 @@ pub(crate) fn wait_workers(
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct NodeState {
     /// Why the worker is not Ready, or `None` if it is Ready.
-    pub(crate) why: Option<String>,
+    pub(crate) unready_reason: Option<String>,
     /// The time of the kubelet's last heartbeat.
-    pub(crate) reported: Timestamp,
+    pub(crate) last_heartbeat: Timestamp,
 }
 
 /// Returns the state of every worker in Kubernetes.
@@ -134,14 +136,14 @@ pub(crate) async fn worker_states(instance: &Instance) -> Result<BTreeMap<String
     for node in nodes.list(&ListParams::default()).await? {
         let conditions = node.status.and_then(|status| status.conditions).unwrap_or_default();
         let ready = conditions.into_iter().find(|condition| condition.type_ == "Ready");
-        let reported =
+        let last_heartbeat =
             ready.as_ref().and_then(|condition| condition.last_heartbeat_time.as_ref()).map(|time| time.0);
-        let why = match ready {
+        let unready_reason = match ready {
             Some(condition) if condition.status == "True" => None,
             Some(condition) => Some(condition.message.or(condition.reason).unwrap_or(condition.status)),
             None => Some("no Ready condition yet".to_owned()),
         };
-        let state = NodeState { why, reported: reported.unwrap_or(Timestamp::MIN) };
+        let state = NodeState { unready_reason, last_heartbeat: last_heartbeat.unwrap_or(Timestamp::MIN) };
         states.insert(node.metadata.name.unwrap_or_default(), state);
     }
     Ok(states)
@@ -152,7 +154,7 @@ pub(crate) async fn worker_states(instance: &Instance) -> Result<BTreeMap<String
 /// # Errors
 /// If the API server rejects a change.
 pub(crate) fn set_zones(instance: &Instance, shape: &Shape) -> Result<()> {
-    block_on(bounded(async {
+    block_on(with_timeout(async {
         let nodes: Api<Node> = Api::all(admin_client(instance).await?);
         for worker in Worker::first(shape.workers) {
             let zone = (shape.zones > 0).then(|| worker.zone(shape.zones));
@@ -169,7 +171,7 @@ pub(crate) fn set_zones(instance: &Instance, shape: &Shape) -> Result<()> {
 /// If this takes too long.
 pub(crate) fn wait_default_account(instance: &Instance, step: &Step) -> Result<()> {
     wait_with_progress("the default service account", SERVICE_ACCOUNT_TIMEOUT, step, || {
-        block_on(bounded(async {
+        block_on(with_timeout(async {
             let accounts: Api<ServiceAccount> = Api::namespaced(admin_client(instance).await?, "default");
             accounts.get("default").await.map(drop).context("not created yet")
         }))
@@ -182,7 +184,7 @@ pub(crate) fn wait_default_account(instance: &Instance, step: &Step) -> Result<(
 /// If this takes too long.
 pub(crate) fn wait_dns(instance: &Instance, workers: u8, step: &Step) -> Result<()> {
     wait_with_progress("cluster DNS", DNS_TIMEOUT, step, || {
-        block_on(bounded(async {
+        block_on(with_timeout(async {
             let sets: Api<DaemonSet> = Api::namespaced(admin_client(instance).await?, "kube-system");
             let status = sets.get("coredns").await?.status.unwrap_or_default();
             if status.number_ready < i32::from(workers) {
@@ -193,6 +195,6 @@ pub(crate) fn wait_dns(instance: &Instance, workers: u8, step: &Step) -> Result<
     })
 }
 
-async fn bounded<T>(future: impl Future<Output = Result<T>>) -> Result<T> {
+async fn with_timeout<T>(future: impl Future<Output = Result<T>>) -> Result<T> {
     tokio::time::timeout(REQUEST_TIMEOUT, future).await.context("timed out")?
 }

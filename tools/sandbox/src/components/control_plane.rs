@@ -6,7 +6,7 @@ use serde_json::json;
 use crate::address::{API_PORT, IpFamily};
 use crate::components::certificates::{identity_files, service_accounts};
 use crate::components::{kube_proxy, kubeconfig};
-use crate::host::machine::{Description, Service};
+use crate::host::machine::{MachineConfig, Service};
 use crate::instance::{Instance, Machine, write_atomically};
 
 /// etcd's address inside the control plane's network namespace.
@@ -31,7 +31,7 @@ pub(crate) fn write_files(instance: &Instance) -> Result<()> {
 }
 
 /// Returns the services of the control plane.
-pub(crate) fn machine_description(instance: &Instance, family: IpFamily) -> Description {
+pub(crate) fn machine_config(instance: &Instance, family: IpFamily) -> MachineConfig {
     let service = |name: &str, when, flags: Vec<String>| {
         let mut command = vec![instance.path(format!("bin/{name}")).display().to_string()];
         command.extend(flags);
@@ -45,7 +45,7 @@ pub(crate) fn machine_description(instance: &Instance, family: IpFamily) -> Desc
         service("kube-scheduler", ready(), scheduler(instance)),
         kube_proxy::service(instance, Machine::Control, family),
     ];
-    Description { empty: Vec::new(), binds: Vec::new(), stale: Vec::new(), services }
+    MachineConfig { empty: Vec::new(), binds: Vec::new(), stale: Vec::new(), services }
 }
 
 fn etcd(instance: &Instance) -> Vec<String> {
@@ -62,15 +62,15 @@ fn etcd(instance: &Instance) -> Vec<String> {
 fn api_server(instance: &Instance, family: IpFamily) -> Vec<String> {
     let pki = |name: &str| identity_files(instance, name);
     let file = |path: &std::path::Path| path.display().to_string();
-    let (own, kubelet, front) = (pki("apiserver"), pki("kubelet-client"), pki("front-proxy"));
+    let (identity, kubelet, front) = (pki("apiserver"), pki("kubelet-client"), pki("front-proxy"));
     let tokens = service_accounts(instance);
     let mut flags = vec![
         format!("--etcd-servers={ETCD}"),
         format!("--advertise-address={}", family.primary().control),
         format!("--secure-port={API_PORT}"),
-        format!("--service-cluster-ip-range={}", family.listed(|addresses| addresses.services)),
-        format!("--tls-cert-file={}", file(&own.certificate)),
-        format!("--tls-private-key-file={}", file(&own.key)),
+        format!("--service-cluster-ip-range={}", family.comma_separated(|addresses| addresses.services)),
+        format!("--tls-cert-file={}", file(&identity.certificate)),
+        format!("--tls-private-key-file={}", file(&identity.key)),
         format!("--client-ca-file={}", file(&pki("ca").certificate)),
         format!("--service-account-key-file={}", file(&tokens.certificate)),
         format!("--service-account-signing-key-file={}", file(&tokens.key)),
@@ -118,7 +118,7 @@ fn controller_manager(instance: &Instance, family: IpFamily) -> Vec<String> {
         format!("--cluster-signing-key-file={}", authority.key.display()),
         "--use-service-account-credentials".to_owned(),
         "--allocate-node-cidrs=false".to_owned(),
-        format!("--cluster-cidr={}", family.listed(|addresses| addresses.pods)),
+        format!("--cluster-cidr={}", family.comma_separated(|addresses| addresses.pods)),
         // The default is 15 s.
         "--horizontal-pod-autoscaler-sync-period=5s".to_owned(),
         // The default of 20 would throttle concurrent tests.

@@ -24,7 +24,7 @@ pub(crate) fn service(instance: &Instance, machine: Machine, family: IpFamily) -
         format!("--kubeconfig={}", kubeconfig::kubeconfig_path(instance, "proxy").display()),
         format!("--hostname-override={machine}"),
         "--proxy-mode=iptables".to_owned(),
-        format!("--cluster-cidr={}", family.listed(|addresses| addresses.pods)),
+        format!("--cluster-cidr={}", family.comma_separated(|addresses| addresses.pods)),
         // Select the primary IP family explicitly, because the Node object may not exist yet.
         format!("--bind-address={address}"),
         "--iptables-min-sync-period=100ms".to_owned(),

@@ -44,10 +44,10 @@ fn load_worker(instance: &Instance, worker: Worker, archives: &[Archive]) -> Res
             format!("{} is not responding: see `cargo sandbox logs {worker}-containerd`", path.display())
         })
     })?;
-    let mut known = imported_images(instance, worker);
+    let mut imported = imported_images(instance, worker);
     let mut count = 0;
     for archive in archives {
-        if archive.names.iter().all(|name| known.get(name) == Some(&archive.digest)) {
+        if archive.names.iter().all(|name| imported.get(name) == Some(&archive.digest)) {
             continue;
         }
         let mut import = ctr_command(instance, worker);
@@ -56,9 +56,9 @@ fn load_worker(instance: &Instance, worker: Worker, archives: &[Archive]) -> Res
             .arg(&archive.path);
         run_for_stdout(&mut import, IMPORT_TIMEOUT)
             .with_context(|| format!("{worker} cannot import {}", archive.names.join(", ")))?;
-        known.extend(archive.names.iter().map(|name| (name.clone(), archive.digest.clone())));
+        imported.extend(archive.names.iter().map(|name| (name.clone(), archive.digest.clone())));
         count += 1;
-        write_atomically(&record(instance, worker), &serde_json::to_vec_pretty(&known)?)?;
+        write_atomically(&import_record_path(instance, worker), &serde_json::to_vec_pretty(&imported)?)?;
     }
     write_atomically(&instance.images_ready(worker), b"")?;
     Ok(count)
@@ -66,7 +66,7 @@ fn load_worker(instance: &Instance, worker: Worker, archives: &[Archive]) -> Res
 
 /// Returns the images that were imported into a worker, with their digests.
 pub(crate) fn imported_images(instance: &Instance, worker: Worker) -> BTreeMap<String, String> {
-    let text = fs::read(record(instance, worker)).unwrap_or_default();
+    let text = fs::read(import_record_path(instance, worker)).unwrap_or_default();
     serde_json::from_slice(&text).unwrap_or_default()
 }
 
@@ -77,6 +77,6 @@ pub(crate) fn ctr_command(instance: &Instance, worker: Worker) -> Command {
     command
 }
 
-fn record(instance: &Instance, worker: Worker) -> PathBuf {
+fn import_record_path(instance: &Instance, worker: Worker) -> PathBuf {
     instance.worker(worker).join("images.json")
 }

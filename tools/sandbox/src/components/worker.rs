@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::address::{IpFamily, Worker};
 use crate::components::certificates::identity_files;
 use crate::components::{kube_proxy, kubeconfig};
-use crate::host::machine::{Description, Service};
+use crate::host::machine::{MachineConfig, Service};
 use crate::instance::{Instance, Machine, write_atomically};
 use crate::programs::images::PAUSE;
 
@@ -38,8 +38,8 @@ pub(crate) fn containerd_socket(instance: &Instance, worker: Worker) -> PathBuf 
 /// If a file cannot be written.
 pub(crate) fn write_files(instance: &Instance, worker: Worker, family: IpFamily) -> Result<()> {
     let dir = instance.worker(worker);
-    for (own, _) in PRIVATE_DIRS {
-        fs::create_dir_all(dir.join(own))?;
+    for (subdir, _) in PRIVATE_DIRS {
+        fs::create_dir_all(dir.join(subdir))?;
     }
     write_atomically(&dir.join("containerd.toml"), containerd(instance, worker).as_bytes())?;
     let network = pod_network(&dir, worker, family);
@@ -48,15 +48,15 @@ pub(crate) fn write_files(instance: &Instance, worker: Worker, family: IpFamily)
     write_atomically(&dir.join("kubelet.json"), &serde_json::to_vec_pretty(&settings)?)?;
     // Disable external DNS, so that pulling a missing image fails immediately.
     write_atomically(&dir.join("resolv.conf"), b"")?;
-    let own = family.primary().worker(worker);
-    write_atomically(&dir.join("hosts"), format!("127.0.0.1 localhost\n{own} {worker}\n").as_bytes())
+    let address = family.primary().worker(worker);
+    write_atomically(&dir.join("hosts"), format!("127.0.0.1 localhost\n{address} {worker}\n").as_bytes())
 }
 
 /// Returns the services of a worker.
-pub(crate) fn machine_description(instance: &Instance, worker: Worker, family: IpFamily) -> Description {
+pub(crate) fn machine_config(instance: &Instance, worker: Worker, family: IpFamily) -> MachineConfig {
     let dir = instance.worker(worker);
     let mut binds: Vec<(PathBuf, PathBuf)> =
-        PRIVATE_DIRS.map(|(own, path)| (dir.join(own), PathBuf::from(path))).into();
+        PRIVATE_DIRS.map(|(subdir, path)| (dir.join(subdir), PathBuf::from(path))).into();
     binds.push((dir.join("resolv.conf"), "/etc/resolv.conf".into()));
     binds.push((dir.join("hosts"), "/etc/hosts".into()));
     let service = |name: &str, when, command| Service {
@@ -82,11 +82,11 @@ pub(crate) fn machine_description(instance: &Instance, worker: Worker, family: I
     // directory instead, where the host can reach it.
     let mut empty = vec![PathBuf::from("/run")];
     empty.extend(Some(PathBuf::from(HYBRID_CGROUPS)).filter(|path| path.is_dir()));
-    Description { empty, binds, stale: vec![containerd_socket(instance, worker)], services }
+    MachineConfig { empty, binds, stale: vec![containerd_socket(instance, worker)], services }
 }
 
-fn path(dir: &Path, below: &str) -> String {
-    dir.join(below).display().to_string()
+fn path(dir: &Path, relative_path: &str) -> String {
+    dir.join(relative_path).display().to_string()
 }
 
 fn containerd(instance: &Instance, worker: Worker) -> String {
@@ -130,7 +130,7 @@ pub(crate) fn snapshotter_for(dir: &Path) -> &'static str {
 /// bridge ensures that Service replies between Pods on the same worker also go through NAT.
 fn pod_network(dir: &Path, worker: Worker, family: IpFamily) -> Value {
     let ranges: Vec<Value> =
-        family.all().iter().map(|addresses| json!([{ "subnet": addresses.pods_of(worker) }])).collect();
+        family.all().iter().map(|addresses| json!([{ "subnet": addresses.pod_cidr(worker) }])).collect();
     let routes: Vec<Value> = family.all().iter().map(|addresses| json!({ "dst": addresses.any })).collect();
     json!({
         "cniVersion": "1.0.0",
@@ -153,7 +153,7 @@ fn pod_network(dir: &Path, worker: Worker, family: IpFamily) -> Value {
 
 fn kubelet_settings(instance: &Instance, worker: Worker, family: IpFamily) -> Value {
     let dir = instance.worker(worker);
-    let own = identity_files(instance, &worker.to_string());
+    let identity = identity_files(instance, &worker.to_string());
     json!({
         "apiVersion": "kubelet.config.k8s.io/v1beta1",
         "kind": "KubeletConfiguration",
@@ -163,8 +163,8 @@ fn kubelet_settings(instance: &Instance, worker: Worker, family: IpFamily) -> Va
             "x509": { "clientCAFile": identity_files(instance, "ca").certificate },
         },
         "authorization": { "mode": "Webhook" },
-        "tlsCertFile": own.certificate,
-        "tlsPrivateKeyFile": own.key,
+        "tlsCertFile": identity.certificate,
+        "tlsPrivateKeyFile": identity.key,
         "cgroupDriver": "cgroupfs",
         "cgroupRoot": Path::new("/").join(instance.cgroup()).join(worker.to_string()),
         "cgroupsPerQOS": true,
@@ -201,6 +201,6 @@ fn kubelet(instance: &Instance, worker: Worker, family: IpFamily) -> Vec<String>
         format!("--kubeconfig={}", kubeconfig::kubeconfig_path(instance, &worker.to_string()).display()),
         format!("--config={}", path(&instance.worker(worker), "kubelet.json")),
         format!("--hostname-override={worker}"),
-        format!("--node-ip={}", family.listed(|addresses| addresses.worker(worker))),
+        format!("--node-ip={}", family.comma_separated(|addresses| addresses.worker(worker))),
     ]
 }

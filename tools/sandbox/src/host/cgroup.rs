@@ -27,11 +27,11 @@ const POD_SHARES: u32 = 6 * 1024;
 /// # Errors
 /// If the kernel rejects it.
 pub(crate) fn ensure_worker_cgroup(instance: &Instance, worker: Worker) -> Result<()> {
-    let below = instance.cgroup().join(worker.to_string());
+    let relative_path = instance.cgroup().join(worker.to_string());
     for hierarchy in hierarchy_roots() {
         let mut dir = hierarchy.clone();
         delegate_controllers(&dir)?;
-        for part in &below {
+        for part in &relative_path {
             dir.push(part);
             if !dir.is_dir() {
                 fs::create_dir(&dir)
@@ -68,8 +68,8 @@ pub(crate) fn remove_all(instance: &Instance) -> Result<usize> {
 /// # Errors
 /// If a cgroup is still in use.
 pub(crate) fn remove_pods(instance: &Instance, worker: Worker) -> Result<()> {
-    let below = instance.cgroup().join(worker.to_string()).join("kubepods");
-    hierarchy_roots().iter().try_for_each(|hierarchy| remove_tree(&hierarchy.join(&below)).map(drop))
+    let relative_path = instance.cgroup().join(worker.to_string()).join("kubepods");
+    hierarchy_roots().iter().try_for_each(|hierarchy| remove_tree(&hierarchy.join(&relative_path)).map(drop))
 }
 
 /// Returns the existing cgroups of the sandbox.
@@ -91,8 +91,9 @@ pub(crate) fn container_processes(instance: &Instance) -> Vec<i32> {
 
 /// Returns the UID and cgroup path of each Pod on a worker.
 pub(crate) fn pod_cgroups(instance: &Instance, worker: Worker) -> Vec<(String, PathBuf)> {
-    let below = instance.cgroup().join(worker.to_string()).join("kubepods");
-    let classes = |root: PathBuf| ["burstable", "besteffort", ""].map(|class| root.join(&below).join(class));
+    let relative_path = instance.cgroup().join(worker.to_string()).join("kubepods");
+    let classes =
+        |root: PathBuf| ["burstable", "besteffort", ""].map(|class| root.join(&relative_path).join(class));
     let groups = hierarchy_roots().into_iter().flat_map(classes).flat_map(|class| children(&class));
     groups.filter_map(|dir| Some((dir.file_name()?.to_str()?.strip_prefix("pod")?.to_owned(), dir))).collect()
 }

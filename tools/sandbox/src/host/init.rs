@@ -13,7 +13,7 @@ use nix::mount::{MsFlags, mount};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::getpid;
 
-use crate::host::machine::{Description, Service};
+use crate::host::machine::{MachineConfig, Service};
 
 /// The delay before a service is restarted.
 const RESTART_DELAY: Duration = Duration::from_secs(1);
@@ -31,44 +31,44 @@ pub fn run_machine(file: &Path) -> Result<()> {
         bail!("`machine` is an internal command that must run as a machine's init process");
     }
     let text = fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
-    let description: Description = serde_json::from_slice(&text)?;
+    let description: MachineConfig = serde_json::from_slice(&text)?;
     prepare(&description)?;
     // Lower this session's priority, if the kernel supports autogroups, so that Kubernetes yields to
     // the Valkey nodes and the write load. In a real cluster, they would have their own CPUs.
     let _ = fs::write("/proc/self/autogroup", "6");
-    let mut due: BTreeMap<usize, Instant> =
+    let mut start_times: BTreeMap<usize, Instant> =
         (0..description.services.len()).map(|index| (index, Instant::now())).collect();
     let mut running: BTreeMap<i32, usize> = BTreeMap::new();
     loop {
         for (index, service) in description.services.iter().enumerate() {
-            let ready = due.get(&index).is_some_and(|at| *at <= Instant::now());
+            let ready = start_times.get(&index).is_some_and(|at| *at <= Instant::now());
             if !ready || !service.when.iter().all(|path| path.exists()) {
                 continue;
             }
             match spawn(service) {
                 Ok(pid) => {
                     eprintln!("started {}", service.name);
-                    due.remove(&index);
+                    start_times.remove(&index);
                     running.insert(pid, index);
                 }
                 Err(error) => {
                     eprintln!("{error:#}");
-                    due.insert(index, Instant::now() + RESTART_DELAY);
+                    start_times.insert(index, Instant::now() + RESTART_DELAY);
                 }
             }
         }
-        while let Some((pid, how)) = reap_child()? {
+        while let Some((pid, exit_reason)) = reap_child()? {
             if let Some(index) = running.remove(&pid) {
                 let name = description.services.get(index).map_or("?", |service| service.name.as_str());
-                eprintln!("{name} exited ({how}), restarting in {} s", RESTART_DELAY.as_secs());
-                due.insert(index, Instant::now() + RESTART_DELAY);
+                eprintln!("{name} exited ({exit_reason}), restarting in {} s", RESTART_DELAY.as_secs());
+                start_times.insert(index, Instant::now() + RESTART_DELAY);
             }
         }
-        std::thread::sleep(if due.is_empty() { SLOW_POLL } else { POLL });
+        std::thread::sleep(if start_times.is_empty() { SLOW_POLL } else { POLL });
     }
 }
 
-fn prepare(description: &Description) -> Result<()> {
+fn prepare(description: &MachineConfig) -> Result<()> {
     let none: Option<&str> = None;
     for target in &description.empty {
         mount(Some("tmpfs"), target, Some("tmpfs"), MsFlags::empty(), Some("mode=755"))

@@ -20,7 +20,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The configuration of a machine, which its init process reads.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Description {
+pub(crate) struct MachineConfig {
     /// Directories to mount an empty tmpfs on.
     pub(crate) empty: Vec<PathBuf>,
     /// Bind mounts as source and target, visible only on this machine.
@@ -53,7 +53,11 @@ pub(crate) fn is_running(instance: &Instance, machine: Machine) -> bool {
 ///
 /// # Errors
 /// If its init process does not start.
-pub(crate) fn start_machine(instance: &Instance, machine: Machine, description: &Description) -> Result<()> {
+pub(crate) fn start_machine(
+    instance: &Instance,
+    machine: Machine,
+    description: &MachineConfig,
+) -> Result<()> {
     let file = instance.path(format!("{machine}.json"));
     write_atomically(&file, &serde_json::to_vec_pretty(description)?)?;
     let log = instance.log(machine, "init");
@@ -118,8 +122,8 @@ pub(crate) fn spawn_detached(
 
 /// Returns the user's `PATH` plus the system directories, including `sbin`.
 pub(crate) fn search_path() -> String {
-    let given = std::env::var("PATH").unwrap_or_default();
-    format!("{given}:/usr/local/sbin:/usr/sbin:/sbin:/usr/local/bin:/usr/bin:/bin")
+    let user_path = std::env::var("PATH").unwrap_or_default();
+    format!("{user_path}:/usr/local/sbin:/usr/sbin:/sbin:/usr/local/bin:/usr/bin:/bin")
 }
 
 /// Returns the path of the `sandbox` binary. This also works from other binaries in the same build,

@@ -40,8 +40,8 @@ pub(crate) fn create_missing(instance: &Instance, shape: &Shape) -> Result<()> {
         for subnet in family.all() {
             let _ = writeln!(script, "route replace {} dev br0", subnet.services);
         }
-        batch(instance, Machine::Control, &script)?;
-        on_thread_inside(instance, Machine::Control, unfilter_bridge)??;
+        run_ip_batch(instance, Machine::Control, &script)?;
+        on_thread_inside(instance, Machine::Control, disable_bridge_netfilter)??;
     }
     let workers = Worker::first(shape.workers);
     for worker in workers.clone() {
@@ -49,9 +49,9 @@ pub(crate) fn create_missing(instance: &Instance, shape: &Shape) -> Result<()> {
     }
     for worker in workers.clone() {
         let others = workers.clone().filter(|other| *other != worker);
-        batch(instance, Machine::Worker(worker), &routes(others, family))?;
+        run_ip_batch(instance, Machine::Worker(worker), &routes(others, family))?;
     }
-    batch(instance, Machine::Control, &routes(workers, family))
+    run_ip_batch(instance, Machine::Control, &routes(workers, family))
 }
 
 fn ensure_worker(instance: &Instance, worker: Worker, family: IpFamily) -> Result<()> {
@@ -64,13 +64,13 @@ fn ensure_worker(instance: &Instance, worker: Worker, family: IpFamily) -> Resul
         let script = format!(
             "link add {veth} type veth peer name eth0 netns {netns}\nlink set {veth} master br0\nlink set {veth} up\n"
         );
-        batch(instance, Machine::Control, &script)?;
+        run_ip_batch(instance, Machine::Control, &script)?;
         let mut script = "link set lo up\nlink set eth0 up\n".to_owned();
         for subnet in family.all() {
             let _ = writeln!(script, "addr add {}/{} dev eth0", subnet.worker(worker), subnet.prefix);
             let _ = writeln!(script, "route replace {} via {}", subnet.any, subnet.control);
         }
-        batch(instance, machine, &script)?;
+        run_ip_batch(instance, machine, &script)?;
     }
     set_link_up(instance, worker, true)
 }
@@ -89,7 +89,7 @@ pub(crate) fn ensure_outside(instance: &Instance) -> Result<()> {
         let script = format!(
             "link add {VETH} type veth peer name eth0 netns {netns}\nlink set {VETH} master br0 up\n"
         );
-        batch(instance, Machine::Control, &script)?;
+        run_ip_batch(instance, Machine::Control, &script)?;
     }
     let addresses = IpFamily::Ipv4.primary();
     let mut script =
@@ -97,7 +97,7 @@ pub(crate) fn ensure_outside(instance: &Instance) -> Result<()> {
     for worker in Worker::first(1) {
         let _ = writeln!(script, "route replace {BALANCERS}/24 via {}", addresses.worker(worker));
     }
-    batch(instance, Machine::Outside, &script)
+    run_ip_batch(instance, Machine::Outside, &script)
 }
 
 /// Returns the `ip` commands that add routes to these workers' Pods.
@@ -107,7 +107,7 @@ fn routes(workers: impl Iterator<Item = Worker>, family: IpFamily) -> String {
         |mut script, (worker, subnet)| {
             // Writing to a String cannot fail.
             let _ =
-                writeln!(script, "route replace {} via {}", subnet.pods_of(worker), subnet.worker(worker));
+                writeln!(script, "route replace {} via {}", subnet.pod_cidr(worker), subnet.worker(worker));
             script
         },
     )
@@ -119,7 +119,7 @@ fn routes(workers: impl Iterator<Item = Worker>, family: IpFamily) -> String {
 /// If there is no such worker.
 pub(crate) fn set_link_up(instance: &Instance, worker: Worker, is_up: bool) -> Result<()> {
     let state = if is_up { "up" } else { "down" };
-    batch(instance, Machine::Control, &format!("link set {} {state}\n", worker.veth()))
+    run_ip_batch(instance, Machine::Control, &format!("link set {} {state}\n", worker.veth()))
         .with_context(|| format!("cannot set {worker}'s link {state}: does the worker exist?"))
 }
 
@@ -269,7 +269,7 @@ fn configure(instance: &Instance, machine: Machine, family: IpFamily) -> Result<
 
 /// Stops the control plane's kube-proxy rules from applying to bridged traffic between other machines.
 /// The sysctls only exist if `br_netfilter` is loaded.
-fn unfilter_bridge() -> Result<()> {
+fn disable_bridge_netfilter() -> Result<()> {
     let settings =
         ["iptables", "ip6tables"].map(|name| format!("/proc/sys/net/bridge/bridge-nf-call-{name}"));
     for setting in settings.iter().filter(|setting| Path::new(setting).exists()) {
@@ -278,7 +278,7 @@ fn unfilter_bridge() -> Result<()> {
     Ok(())
 }
 
-fn batch(instance: &Instance, machine: Machine, script: &str) -> Result<()> {
+fn run_ip_batch(instance: &Instance, machine: Machine, script: &str) -> Result<()> {
     let mut child = Command::new("ip")
         .args(["-n", &instance.netns(machine), "-batch", "-"])
         .env("PATH", search_path())

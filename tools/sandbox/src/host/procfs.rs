@@ -26,7 +26,7 @@ pub(crate) struct Process {
     /// The value of its [`MARK`] variable.
     pub(crate) mark: String,
     /// Whether it is the init process of another PID namespace.
-    pub(crate) first: bool,
+    pub(crate) is_init: bool,
 }
 
 /// Returns all processes whose mark starts with `prefix`. Zombies are excluded, because they no longer
@@ -35,8 +35,8 @@ pub(crate) fn marked_processes(prefix: &str) -> Vec<Process> {
     let mut found = Vec::new();
     for pid in pids() {
         let Ok(environment) = fs::read(format!("/proc/{pid}/environ")) else { continue };
-        if let Some(mark) = mark_in(&environment).filter(|mark| mark.starts_with(prefix)) {
-            found.push(Process { pid, mark, first: is_init(pid) });
+        if let Some(mark) = parse_marker(&environment).filter(|mark| mark.starts_with(prefix)) {
+            found.push(Process { pid, mark, is_init: is_init(pid) });
         }
     }
     found
@@ -46,7 +46,7 @@ pub(crate) fn marked_processes(prefix: &str) -> Vec<Process> {
 pub(crate) fn machine_init(mark: &str) -> Option<i32> {
     marked_processes(mark)
         .into_iter()
-        .find(|process| process.first && process.mark == mark)
+        .find(|process| process.is_init && process.mark == mark)
         .map(|process| process.pid)
 }
 
@@ -85,18 +85,18 @@ pub(crate) fn namespace_identity(path: &Path) -> Option<(u64, u64)> {
 /// Kills all processes that `find` returns, and repeats this until it returns none.
 ///
 /// # Errors
-/// If `find` still returns processes after `limit`. The error contains their ids.
-pub(crate) fn kill_all(what: &str, limit: Duration, find: impl Fn() -> Vec<i32>) -> Result<usize> {
-    let spared = ancestors();
+/// If `find` still returns processes after `timeout`. The error contains their ids.
+pub(crate) fn kill_all(what: &str, timeout: Duration, find: impl Fn() -> Vec<i32>) -> Result<usize> {
+    let protected_pids = ancestors();
     let begun = Instant::now();
     let mut killed = BTreeSet::new();
     loop {
-        let found: Vec<i32> = find().into_iter().filter(|pid| !spared.contains(pid)).collect();
+        let found: Vec<i32> = find().into_iter().filter(|pid| !protected_pids.contains(pid)).collect();
         if found.is_empty() {
             return Ok(killed.len());
         }
-        if begun.elapsed() > limit {
-            bail!("{what} did not exit within {} s of SIGKILL: processes {found:?}", limit.as_secs());
+        if begun.elapsed() > timeout {
+            bail!("{what} did not exit within {} s of SIGKILL: processes {found:?}", timeout.as_secs());
         }
         for pid in found {
             // Ignore the error: the process may have just exited, and the next iteration checks again.
@@ -112,7 +112,7 @@ fn pids() -> Vec<i32> {
     entries.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect()
 }
 
-fn mark_in(environment: &[u8]) -> Option<String> {
+fn parse_marker(environment: &[u8]) -> Option<String> {
     let entry = environment
         .split(|byte| *byte == 0)
         .find_map(|entry| entry.strip_prefix(MARK.as_bytes()).and_then(|rest| rest.strip_prefix(b"=")));
@@ -145,8 +145,8 @@ mod tests {
 
     #[test]
     fn reads_mark_from_environment() {
-        assert_eq!(mark_in(b"A=1\0VALKEY_SANDBOX_MACHINE=x/w1\0B=2\0").as_deref(), Some("x/w1"));
-        assert_eq!(mark_in(b"OTHER_VALKEY_SANDBOX_MACHINE=x/w1\0"), None);
+        assert_eq!(parse_marker(b"A=1\0VALKEY_SANDBOX_MACHINE=x/w1\0B=2\0").as_deref(), Some("x/w1"));
+        assert_eq!(parse_marker(b"OTHER_VALKEY_SANDBOX_MACHINE=x/w1\0"), None);
     }
 
     #[test]

@@ -87,7 +87,7 @@ mod tests {
 
     #[test]
     #[ignore = "needs root"]
-    fn what_a_killed_run_has_left_is_ended_and_other_runs_go_on() {
+    fn kills_only_own_leftover_processes() {
         let name = format!("test-{}", std::process::id());
         let other_name = format!("{name}-2");
         let (mut killed, mut other) = (run(&name), run(&other_name));

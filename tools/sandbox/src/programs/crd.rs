@@ -34,7 +34,7 @@ macro_rules! release {
             tags: "",
             linker_flags: "-s -w",
             hint: "about 20 seconds if Go has not built it before",
-            slim: Some(slim),
+            patch_vendor: Some(patch_vendor),
         }
     };
 }
@@ -57,7 +57,7 @@ const SERVICE_ACCOUNT_STUB: &str = "_serviceaccount.go";
 
 /// Strips unused code from two packages that import clients for every Kubernetes resource. This halves
 /// the build time.
-fn slim(vendor: &Path) -> Result<()> {
+fn patch_vendor(vendor: &Path) -> Result<()> {
     let server = vendor.join("k8s.io/apiserver/pkg");
     for file in fs::read_dir(server.join("util/webhook"))? {
         let file = file?;
@@ -72,7 +72,7 @@ fn slim(vendor: &Path) -> Result<()> {
 
 /// One Kubernetes version's validation result for a `CustomResourceDefinition`.
 #[derive(Debug)]
-pub struct Answer {
+pub struct Validation {
     /// Major and minor version, e.g. `1.29`.
     pub version: &'static str,
     /// The API server's error, or `None` if it accepts the CRD.
@@ -92,7 +92,12 @@ pub enum Versions {
 ///
 /// # Errors
 /// If Go is missing, a build fails, or the file cannot be read.
-pub fn validate(file: &Path, versions: Versions, cache: &Cache, progress: &Progress) -> Result<Vec<Answer>> {
+pub fn validate(
+    file: &Path,
+    versions: Versions,
+    cache: &Cache,
+    progress: &Progress,
+) -> Result<Vec<Validation>> {
     fs::File::open(file).with_context(|| format!("cannot read {}", file.display()))?;
     let [oldest, .., newest] = &RELEASES;
     let releases = match versions {
@@ -102,11 +107,11 @@ pub fn validate(file: &Path, versions: Versions, cache: &Cache, progress: &Progr
     releases.into_iter().map(|release| validate_with(release, file, cache, progress)).collect()
 }
 
-fn validate_with(release: &GoProgram, file: &Path, cache: &Cache, progress: &Progress) -> Result<Answer> {
+fn validate_with(release: &GoProgram, file: &Path, cache: &Cache, progress: &Progress) -> Result<Validation> {
     let program = golang::build_program(release, cache, progress)?;
     let output = run_for_output(Command::new(program).arg(file), VALIDATE_TIMEOUT, None)?;
     let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
     ensure!(output.status.success() || !stderr.is_empty(), "{} failed with {}", release.name, output.status);
     let version = release.name.trim_start_matches("crd-");
-    Ok(Answer { version, refusal: (!output.status.success()).then_some(stderr) })
+    Ok(Validation { version, refusal: (!output.status.success()).then_some(stderr) })
 }

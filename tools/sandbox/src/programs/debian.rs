@@ -80,7 +80,7 @@ impl FileTree<'_> {
     }
 
     /// Returns a binary's shared libraries, as reported by the tree's dynamic linker.
-    pub(super) fn libraries_of(self, program: &str) -> Result<BTreeSet<PathBuf>> {
+    pub(super) fn shared_libraries(self, program: &str) -> Result<BTreeSet<PathBuf>> {
         let mut list = Command::new(self.linker()?);
         list.arg("--library-path").arg(std::env::join_paths(self.library_dirs()?)?);
         list.arg("--list").arg(self.program(program)?);

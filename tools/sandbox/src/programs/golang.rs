@@ -36,7 +36,7 @@ pub(crate) struct GoProgram {
     pub(crate) linker_flags: &'static str,
     pub(crate) hint: &'static str,
     /// A hook that strips unused code from the given vendor directory.
-    pub(crate) slim: Option<fn(&Path) -> Result<()>>,
+    pub(crate) patch_vendor: Option<fn(&Path) -> Result<()>>,
 }
 
 /// The DNS server. It shares Kubernetes's Go module, so that common libraries are compiled once.
@@ -52,7 +52,7 @@ pub(crate) const COREDNS: GoProgram = GoProgram {
     tags: "",
     linker_flags: "-s -w",
     hint: "about one minute if Go has not built it before",
-    slim: None,
+    patch_vendor: None,
 };
 
 /// The metrics server, which gives autoscalers Pod CPU usage. It has its own module because its
@@ -68,7 +68,7 @@ pub(crate) const METRICS: GoProgram = GoProgram {
     tags: "",
     linker_flags: "-s -w",
     hint: "about two minutes if Go has not built it before",
-    slim: None,
+    patch_vendor: None,
 };
 
 /// kube-router's policy controller. kube-network-policies is not an option, because it needs the
@@ -84,7 +84,7 @@ pub(crate) const NETWORK_POLICIES: GoProgram = GoProgram {
     tags: "",
     linker_flags: "-s -w",
     hint: "about three minutes if Go has not built it before",
-    slim: None,
+    patch_vendor: None,
 };
 
 /// cert-manager's controllers for CA and self-signed issuers.
@@ -99,7 +99,7 @@ pub(crate) const CERT_MANAGER: GoProgram = GoProgram {
     tags: "",
     linker_flags: "-s -w",
     hint: "about four minutes if Go has not built it before",
-    slim: None,
+    patch_vendor: None,
 };
 
 /// Helm 3, for hosts without micromamba.
@@ -115,7 +115,7 @@ pub(crate) const HELM_3: GoProgram = GoProgram {
     linker_flags: "-s -w -X helm.sh/helm/v3/pkg/chartutil.k8sVersionMinor=34 \
                    -X helm.sh/helm/v3/pkg/lint/rules.k8sVersionMinor=34",
     hint: "about two minutes if Go has not built it before",
-    slim: None,
+    patch_vendor: None,
 };
 
 /// Helm 4, for hosts without micromamba.
@@ -129,7 +129,7 @@ pub(crate) const HELM_4: GoProgram = GoProgram {
     tags: "",
     linker_flags: "-s -w",
     hint: "about two minutes if Go has not built it before",
-    slim: None,
+    patch_vendor: None,
 };
 
 /// Validates manifests against schemas.
@@ -143,7 +143,7 @@ pub(crate) const KUBECONFORM: GoProgram = GoProgram {
     tags: "",
     linker_flags: "-s -w",
     hint: "a few seconds",
-    slim: None,
+    patch_vendor: None,
 };
 
 /// Builds the binary unless it is cached, and returns its path.
@@ -176,13 +176,13 @@ fn compile(program: &GoProgram, dir: &Path, step: &crate::progress::Step) -> Res
     for (name, content) in program.files {
         fs::write(source.join(name), content)?;
     }
-    if let Some(slim) = program.slim {
+    if let Some(patch_vendor) = program.patch_vendor {
         run_with_progress(
             Command::new("go").args(["mod", "vendor", "-e"]).current_dir(&source),
             BUILD_TIMEOUT,
             step,
         )?;
-        slim(&source.join("vendor"))?;
+        patch_vendor(&source.join("vendor"))?;
     }
     let mut build = Command::new("go");
     build

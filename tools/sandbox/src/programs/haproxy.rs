@@ -16,14 +16,14 @@ const NAME: &str = "docker.io/library/haproxy:3.0";
 /// Debian 13, which ships version 3.0.
 const SUITE: &str = "trixie";
 /// Bump this to invalidate the cache whenever the image build changes.
-const RECIPE: &str = "1";
+const CACHE_VERSION: &str = "1";
 
 /// Returns the image. It also contains `sleep`, which the sample runs before a Pod stops.
 ///
 /// # Errors
 /// If the packages cannot be downloaded, or the image cannot be written.
 pub(crate) fn haproxy_image(cache: &Cache, progress: &Progress) -> Result<Archive> {
-    let id = content_key(&[RECIPE.as_bytes(), NAME.as_bytes(), SUITE.as_bytes()]);
+    let id = content_key(&[CACHE_VERSION.as_bytes(), NAME.as_bytes(), SUITE.as_bytes()]);
     let unpacked = cache.entry("haproxy", &id, |dir| {
         let step = progress.step("HAProxy from Debian");
         unpack_packages(&[SUITE], &["haproxy", "busybox-static"], Dependencies::All, dir, &step)?;
@@ -31,16 +31,16 @@ pub(crate) fn haproxy_image(cache: &Cache, progress: &Progress) -> Result<Archiv
         Ok(())
     });
     let root = unpacked.context("cannot get HAProxy")?.join("root");
-    cached(cache, "image-haproxy", &id, |_| image_of(FileTree(&root)))
+    cached(cache, "image-haproxy", &id, |_| build_image(FileTree(&root)))
 }
 
-fn image_of(files: FileTree<'_>) -> Result<Image> {
+fn build_image(files: FileTree<'_>) -> Result<Image> {
     let mut tree = BTreeMap::from([
         ("bin/haproxy".to_owned(), Item::File(files.program("haproxy")?, 0o755)),
         ("bin/sleep".to_owned(), Item::File(files.program("busybox")?, 0o755)),
         (interpreter()?.to_owned(), Item::File(fs::canonicalize(files.linker()?)?, 0o755)),
     ]);
-    for library in files.libraries_of("haproxy")? {
+    for library in files.shared_libraries("haproxy")? {
         let name = library.file_name().unwrap_or_default().to_string_lossy().into_owned();
         tree.insert(format!("usr/lib/{name}"), Item::File(library, 0o755));
     }

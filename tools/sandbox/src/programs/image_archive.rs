@@ -61,7 +61,7 @@ impl Image {
     /// If a source file cannot be read, or the archive cannot be written.
     pub fn write(&self, dir: &Path) -> Result<Archive> {
         let layer = dir.join("layer.tar");
-        let mut hashing = Hashing { out: BufWriter::new(File::create(&layer)?), hash: Sha256::new() };
+        let mut hashing = HashingWriter { out: BufWriter::new(File::create(&layer)?), hash: Sha256::new() };
         self.write_layer(&mut hashing)?;
         hashing.flush()?;
         let layer_digest = format!("{:x}", hashing.hash.finalize());
@@ -170,12 +170,12 @@ fn append(archive: &mut Builder<impl Write>, path: &str, content: &[u8], mode: u
 }
 
 /// A writer that hashes everything it forwards to `out`.
-struct Hashing<W> {
+struct HashingWriter<W> {
     out: W,
     hash: Sha256,
 }
 
-impl<W: Write> Write for Hashing<W> {
+impl<W: Write> Write for HashingWriter<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let written = self.out.write(bytes)?;
         self.hash.update(bytes.get(..written).unwrap_or_default());

@@ -42,7 +42,7 @@ const NONROOT: &str = "65532:65532";
 /// The UID of the `valkey` user in the public images.
 const VALKEY_USER: u64 = 999;
 /// Bump this to invalidate the cache whenever an image build changes.
-const RECIPE: &str = "2";
+const CACHE_VERSION: &str = "2";
 /// Long enough to build the whole workspace on two slow CPUs after waiting for cargo's lock.
 const BUILD_TIMEOUT: Duration = Duration::from_mins(40);
 /// Timeout for quick helper commands.
@@ -151,12 +151,12 @@ pub(crate) fn operator_image(program: &Path, cache: &Cache) -> Result<Archive> {
 pub fn operator_digest(target: Option<&Path>, progress: &Progress) -> Result<String> {
     let step = progress.step("rebuild the operator");
     let target = target.map(|dir| dir.to_string_lossy().into_owned());
-    let more: Vec<&str> = target.iter().flat_map(|dir| ["--target-dir", dir]).collect();
-    let operator = build_binary(OPERATOR_BINARY, &more, &step)?;
+    let options: Vec<&str> = target.iter().flat_map(|dir| ["--target-dir", dir]).collect();
+    let operator = build_binary(OPERATOR_BINARY, &options, &step)?;
     let dir = std::env::temp_dir().join(format!("operator-image-{}", std::process::id()));
-    let made = operator_image(&operator, &Cache::at(&dir)?);
+    let archive = operator_image(&operator, &Cache::at(&dir)?);
     fs::remove_dir_all(&dir)?;
-    let digest = made?.digest;
+    let digest = archive?.digest;
     step.done(&digest);
     Ok(digest)
 }
@@ -171,7 +171,7 @@ fn static_image(
     cache: &Cache,
 ) -> Result<Archive> {
     let content = fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
-    let id = content_key(&[RECIPE.as_bytes(), name.as_bytes(), user.as_bytes(), &content]);
+    let id = content_key(&[CACHE_VERSION.as_bytes(), name.as_bytes(), user.as_bytes(), &content]);
     let mut image = Image {
         names: vec![name.to_owned()],
         entrypoint: vec![format!("/{program}")],
@@ -197,8 +197,11 @@ fn without_debug_info(path: &Path, dir: &Path) -> PathBuf {
 }
 
 fn valkey(root: &ValkeyRoot, cache: &Cache, progress: &Progress) -> Result<Archive> {
-    let id =
-        content_key(&[RECIPE.as_bytes(), ENTRYPOINT.as_bytes(), root.root.as_os_str().as_encoded_bytes()]);
+    let id = content_key(&[
+        CACHE_VERSION.as_bytes(),
+        ENTRYPOINT.as_bytes(),
+        root.root.as_os_str().as_encoded_bytes(),
+    ]);
     cached(cache, &format!("image-valkey-{}", root.line), &id, |_| {
         let step = progress.step(&format!("image of Valkey {}", root.version));
         let image = valkey_image(root)
@@ -216,7 +219,8 @@ pub(crate) fn valkey_with_files(
 ) -> Result<Archive> {
     let root = valkey_roots(cache, &Progress::hidden())?.into_iter().find(|root| root.series() == series);
     let root = root.with_context(|| format!("the sandbox has no Valkey {series}"))?;
-    let mut parts = vec![RECIPE.as_bytes(), ENTRYPOINT.as_bytes(), root.root.as_os_str().as_encoded_bytes()];
+    let mut parts =
+        vec![CACHE_VERSION.as_bytes(), ENTRYPOINT.as_bytes(), root.root.as_os_str().as_encoded_bytes()];
     parts.extend(files.iter().flat_map(|(path, content)| [path.as_bytes(), content]));
     cached(cache, &format!("image-valkey-extended-{}", root.line), &content_key(&parts), |_| {
         let mut image = valkey_image(&root)?;
@@ -237,7 +241,7 @@ fn valkey_image(root: &ValkeyRoot) -> Result<Image> {
     tree.insert("bin/busybox".to_owned(), Item::File(busybox, 0o755));
     for program in ["valkey-server", "valkey-cli", "valkey-benchmark"] {
         tree.insert(format!("usr/local/bin/{program}"), Item::File(root.program(program)?, 0o755));
-        for library in FileTree(&root.root).libraries_of(program)? {
+        for library in FileTree(&root.root).shared_libraries(program)? {
             let name = library.file_name().unwrap_or_default().to_string_lossy().into_owned();
             tree.insert(format!("usr/lib/{name}"), Item::File(library, 0o755));
         }
@@ -280,7 +284,7 @@ pub(super) fn interpreter() -> Result<&'static str> {
 
 /// Metadata stored next to a cached archive.
 #[derive(serde::Serialize, serde::Deserialize)]
-struct Facts {
+struct ArchiveMetadata {
     names: Vec<String>,
     digest: String,
 }
@@ -294,16 +298,16 @@ pub(super) fn cached(
 ) -> Result<Archive> {
     let dir = cache.entry(kind, id, |dir| {
         let archive = image(dir)?.write(dir)?;
-        let facts = Facts { names: archive.names, digest: archive.digest };
+        let metadata = ArchiveMetadata { names: archive.names, digest: archive.digest };
         // The stripped binary is no longer needed once it is in the archive.
         match fs::remove_file(dir.join("stripped")) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error.into()),
             _ => {}
         }
-        Ok(fs::write(dir.join("image.json"), serde_json::to_vec(&facts)?)?)
+        Ok(fs::write(dir.join("image.json"), serde_json::to_vec(&metadata)?)?)
     })?;
-    let facts: Facts = serde_json::from_slice(&fs::read(dir.join("image.json"))?)?;
-    Ok(Archive { names: facts.names, path: dir.join("image.tar"), digest: facts.digest })
+    let metadata: ArchiveMetadata = serde_json::from_slice(&fs::read(dir.join("image.json"))?)?;
+    Ok(Archive { names: metadata.names, path: dir.join("image.tar"), digest: metadata.digest })
 }
 
 /// Builds one of the workspace's binaries and returns its path. Selecting the entire workspace gives the

@@ -46,8 +46,8 @@ impl Programs {
     /// Returns each binary's name and path.
     fn paths(&self) -> Vec<(&'static str, PathBuf)> {
         match self {
-            Self::Compiled(all) => {
-                COMPONENTS.into_iter().chain([ETCD]).map(|name| (name, all.clone())).collect()
+            Self::Compiled(binary) => {
+                COMPONENTS.into_iter().chain([ETCD]).map(|name| (name, binary.clone())).collect()
             }
             Self::Packaged { folder, etcd } => {
                 let packaged = COMPONENTS.into_iter().chain(["crun"]).map(|name| (name, folder.join(name)));
@@ -59,7 +59,7 @@ impl Programs {
     /// Returns the binary and leading arguments for running kubectl.
     pub(crate) fn kubectl(self) -> Vec<PathBuf> {
         match self {
-            Self::Compiled(all) => vec![all, "kubectl".into()],
+            Self::Compiled(binary) => vec![binary, "kubectl".into()],
             Self::Packaged { folder, .. } => vec![folder.join("kubectl")],
         }
     }
@@ -149,7 +149,7 @@ const V1_34: GoProgram = GoProgram {
     linker_flags: "-s -w -X k8s.io/component-base/version.gitVersion=v1.34.4 \
                    -X k8s.io/component-base/version.gitMajor=1 -X k8s.io/component-base/version.gitMinor=34",
     hint: HINT,
-    slim: None,
+    patch_vendor: None,
 };
 
 /// Patches newer features out of Kubernetes 1.29's dependencies. Three of its modules are only
@@ -157,11 +157,11 @@ const V1_34: GoProgram = GoProgram {
 fn remove_newer_features(vendor: &Path) -> Result<()> {
     let close = "package v1\n\nconst ServiceTrafficDistributionPreferClose = \"PreferClose\"\n";
     fs::write(vendor.join("k8s.io/api/core/v1/later.go"), close)?;
-    let patch = |file: &str, what: &str, instead: &str| -> Result<()> {
+    let patch = |file: &str, pattern: &str, replacement: &str| -> Result<()> {
         let path = vendor.join("k8s.io").join(file);
         let text = fs::read_to_string(&path)?;
-        ensure!(text.contains(what), "{} has no {what}", path.display());
-        Ok(fs::write(&path, text.replace(what, instead))?)
+        ensure!(text.contains(pattern), "{} has no {pattern}", path.display());
+        Ok(fs::write(&path, text.replace(pattern, replacement))?)
     };
     patch("endpointslice/reconciler.go", "service.Spec.TrafficDistribution", "(*string)(nil)")?;
     let admission = "kubernetes/plugin/pkg/admission/security/podsecurity/admission.go";
@@ -183,5 +183,5 @@ const V1_29: GoProgram = GoProgram {
     linker_flags: "-s -w -X k8s.io/component-base/version.gitVersion=v1.29.6 \
                    -X k8s.io/component-base/version.gitMajor=1 -X k8s.io/component-base/version.gitMinor=29",
     hint: HINT,
-    slim: Some(remove_newer_features),
+    patch_vendor: Some(remove_newer_features),
 };

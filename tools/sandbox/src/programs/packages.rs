@@ -59,7 +59,7 @@ pub(crate) fn install_missing(progress: &Progress) -> Result<()> {
 ///
 /// # Errors
 /// If the user is not root.
-pub(crate) fn need_root() -> Result<()> {
+pub(crate) fn require_root() -> Result<()> {
     if !geteuid().is_root() {
         bail!("the sandbox and all its namespaces belong to root: run this as root");
     }

@@ -16,7 +16,7 @@ use crate::programs::golang;
 use crate::progress::Progress;
 
 /// Bump this to invalidate the cache whenever the unpacking logic changes.
-const RECIPE: &str = "1";
+const CACHE_VERSION: &str = "1";
 /// Debian 12, whose binaries also run against newer hosts' libraries.
 const SUITE: &str = "bookworm";
 /// From conda-forge, because Debian 12's rclone lacks `serve s3`.
@@ -96,7 +96,7 @@ fn unpack_debian(
     cache: &Cache,
     progress: &Progress,
 ) -> Result<PathBuf> {
-    let entry = cache.entry(package, &content_key(&[RECIPE.as_bytes()]), |dir| {
+    let entry = cache.entry(package, &content_key(&[CACHE_VERSION.as_bytes()]), |dir| {
         let step = progress.step(&format!("{package} from Debian"));
         unpack_packages(&[suite], &[&[package], needed].concat(), Dependencies::None, dir, &step)?;
         step.done("");

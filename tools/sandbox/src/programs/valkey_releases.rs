@@ -14,20 +14,20 @@ use crate::progress::{Progress, Step};
 
 /// A Valkey release line and its Debian suites. The last suite provides Valkey, and the others provide
 /// dependencies.
-struct Line {
+struct ReleaseLine {
     name: &'static str,
     suites: &'static [&'static str],
 }
 
-const LINES: [Line; 3] = [
-    Line { name: "8.0", suites: &["bookworm", "bookworm-backports"] },
-    Line { name: "8.1", suites: &["trixie"] },
-    Line { name: "9.x", suites: &["sid"] },
+const RELEASE_LINES: [ReleaseLine; 3] = [
+    ReleaseLine { name: "8.0", suites: &["bookworm", "bookworm-backports"] },
+    ReleaseLine { name: "8.1", suites: &["trixie"] },
+    ReleaseLine { name: "9.x", suites: &["sid"] },
 ];
 /// The packages that make up a Valkey image.
 const PACKAGES: [&str; 3] = ["valkey-server", "valkey-tools", "busybox-static"];
 /// Bump this to invalidate the cache whenever the unpacking logic changes.
-const RECIPE: &str = "1";
+const CACHE_VERSION: &str = "1";
 /// Timeout for `valkey-server --version`.
 const VERSION_TIMEOUT: Duration = Duration::from_mins(2);
 
@@ -94,8 +94,10 @@ impl ValkeyRoot {
 /// output.
 pub fn valkey_roots(cache: &Cache, progress: &Progress) -> Result<Vec<ValkeyRoot>> {
     std::thread::scope(|scope| {
-        let handles: Vec<_> =
-            LINES.iter().map(|line| scope.spawn(move || valkey_root(line, cache, progress))).collect();
+        let handles: Vec<_> = RELEASE_LINES
+            .iter()
+            .map(|line| scope.spawn(move || valkey_root(line, cache, progress)))
+            .collect();
         handles
             .into_iter()
             .map(|handle| handle.join().unwrap_or_else(|_| bail!("a Valkey download thread panicked")))
@@ -108,16 +110,19 @@ pub fn valkey_roots(cache: &Cache, progress: &Progress) -> Result<Vec<ValkeyRoot
 /// # Errors
 /// If they cannot be removed.
 pub fn forget_versions(cache: &Cache) -> Result<()> {
-    LINES.iter().try_for_each(|line| cache.forget(&kind(line)))
+    RELEASE_LINES.iter().try_for_each(|line| cache.forget(&kind(line)))
 }
 
-fn kind(line: &Line) -> String {
+fn kind(line: &ReleaseLine) -> String {
     format!("valkey-{}", line.name)
 }
 
-fn valkey_root(line: &Line, cache: &Cache, progress: &Progress) -> Result<ValkeyRoot> {
-    let id =
-        content_key(&[RECIPE.as_bytes(), line.suites.join(",").as_bytes(), PACKAGES.join(",").as_bytes()]);
+fn valkey_root(line: &ReleaseLine, cache: &Cache, progress: &Progress) -> Result<ValkeyRoot> {
+    let id = content_key(&[
+        CACHE_VERSION.as_bytes(),
+        line.suites.join(",").as_bytes(),
+        PACKAGES.join(",").as_bytes(),
+    ]);
     let entry = cache
         .entry(&kind(line), &id, |dir| {
             let step =
@@ -132,7 +137,7 @@ fn valkey_root(line: &Line, cache: &Cache, progress: &Progress) -> Result<Valkey
 }
 
 /// Creates `root/` and `version` in `dir`.
-fn fetch(line: &Line, dir: &Path, step: &Step) -> Result<String> {
+fn fetch(line: &ReleaseLine, dir: &Path, step: &Step) -> Result<String> {
     let root = unpack_packages(line.suites, &PACKAGES, Dependencies::All, dir, step)?;
     let unpacked = ValkeyRoot { version: String::new(), line: line.name, root };
     let version = reported_version(&unpacked)?;

@@ -92,7 +92,7 @@ impl Trial<'_> {
         let payload = if let Value::Text(payload) = self.client.run(&dump) { payload } else { Vec::new() };
         let other = self.other.primaries[0].addr();
         let timeout = if command.name == "migrate" { "9000" } else { "0.001" };
-        let given = [
+        let fixed_values = [
             ("serialized-value", payload),
             ("function-code", "#!lua name=b\nredis.register_function('b', function() end)".into()),
             ("host", other.ip().to_string().into()),
@@ -101,7 +101,8 @@ impl Trial<'_> {
             // One dimension, for `VADD … FP32`.
             ("vector", 1.5_f32.to_le_bytes().into()),
         ];
-        let words = Generator { rng: &mut self.rng, keys, given: &given, announced: None }.generate(command);
+        let words = Generator { rng: &mut self.rng, keys, fixed_values: &fixed_values, declared_count: None }
+            .generate(command);
         // The command would block waiting for a new entry.
         if words.iter().any(|word| word.eq_ignore_ascii_case(b"BLOCK")) {
             return false;
@@ -217,7 +218,7 @@ fn try_all_commands(program: &str, target: Cluster) -> [String; 2] {
 }
 
 #[track_caller]
-fn assert_among(found: &str, expected: &str) {
+fn assert_subset(found: &str, expected: &str) {
     let others: Vec<&str> =
         found.split_whitespace().filter(|name| !expected.split(' ').any(|own| own == *name)).collect();
     assert!(others.is_empty(), "unexpected commands: {others:?}");
@@ -229,9 +230,9 @@ fn replays_or_rejects_all_redis_8_writes() {
     let [refused, without_effect] = try_all_commands(&redis(8), start_target("9.", (3, 0)));
     let types = "ardel ardelrange arinsert armset arring arseek arset vadd vrem vsetattr";
     let options = "bitop sort xadd xnack xtrim zinterstore zunionstore";
-    assert_among(&refused, &format!("{types} {options}"));
+    assert_subset(&refused, &format!("{types} {options}"));
     // These commands need a cluster, or a key type that would already have failed the import.
-    assert_among(&without_effect, "trimslots ardel ardelrange arseek vrem vsetattr");
+    assert_subset(&without_effect, "trimslots ardel ardelrange arseek vrem vsetattr");
 }
 
 #[test]
@@ -239,14 +240,14 @@ fn replays_or_rejects_all_redis_8_writes() {
 fn replays_or_rejects_all_redis_7_writes() {
     let [refused, without_effect] = try_all_commands(&redis(7), start_target("8.1", (3, 0)));
     // Valkey 8.1 has only database 0.
-    assert_among(&refused, "copy move sort swapdb");
-    assert_among(&without_effect, "");
+    assert_subset(&refused, "copy move sort swapdb");
+    assert_subset(&without_effect, "");
 }
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn replays_or_rejects_all_valkey_writes() {
     let [refused, without_effect] = try_all_commands(&valkey("9."), start_target("9.", (3, 0)));
-    assert_among(&refused, "sort");
-    assert_among(&without_effect, "cluster|flushslot");
+    assert_subset(&refused, "sort");
+    assert_subset(&without_effect, "cluster|flushslot");
 }

@@ -134,14 +134,14 @@ fn rejects_replica_as_source() {
 fn survives_target_idle_timeout() {
     let [source, target] = clusters([Cluster::standalone(&valkey("8.1"), 0), start_target("9.", (1, 0))]);
     target.call_all("CONFIG SET timeout 2");
-    let rest = |_: &Import| {
+    let stay_idle = |_: &Import| {
         source.client().run("INCR count");
         wait_until("the write is imported", || target.client().run("EXISTS count") == Value::Number(1));
         let mut idle = TcpStream::connect(target.primaries[0].addr()).unwrap();
         assert_eq!(idle.read(&mut [0]).unwrap(), 0);
         source.client().run("APPEND count 0");
     };
-    follow(&target.task(), &source_at(&source.primaries[0]), rest).unwrap();
+    follow(&target.task(), &source_at(&source.primaries[0]), stay_idle).unwrap();
     assert_equal(&target, &contents(&source));
     assert_eq!(count(&source.primaries[0], "sync_full"), 1);
 }
@@ -231,18 +231,18 @@ fn follows_source_with_tls_and_auth() {
     let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
     let config = config.with_safe_default_protocol_versions().unwrap().with_root_certificates(roots);
     let (config, task) = (Arc::new(config.with_no_client_auth()), target.task());
-    let with = |name: &'static str, password: &str| {
+    let tls_source = |name: &'static str, password: &str| {
         let login = Some(Login { user: "reader".to_owned(), password: password.to_owned() });
         let tls = Some(Tls { config: Arc::clone(&config), name: name.try_into().unwrap() });
         let mut imported = ImportedServer { access: Access { login, tls }, ..ImportedServer::default() };
         imported.settings.address = format!("{}:7001", server.ip);
         imported
     };
-    assert_refused(import_once(&task, &with("other", "secret")), "certificate not valid for name");
-    assert_refused(import_once(&task, &with("source", "wrong")), "WRONGPASS");
+    assert_refused(import_once(&task, &tls_source("other", "secret")), "certificate not valid for name");
+    assert_refused(import_once(&task, &tls_source("source", "wrong")), "WRONGPASS");
     fill(&source);
     let write = |_: &Import| drop(client.call(&["APPEND", "text", &"x".repeat(1 << 20)]));
-    let comparison = follow(&task, &with("source", "secret"), write).unwrap().comparison.unwrap();
+    let comparison = follow(&task, &tls_source("source", "secret"), write).unwrap().comparison.unwrap();
     assert!(comparison.contains("in the cluster; values were not compared"), "{comparison}");
     assert_equal(&target, &contents(&source));
 }

@@ -37,9 +37,9 @@ pub(super) struct Generator<'a> {
     /// The keys to choose from.
     pub(super) keys: &'a [String],
     /// Fixed values for arguments that cannot be random, keyed by argument name.
-    pub(super) given: &'a [(&'a str, Vec<u8>)],
+    pub(super) fixed_values: &'a [(&'a str, Vec<u8>)],
     /// The item count declared by an argument such as `numkeys`.
-    pub(super) announced: Option<usize>,
+    pub(super) declared_count: Option<usize>,
 }
 
 impl Generator<'_> {
@@ -59,7 +59,7 @@ impl Generator<'_> {
 
     fn add(&mut self, argument: &Value, words: &mut Vec<Vec<u8>>) {
         let count = if has_flag(argument, "multiple") {
-            self.announced.unwrap_or_else(|| self.rng.random_range(1..=3))
+            self.declared_count.unwrap_or_else(|| self.rng.random_range(1..=3))
         } else {
             1
         };
@@ -83,11 +83,11 @@ impl Generator<'_> {
     }
 
     fn value(&mut self, name: &str, kind: &str) -> Vec<u8> {
-        if let Some((_, value)) = self.given.iter().find(|(given, _)| *given == name) {
+        if let Some((_, value)) = self.fixed_values.iter().find(|(fixed_values, _)| *fixed_values == name) {
             return value.clone();
         }
         if name.starts_with("num") && kind == "integer" {
-            return self.announced.insert(self.rng.random_range(1..=3)).to_string().into();
+            return self.declared_count.insert(self.rng.random_range(1..=3)).to_string().into();
         }
         let choices: &[&str] = match (name, kind) {
             (_, "key") => return self.keys[self.rng.random_range(0..self.keys.len())].clone().into(),

@@ -58,13 +58,13 @@ fn lists_and_excludes_unsupported_redis_8_keys() {
     );
     for refusal in [import_once(&target.task(), &imported), follow(&target.task(), &imported, |_| {})] {
         let refusal = refusal.unwrap_err().to_string();
-        for words in [
+        for message in [
             "spec.restore.excludeKeys",
             "\"array:1\"",
             "\"array:2\"",
             "\"vectors\" (the Redis module type vectorset",
         ] {
-            assert!(refusal.contains(words) && !refusal.contains("spec.modules"), "{refusal}");
+            assert!(refusal.contains(message) && !refusal.contains("spec.modules"), "{refusal}");
         }
     }
     imported.settings.filter = filter(&["array:*", "vectors"], &[]);

@@ -109,9 +109,9 @@ fn by_hand_journal_vs_replica_and_pipe() {
         };
         let pod = Process::recording(&journaled, location);
         wait_until_stored(&journaled);
-        let (mut own, mut baselines, mut peaks) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut measured, mut baselines, mut peaks) = (Vec::new(), Vec::new(), Vec::new());
         for _ in 0..5 {
-            own.push(pipe(&journaled));
+            measured.push(pipe(&journaled));
             wait_until_stored(&journaled);
             peaks.push(pod.peak_mib());
             baselines.push(pipe(&replicated));
@@ -121,10 +121,10 @@ fn by_hand_journal_vs_replica_and_pipe() {
         let piped: f64 = (0..5).map(|_| pipe(&target)).sum();
         target.call_all("FLUSHALL SYNC");
         let (replayed, replay_peak) = transfer_in_child("restore", &target.task(), location);
-        let (own, baseline) = (median(own), median(baselines));
+        let (measured, baseline) = (median(measured), median(baselines));
         println!(
-            "| {writes} × {size} B | {own:.2}, {baseline:.2}, {:.2} | {replayed:.2}, {piped:.2}, {:.2} ({replay_peak} MiB) | {} and {} MiB |",
-            baseline / own,
+            "| {writes} × {size} B | {measured:.2}, {baseline:.2}, {:.2} | {replayed:.2}, {piped:.2}, {:.2} ({replay_peak} MiB) | {} and {} MiB |",
+            baseline / measured,
             piped / replayed,
             peaks[0],
             peaks[4]
@@ -158,13 +158,13 @@ fn by_hand_waitaof_vs_storage_write() {
                 let mut node = connect(cluster.primaries[0].addr());
                 milliseconds(Box::new(move || assert!(durable_increment(&mut node, "b", "50000").is_some())))
             };
-            let own = std::thread::scope(|scope| {
+            let measured = std::thread::scope(|scope| {
                 let threads: Vec<_> = (0..clients).map(|_| scope.spawn(client)).collect();
                 median(threads.into_iter().map(|thread| thread.join().unwrap()).collect())
             });
             println!(
-                "| {delay_ms} ms | {clients} | {own:.1} ms | {baseline:.1} ms | {:.2} |",
-                own / baseline
+                "| {delay_ms} ms | {clients} | {measured:.1} ms | {baseline:.1} ms | {:.2} |",
+                measured / baseline
             );
         }
     }

@@ -14,7 +14,7 @@ use valkey_cluster_transfer::{Connection, Error, Value};
 use crate::support::journal::{JournalPod, now, restore_at, with_journal};
 use crate::support::{
     Cluster, Folder, assert_equal, assert_refused, call, clusters, connect, contents, count, restore,
-    restore_choosing, valkey, wait_until, with_background,
+    restore_backup, valkey, wait_until, with_background,
 };
 
 /// A segment interval longer than any test, so that only `WAITAOF` makes the journal store a write.
@@ -116,8 +116,8 @@ fn storage_outage_leaves_gap_until_next_backup() {
     let small = "repl-backlog-size 1mb";
     let [source, target] =
         clusters([(1, 0), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, small)));
-    let (folder, is_absent) = (Folder::new(), Arc::new(AtomicBool::new(false)));
-    let seen = Arc::clone(&is_absent);
+    let (folder, is_down) = (Folder::new(), Arc::new(AtomicBool::new(false)));
+    let seen = Arc::clone(&is_down);
     let storage = folder.with_hook(move |_| {
         if seen.load(SeqCst) { Err(Error::Unreachable("storage outage".into())) } else { Ok(()) }
     });
@@ -126,7 +126,7 @@ fn storage_outage_leaves_gap_until_next_backup() {
     pod.wait_until_stored();
     let (early, before) = (now(), contents(&source));
     pod.wait_until_stored();
-    is_absent.store(true, SeqCst);
+    is_down.store(true, SeqCst);
     assert!(!is_confirmed(&source.primaries[0], "300"));
     let value = "v".repeat(100_000);
     while count(&source.primaries[0], "connected_slaves") > 0 {
@@ -137,12 +137,12 @@ fn storage_outage_leaves_gap_until_next_backup() {
     }
     let missed = now();
     wait_until("the reason is reported", || pod.report().problem.as_deref() == Some("storage outage"));
-    is_absent.store(false, SeqCst);
+    is_down.store(false, SeqCst);
     wait_until("the gap is reported", || {
         pod.report().wants_backup.as_deref() == Some("the journal has a gap")
     });
-    let lacking = restore(&target.task(), &folder.plain()).unwrap();
-    assert!(!lacking.is_complete && lacking.warning.unwrap().contains("has a gap"));
+    let incomplete = restore(&target.task(), &folder.plain()).unwrap();
+    assert!(!incomplete.is_complete && incomplete.warning.unwrap().contains("has a gap"));
     assert!(!is_confirmed(&source.primaries[0], "300"), "writes after a gap should stay unconfirmed");
 
     pod.back_up_on_request();
@@ -171,12 +171,12 @@ fn resumes_after_pod_replacement_or_crash() {
     first.terminate();
     let second = JournalPod::start(&source, folder.plain(), NEVER);
     first.join().unwrap();
-    second.wait_until_whole();
+    second.wait_until_ready();
     assert!(is_confirmed(&source.primaries[0], "30000"));
     drop(second);
     source.client().run("INCR {b}meanwhile");
     let third = JournalPod::start(&source, folder.plain(), NEVER);
-    third.wait_until_whole();
+    third.wait_until_ready();
     assert!(is_confirmed(&source.primaries[0], "30000"));
     assert_eq!(third.report().windows.len(), 1);
     assert!(restore(&target.task(), &folder.plain()).unwrap().is_complete);
@@ -194,6 +194,6 @@ fn refills_lost_shard_while_recording_others() {
     source.primaries[0].kill();
     assert!(durable_increment(&mut connect(source.primaries[1].addr()), "{a}count", "30000").is_some());
     let task = with_journal(Task { slots: Slots::share(0, 2), ..target.task() });
-    let loaded = restore_choosing(&task, &folder.plain(), (&BackupChoice::LatestOwn, true)).unwrap();
+    let loaded = restore_backup(&task, &folder.plain(), (&BackupChoice::LatestOwn, true)).unwrap();
     assert_eq!((loaded.keys, loaded.warning), (1, None));
 }

@@ -12,8 +12,8 @@ use valkey_cluster_transfer::{Progress, verify};
 use super::confirmations::durable_increment;
 use crate::support::journal::{JournalPod, now, restore_at, with_journal};
 use crate::support::{
-    Cluster, Folder, KEY, assert_equal, assert_refused, back_up_keeping, clusters, connect, contents, fill,
-    fill_newer, on_volume, restore, restore_choosing, valkey,
+    Cluster, Folder, KEY, assert_equal, assert_refused, back_up_retaining, clusters, connect, contents, fill,
+    fill_valkey_9, on_volume, restore, restore_backup, valkey,
 };
 
 /// Returns all segment files under a directory, sorted.
@@ -53,7 +53,7 @@ fn damaged_segment_fails_restore_and_warns_on_refill() {
     let refill = || {
         let task =
             Task { journal: Some(JournalLink { stored_until, ..JournalLink::default() }), ..target.task() };
-        restore_choosing(&task, &folder.plain(), (&BackupChoice::LatestOwn, true)).unwrap()
+        restore_backup(&task, &folder.plain(), (&BackupChoice::LatestOwn, true)).unwrap()
     };
     assert!(verified().damage.is_none() && verified().journal.is_some() && refill().is_complete);
     let all = segments_in(&folder.path());
@@ -84,7 +84,7 @@ fn damaged_segment_fails_restore_and_warns_on_refill() {
     assert!(refill().warning.unwrap().contains("the last segments before"));
     let task =
         Task { journal: Some(JournalLink { last_segment, ..JournalLink::default() }), ..target.task() };
-    let loaded = restore_choosing(&task, &folder.plain(), (&BackupChoice::LatestOwn, false)).unwrap();
+    let loaded = restore_backup(&task, &folder.plain(), (&BackupChoice::LatestOwn, false)).unwrap();
     assert!(loaded.warning.unwrap().contains("is missing"));
 }
 
@@ -101,7 +101,8 @@ fn retention_deletes_only_unneeded_segments() {
         times.push((now(), contents(&source)));
         pod.wait_until_stored();
         source.wait_for_forks();
-        back_up_keeping(&with_journal(source.task()), &folder.plain(), (&keep, Consistency::Shard)).unwrap();
+        back_up_retaining(&with_journal(source.task()), &folder.plain(), (&keep, Consistency::Shard))
+            .unwrap();
     }
     write_segments(&source, 1);
     let last = now();
@@ -117,7 +118,7 @@ fn retention_deletes_only_unneeded_segments() {
 
     drop(pod);
     source.wait_for_forks();
-    back_up_keeping(&source.task(), &folder.plain(), (&Retention::new(1, 0), Consistency::Shard)).unwrap();
+    back_up_retaining(&source.task(), &folder.plain(), (&Retention::new(1, 0), Consistency::Shard)).unwrap();
     assert_eq!(segments_in(&folder.path()), [] as [PathBuf; 0], "a disabled journal should be deleted");
 }
 
@@ -126,12 +127,12 @@ fn retention_deletes_only_unneeded_segments() {
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn replays_journals_from_older_releases() {
-    let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/kept_journals");
+    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/kept_journals");
     let archives = |folder: &Path| {
         [("plain", None), ("encrypted", Keys::new(KEY, &[]).ok())]
             .map(|(path, keys)| Archive { keys, ..on_volume(folder, path) })
     };
-    if let Some(folder) = std::env::var_os("KEEP_JOURNAL").map(|name| kept.join(name)) {
+    if let Some(folder) = std::env::var_os("KEEP_JOURNAL").map(|name| fixtures.join(name)) {
         fs::create_dir_all(&folder).unwrap();
         let [mut source] = clusters([Cluster::start(&valkey("9."), (2, 1), "cluster-databases 4")]);
         source.client().run("SET before snapshot");
@@ -140,7 +141,7 @@ fn replays_journals_from_older_releases() {
             JournalPod::recording(&source, archive)
         });
         let mut states = Vec::new();
-        for write in [fill, fill_newer] {
+        for write in [fill, fill_valkey_9] {
             write(&source);
             pods.iter().for_each(JournalPod::wait_until_stored);
             states.push((now(), contents(&source)));
@@ -151,7 +152,7 @@ fn replays_journals_from_older_releases() {
         return fs::write(folder.join("contents.json"), serde_json::to_vec_pretty(&states).unwrap()).unwrap();
     }
     let [target] = clusters([Cluster::start(&valkey("9."), (1, 0), "cluster-databases 4")]);
-    let folders: Vec<_> = fs::read_dir(kept).unwrap().map(|entry| entry.unwrap().path()).collect();
+    let folders: Vec<_> = fs::read_dir(fixtures).unwrap().map(|entry| entry.unwrap().path()).collect();
     assert!(!folders.is_empty());
     for folder in folders {
         let states: Vec<(Moment, _)> =

@@ -30,7 +30,7 @@ struct History {
     folder: Folder,
     pod: JournalPod,
     /// Whether the servers support multiple databases, hash field expiry and atomic slot migration.
-    is_newer: bool,
+    is_valkey_9: bool,
     step: i64,
     /// Periods without writes, each with the expected data.
     states: Vec<(Moment, Moment, BTreeMap<String, String>)>,
@@ -80,14 +80,14 @@ impl History {
                 "XADD @events {n}-1 a 1; XADD @events {n}-2 a 2; XREADGROUP GROUP workers w{n} STREAMS @events >"
             ));
             run(format!("XACK @events workers {n}-1; FCALL bump 1 @called"));
-            if self.is_newer {
+            if self.is_valkey_9 {
                 run(format!(
                     "HSET @fields f{n} 1; HPEXPIREAT @fields {soon} FIELDS 1 f{n}; HPEXPIREAT @fields {FAR_FUTURE_MS} FIELDS 1 f{n}"
                 ));
             }
             // Wait until after the atomic migration, because the operator does not use it with multiple
             // databases.
-            if self.is_newer && n > 2 {
+            if self.is_valkey_9 && n > 2 {
                 run(format!("SELECT 3; RPUSH @third {n}"));
             }
         }
@@ -122,13 +122,13 @@ impl History {
         self.pod.wait_until_stored();
     }
 
-    fn id_of(&self, shard: usize) -> String {
+    fn node_id(&self, shard: usize) -> String {
         call(&self.source.primaries[shard], "CLUSTER MYID").text()
     }
 
     /// Migrates a hash tag's slot key by key, and records a checkpoint halfway through.
     fn move_by_key(&mut self, tag: &str, (from, to): (usize, usize)) {
-        let (slot, ids) = (slot_of(tag.as_bytes()), [self.id_of(from), self.id_of(to)]);
+        let (slot, ids) = (slot_of(tag.as_bytes()), [self.node_id(from), self.node_id(to)]);
         call(&self.source.primaries[to], &format!("CLUSTER SETSLOT {slot} IMPORTING {}", ids[0]));
         call(&self.source.primaries[from], &format!("CLUSTER SETSLOT {slot} MIGRATING {}", ids[1]));
         self.migrate(slot, (from, to), |key| key.ends_with("count") || key.ends_with("list"), &[]);
@@ -198,10 +198,10 @@ impl History {
 
     /// Migrates a hash tag's slot as the operator would on this version.
     fn move_slot(&mut self, tag: &str, (from, to): (usize, usize)) {
-        if !self.is_newer {
+        if !self.is_valkey_9 {
             return self.move_by_key(tag, (from, to));
         }
-        let (slot, id) = (slot_of(tag.as_bytes()), self.id_of(to));
+        let (slot, id) = (slot_of(tag.as_bytes()), self.node_id(to));
         call(
             &self.source.primaries[from],
             &format!("CLUSTER MIGRATESLOTS SLOTSRANGE {slot} {slot} NODE {id}"),
@@ -217,14 +217,14 @@ impl History {
 }
 
 fn record_and_restore(line: &str) {
-    let (program, is_newer) = (valkey(line), line != "8.1");
-    let lines = if is_newer { "cluster-databases 4" } else { "" };
+    let (program, is_valkey_9) = (valkey(line), line != "8.1");
+    let lines = if is_valkey_9 { "cluster-databases 4" } else { "" };
     let [source, target] = clusters([(2, 1), (3, 0)].map(|shape| Cluster::start(&program, shape, lines)));
     let (model, folder) = (Cluster::standalone(&program, 0), Folder::new());
     [&source, &model].into_iter().for_each(fill);
     let pod = JournalPod::start(&source, folder.encrypted(KEY, &[]), Duration::from_millis(100));
     pod.back_up_on_request();
-    let mut history = History { source, model, folder, pod, is_newer, step: 0, states: Vec::new() };
+    let mut history = History { source, model, folder, pod, is_valkey_9, step: 0, states: Vec::new() };
     history.load_library(0);
     history.write_every_type();
 
@@ -233,7 +233,7 @@ fn record_and_restore(line: &str) {
 
     history.source.add_primary();
     history.load_library(history.step);
-    let new = history.id_of(2);
+    let new = history.node_id(2);
     wait_until("the journal follows the new shard", || {
         history.pod.report().followed.iter().any(|id| id.as_str() == new)
     });

@@ -11,7 +11,7 @@ use valkey_cluster_core::model::transfer::{Consistency, Retention};
 
 use super::damage::{segments_in, write_segments};
 use crate::support::journal::{JournalPod, now, restore_at, with_journal};
-use crate::support::{Cluster, Folder, assert_refused, back_up_keeping, clusters, restore, valkey};
+use crate::support::{Cluster, Folder, assert_refused, back_up_retaining, clusters, restore, valkey};
 
 /// Returns all files below a directory, in the order in which they were written.
 fn files_in(folder: &Path) -> Vec<PathBuf> {
@@ -64,14 +64,14 @@ fn restores_consistent_state() {
     drop(first_pod);
     let end_of_first_run = segments_in(&folder.path()).pop().unwrap();
     let second_pod = JournalPod::start(&source, folder.plain(), Duration::from_secs(1));
-    second_pod.wait_until_whole();
+    second_pod.wait_until_ready();
     write();
     assert_refused(
         restore(&target.task(), &copy_without(&folder, &[end_of_first_run]).plain()),
         "are missing",
     );
     source.wait_for_forks();
-    back_up_keeping(
+    back_up_retaining(
         &with_journal(source.task()),
         &folder.plain(),
         (&Retention::new(9, 0), Consistency::Shard),

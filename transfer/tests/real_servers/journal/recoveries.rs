@@ -10,7 +10,7 @@ use valkey_cluster_core::model::transfer::{BackupChoice, Consistency, Retention}
 use super::confirmations::is_confirmed;
 use crate::support::journal::{JournalPod, now, restore_at, with_journal};
 use crate::support::{
-    Cluster, Folder, assert_refused, back_up_keeping, call, clusters, connect, count, restore_choosing,
+    Cluster, Folder, assert_refused, back_up_retaining, call, clusters, connect, count, restore_backup,
     valkey, wait_until,
 };
 
@@ -54,7 +54,7 @@ fn stale_primary_never_hides_confirmed_writes() {
     pod.wait_until_stored();
 
     let refill = || {
-        restore_choosing(&with_journal(target.task()), &folder.plain(), (&BackupChoice::LatestOwn, false))
+        restore_backup(&with_journal(target.task()), &folder.plain(), (&BackupChoice::LatestOwn, false))
             .unwrap()
     };
     let state = || ["GET {b}count", "GET newer"].map(|command| target.client().run(command).text());
@@ -63,7 +63,7 @@ fn stale_primary_never_hides_confirmed_writes() {
     restore_at(&target, &folder.plain(), after_election).unwrap();
     assert_eq!(state(), ["2", "write"]);
     source.wait_for_forks();
-    back_up_keeping(
+    back_up_retaining(
         &with_journal(source.task()),
         &folder.plain(),
         (&Retention::new(9, 0), Consistency::Shard),
@@ -100,7 +100,7 @@ fn storage_memory_or_key_change_stops_confirmations() {
 
     drop(pod);
     let pod = JournalPod::start(&source, folder.encrypted(&second, &[first]), SECOND);
-    pod.wait_until_whole();
+    pod.wait_until_ready();
     assert!(is_confirmed(primary, "30000"), "key rotation should not stop confirmations");
 
     drop(pod);
@@ -118,7 +118,7 @@ fn storage_memory_or_key_change_stops_confirmations() {
 #[ignore = "needs VALKEY_SERVERS"]
 fn refill_fails_when_expected_backup_is_missing() {
     let [target] = clusters([Cluster::start(&valkey("9."), (1, 0), "")]);
-    let refill = restore_choosing(&target.task(), &Folder::new().plain(), (&BackupChoice::LatestOwn, false));
+    let refill = restore_backup(&target.task(), &Folder::new().plain(), (&BackupChoice::LatestOwn, false));
     assert_refused(refill, "no longer has a backup of this cluster");
 }
 

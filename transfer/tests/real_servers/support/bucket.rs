@@ -14,7 +14,7 @@ use valkey_cluster_core::model::transfer::{self, Place, Storage, secret_keys};
 use valkey_cluster_core::resources::pod::transfer::folders;
 use valkey_cluster_transfer::archive::Archive;
 
-use super::Secrets;
+use super::PodMounts;
 
 /// The name of the bucket.
 pub(crate) const BUCKET: &str = "backups";
@@ -117,8 +117,8 @@ pub(crate) fn storage_in(place: Place) -> Storage {
     Storage { place, path: "shop/cache".to_owned(), key_secret: None, proxy: None }
 }
 
-pub(crate) fn s3_login() -> Secrets {
-    let pod = Secrets::new().with_default_memory().with_file(folders::LOGIN, secret_keys::S3_KEY_ID, "id");
+pub(crate) fn s3_login() -> PodMounts {
+    let pod = PodMounts::new().with_default_memory().with_file(folders::LOGIN, secret_keys::S3_KEY_ID, "id");
     pod.with_file(folders::LOGIN, secret_keys::S3_SECRET, SECRET_KEY)
 }
 

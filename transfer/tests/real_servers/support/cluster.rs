@@ -45,7 +45,7 @@ pub(crate) fn call(server: &Server, command: &str) -> Value {
 }
 
 /// Runs `SAVE` and returns the RDB file.
-pub(crate) fn saved(server: &Server) -> Vec<u8> {
+pub(crate) fn save_rdb(server: &Server) -> Vec<u8> {
     call(server, "SAVE");
     std::fs::read(server.dir().join("dump.rdb")).unwrap()
 }
@@ -58,7 +58,7 @@ pub(crate) fn count(server: &Server, name: &str) -> u64 {
 /// Waits for several started clusters to be ready. Starting them together saves time, because a new
 /// primary rejects keys for 2 s.
 pub(crate) fn clusters<const N: usize>(all: [Cluster; N]) -> [Cluster; N] {
-    all.iter().for_each(Cluster::wait_until_whole);
+    all.iter().for_each(Cluster::wait_until_ready);
     all
 }
 
@@ -138,7 +138,7 @@ impl Cluster {
         self.primaries.iter().chain(&self.replicas)
     }
 
-    pub(crate) fn wait_until_whole(&self) {
+    pub(crate) fn wait_until_ready(&self) {
         for server in self.servers().filter(|_| !self.is_standalone) {
             wait_until("the cluster is formed", || {
                 let (info, nodes) =

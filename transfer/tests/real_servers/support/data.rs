@@ -47,7 +47,7 @@ pub(crate) fn fill(cluster: &Cluster) {
 }
 
 /// Writes data that requires Valkey 9: expiring hash fields, and keys in database 3.
-pub(crate) fn fill_newer(cluster: &Cluster) {
+pub(crate) fn fill_valkey_9(cluster: &Cluster) {
     let mut client = cluster.client();
     client.run(&format!("HSET fields a 1 b 2 c 3; HPEXPIREAT fields {FAR_FUTURE_MS} FIELDS 2 a c"));
     client.call_all(&["SELECT", "3"]);
@@ -55,7 +55,7 @@ pub(crate) fn fill_newer(cluster: &Cluster) {
 }
 
 /// Writes 48 MiB to the first shard, which is more than fits into two parts plus the socket buffers.
-pub(crate) fn fill_parts(cluster: &Cluster) {
+pub(crate) fn fill_large(cluster: &Cluster) {
     let mut client = cluster.client();
     for at in 0..48 {
         client.run(&format!("SETRANGE {{b}}{at} {} {at}", 1 << 20));

@@ -22,10 +22,10 @@ pub(crate) const KEY: &[u8] = b"a key that is only used by these tests";
 
 /// Takes a backup, retaining the last two.
 pub(crate) fn back_up(task: &Task, archive: &Archive, consistency: Consistency) -> Result<BackedUp> {
-    back_up_keeping(task, archive, (&Retention::new(2, 0), consistency))
+    back_up_retaining(task, archive, (&Retention::new(2, 0), consistency))
 }
 
-pub(crate) fn back_up_keeping(
+pub(crate) fn back_up_retaining(
     task: &Task,
     archive: &Archive,
     settings: (&Retention, Consistency),
@@ -46,10 +46,10 @@ pub(crate) fn back_up_pausing(
 
 /// Restores the newest backup.
 pub(crate) fn restore(task: &Task, archive: &Archive) -> Result<Loaded> {
-    restore_choosing(task, archive, (&BackupChoice::Latest, false))
+    restore_backup(task, archive, (&BackupChoice::Latest, false))
 }
 
-pub(crate) fn restore_choosing(
+pub(crate) fn restore_backup(
     task: &Task,
     archive: &Archive,
     choice: (&BackupChoice, bool),
@@ -64,12 +64,12 @@ pub(crate) fn restore_choosing(
 }
 
 /// A Pod's mounted files and environment variables.
-pub(crate) struct Secrets {
+pub(crate) struct PodMounts {
     mounts: Mounts,
     _directory: TempDir,
 }
 
-impl Secrets {
+impl PodMounts {
     pub(crate) fn new() -> Self {
         let directory = tempfile::tempdir().unwrap();
         let mounts = Mounts { directory: directory.path().to_owned(), variables: BTreeMap::new() };
@@ -115,16 +115,16 @@ impl Secrets {
 
 /// Opens an archive under `root`. The directory is not cleaned up after the test.
 pub(crate) fn on_volume(root: &Path, path: &str) -> Archive {
-    let pod = Secrets::new();
+    let pod = PodMounts::new();
     std::os::unix::fs::symlink(root, pod.path(folders::BACKUPS)).unwrap();
     pod.open(&transfer::Storage::on_volume("backups", path)).unwrap()
 }
 
-pub(crate) struct Folder(Secrets);
+pub(crate) struct Folder(PodMounts);
 
 impl Folder {
     pub(crate) fn new() -> Self {
-        let pod = Secrets::new();
+        let pod = PodMounts::new();
         std::fs::create_dir(pod.path(folders::BACKUPS)).unwrap();
         Self(pod)
     }
@@ -155,7 +155,7 @@ impl Folder {
         // Without a memory limit, only one part is in flight, so blocking a request stalls the whole
         // snapshot.
         let archive = self.0.open(&transfer::Storage::on_volume("backups", "shop/cache")).unwrap();
-        Archive { storage: Box::new(Hooked { files: archive.storage, hook }), ..archive }
+        Archive { storage: Box::new(HookedStorage { files: archive.storage, hook }), ..archive }
     }
 
     /// Runs `transfer`, and blocks the `nth` request whose path ends with `end` while `fault` runs.
@@ -184,12 +184,12 @@ impl Folder {
     }
 }
 
-struct Hooked<H> {
+struct HookedStorage<H> {
     files: Box<dyn Storage>,
     hook: H,
 }
 
-impl<H: Fn(&str) -> Result<()> + Send + Sync> Storage for Hooked<H> {
+impl<H: Fn(&str) -> Result<()> + Send + Sync> Storage for HookedStorage<H> {
     fn put(&self, path: &str, bytes: Vec<u8>) -> Result<()> {
         (self.hook)(&format!("put {path}")).and_then(|()| self.files.put(path, bytes))
     }

@@ -107,21 +107,21 @@ impl Import {
         });
     }
 
-    /// Requests the cutover, and waits until it is rejected with a message that contains `words`.
+    /// Requests the cutover, and waits until it is rejected with a message that contains `message`.
     #[track_caller]
-    pub(crate) fn expect_refusal(&self, words: &str) {
+    pub(crate) fn expect_refusal(&self, message: &str) {
         self.set_follow(Follow::Off);
-        wait_until(words, || {
+        wait_until(message, || {
             assert!(!self.has_ended(), "the cutover should have been rejected");
-            self.report().refusal.is_some_and(|why| why.contains(words))
+            self.report().refusal.is_some_and(|why| why.contains(message))
         });
     }
 
     pub(crate) fn wait_for_end(&self) {
-        let mut shown = None;
+        let mut last_refusal = None;
         wait_until("the import has ended", || {
             let refusal = self.report().refusal;
-            if std::mem::replace(&mut shown, refusal.clone()) != refusal {
+            if std::mem::replace(&mut last_refusal, refusal.clone()) != refusal {
                 println!("the cutover is blocked: {refusal:?}");
             }
             self.has_ended()

@@ -11,7 +11,7 @@ use valkey_cluster_core::resources::system_users::JOURNAL_USER;
 use valkey_cluster_transfer::archive::Archive;
 use valkey_cluster_transfer::{Access, Environment, Progress, Result, record_journal};
 
-use super::{Cluster, back_up_keeping, restore_choosing, wait_until};
+use super::{Cluster, back_up_retaining, restore_backup, wait_until};
 
 pub(crate) fn now() -> Moment {
     Moment(jiff::Timestamp::now().as_millisecond())
@@ -24,11 +24,7 @@ pub(crate) fn with_journal(task: Task) -> Task {
 
 /// Restores to a point in time.
 pub(crate) fn restore_at(target: &Cluster, archive: &Archive, time: Moment) -> Result<Loaded> {
-    restore_choosing(
-        &target.task(),
-        archive,
-        (&BackupChoice::At(time, Box::new(BackupChoice::Latest)), false),
-    )
+    restore_backup(&target.task(), archive, (&BackupChoice::At(time, Box::new(BackupChoice::Latest)), false))
 }
 
 struct TestEnvironment {
@@ -66,9 +62,11 @@ impl JournalPod {
     pub(crate) fn from_task(task: Task, archive: Archive, interval: Duration) -> Self {
         let environment = Arc::new(TestEnvironment { archive: Arc::new(archive), deadline: OnceLock::new() });
         let (task, progress) = (with_journal(task), Arc::new(Progress::default()));
-        let (own_task, own, shown) =
+        let (thread_task, thread_environment, thread_progress) =
             (task.clone(), Arc::clone(&environment) as Arc<dyn Environment>, Arc::clone(&progress));
-        let thread = std::thread::spawn(move || record_journal(&own_task, &own, interval, &shown));
+        let thread = std::thread::spawn(move || {
+            record_journal(&thread_task, &thread_environment, interval, &thread_progress)
+        });
         Self { task, environment, progress, thread: Some(thread) }
     }
 
@@ -88,11 +86,11 @@ impl JournalPod {
     pub(crate) fn back_up_on_request(&self) {
         wait_until("the journal asks for a backup", || self.report().wants_backup.is_some());
         let settings = (&Retention::new(9, 0), Consistency::Shard);
-        back_up_keeping(&self.task, &self.environment.archive, settings).unwrap();
-        self.wait_until_whole();
+        back_up_retaining(&self.task, &self.environment.archive, settings).unwrap();
+        self.wait_until_ready();
     }
 
-    pub(crate) fn wait_until_whole(&self) {
+    pub(crate) fn wait_until_ready(&self) {
         wait_until("the journal covers all slots", || self.report().is_whole);
     }
 

@@ -12,10 +12,10 @@ use std::time::{Duration, Instant};
 
 use valkey_cluster_transfer::Result;
 
-pub(crate) use cluster::{Client, Cluster, call, clusters, connect, count, redis, saved, valkey};
-pub(crate) use data::{assert_equal, contents, contents_at, fill, fill_newer, fill_parts};
+pub(crate) use cluster::{Client, Cluster, call, clusters, connect, count, redis, save_rdb, valkey};
+pub(crate) use data::{assert_equal, contents, contents_at, fill, fill_large, fill_valkey_9};
 pub(crate) use folder::{
-    Folder, KEY, Secrets, back_up, back_up_keeping, back_up_pausing, on_volume, restore, restore_choosing,
+    Folder, KEY, PodMounts, back_up, back_up_pausing, back_up_retaining, on_volume, restore, restore_backup,
 };
 
 /// Timeout for every wait, generous enough for a busy machine.
@@ -31,9 +31,9 @@ pub(crate) fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
 }
 
 #[track_caller]
-pub(crate) fn assert_refused<T: std::fmt::Debug>(result: Result<T>, words: &str) {
+pub(crate) fn assert_refused<T: std::fmt::Debug>(result: Result<T>, message: &str) {
     let error = result.unwrap_err().to_string();
-    assert!(error.contains(words), "error should contain {words:?}: {error}");
+    assert!(error.contains(message), "error should contain {message:?}: {error}");
 }
 
 /// Runs `background` on a thread until `foreground` returns or panics. `background` must poll the

@@ -7,7 +7,7 @@ const BY_POD: &str = "{{valkey_pod}}";
 pub(super) const DASHBOARD: Dashboard = Dashboard {
     uid: "valkey-cluster",
     title: "Valkey / Cluster",
-    about: "The shards and nodes of a Valkey cluster",
+    description: "The shards and nodes of a Valkey cluster",
     multi_select: false,
     rows: &[
         Row { title: "State", panels: STATE },
@@ -22,7 +22,7 @@ pub(super) const DASHBOARD: Dashboard = Dashboard {
 const STATE: &[Panel] = &[
     Panel {
         title: "Shards by state",
-        about: "short: fewer in-sync replicas than the spec requires; lost: no responsive primary",
+        description: "short: fewer in-sync replicas than the spec requires; lost: no responsive primary",
         view: View::Numbers(&[("lost", "red"), ("short", "orange")]),
         columns: 8,
         unit: "short",
@@ -30,7 +30,7 @@ const STATE: &[Panel] = &[
     },
     Panel {
         title: "Pods by state",
-        about: "Valkey Pods in the cluster",
+        description: "Valkey Pods in the cluster",
         view: View::Numbers(POD_COLOURS),
         columns: 10,
         unit: "short",
@@ -38,7 +38,7 @@ const STATE: &[Panel] = &[
     },
     Panel {
         title: "Certificate",
-        about: "Time until the certificate or its CA expires; empty without TLS",
+        description: "Time until the certificate or its CA expires; empty without TLS",
         view: View::Numbers(&[]),
         columns: 6,
         unit: "s",
@@ -46,7 +46,7 @@ const STATE: &[Panel] = &[
     },
     Panel {
         title: "Nodes",
-        about: "Whether the node responds to the operator",
+        description: "Whether the node responds to the operator",
         view: View::States([("down", "red"), ("up", "green")]),
         columns: 12,
         unit: "short",
@@ -54,7 +54,7 @@ const STATE: &[Panel] = &[
     },
     Panel {
         title: "Roles",
-        about: "Each shard has one primary. A node that does not respond has no role",
+        description: "Each shard has one primary. A node that does not respond has no role",
         view: View::States([("replica", "blue"), ("primary", "orange")]),
         columns: 12,
         unit: "short",
@@ -69,7 +69,7 @@ const STATE: &[Panel] = &[
 const LOAD: &[Panel] = &[
     Panel {
         title: "Commands",
-        about: "Commands per second",
+        description: "Commands per second",
         view: View::Lines,
         columns: 8,
         unit: "ops",
@@ -80,7 +80,7 @@ const LOAD: &[Panel] = &[
     },
     Panel {
         title: "Hit rate",
-        about: "Percentage of reads that found their key",
+        description: "Percentage of reads that found their key",
         view: View::Lines,
         columns: 8,
         unit: "percentunit",
@@ -93,7 +93,7 @@ const LOAD: &[Panel] = &[
     },
     Panel {
         title: "Clients",
-        about: "Client connections",
+        description: "Client connections",
         view: View::Lines,
         columns: 8,
         unit: "short",
@@ -101,7 +101,7 @@ const LOAD: &[Panel] = &[
     },
     Panel {
         title: "Memory",
-        about: "Used memory",
+        description: "Used memory",
         view: View::Lines,
         columns: 8,
         unit: "bytes",
@@ -109,7 +109,7 @@ const LOAD: &[Panel] = &[
     },
     Panel {
         title: "Memory utilisation",
-        about: "Used memory as a percentage of maxmemory, or of the worker node's memory if maxmemory is not \
+        description: "Used memory as a percentage of maxmemory, or of the worker node's memory if maxmemory is not \
                 set",
         view: View::Lines,
         columns: 8,
@@ -122,7 +122,7 @@ const LOAD: &[Panel] = &[
     },
     Panel {
         title: "Main thread CPU usage",
-        about: "At 100%, the node is saturated",
+        description: "At 100%, the node is saturated",
         view: View::Lines,
         columns: 8,
         unit: "percentunit",
@@ -134,7 +134,7 @@ const LOAD: &[Panel] = &[
     },
     Panel {
         title: "Network input",
-        about: "Bytes received per second, including replication traffic",
+        description: "Bytes received per second, including replication traffic",
         view: View::Lines,
         columns: 12,
         unit: "Bps",
@@ -142,7 +142,7 @@ const LOAD: &[Panel] = &[
     },
     Panel {
         title: "Network output",
-        about: "Bytes sent per second, including replication traffic",
+        description: "Bytes sent per second, including replication traffic",
         view: View::Lines,
         columns: 12,
         unit: "Bps",
@@ -153,7 +153,7 @@ const LOAD: &[Panel] = &[
 const KEYS: &[Panel] = &[
     Panel {
         title: "Keys",
-        about: "Keys on each primary, across all databases",
+        description: "Keys on each primary, across all databases",
         view: View::Lines,
         columns: 8,
         unit: "short",
@@ -165,7 +165,7 @@ const KEYS: &[Panel] = &[
     },
     Panel {
         title: "Evicted and expired keys",
-        about: "Keys removed per second on the primaries, due to memory pressure or TTL expiry",
+        description: "Keys removed per second on the primaries, due to memory pressure or TTL expiry",
         view: View::Lines,
         columns: 8,
         unit: "ops",
@@ -176,7 +176,7 @@ const KEYS: &[Panel] = &[
     },
     Panel {
         title: "Errors",
-        about: "Error replies per second, by prefix. MOVED and ASK are client redirects",
+        description: "Error replies per second, by prefix. MOVED and ASK are client redirects",
         view: View::Lines,
         columns: 8,
         unit: "ops",
@@ -187,7 +187,7 @@ const KEYS: &[Panel] = &[
 const BALANCE: &[Panel] = &[
     Panel {
         title: "Shard load",
-        about: "Load relative to the average shard; empty without spec.balance",
+        description: "Load relative to the average shard; empty without spec.balance",
         view: View::Lines,
         columns: 12,
         unit: "percentunit",
@@ -195,7 +195,7 @@ const BALANCE: &[Panel] = &[
     },
     Panel {
         title: "Hottest slot load",
-        about: "Load relative to the average shard. Rebalancing cannot bring the busiest shard below this",
+        description: "Load relative to the average shard. Rebalancing cannot bring the busiest shard below this",
         view: View::Lines,
         columns: 8,
         unit: "percentunit",
@@ -203,7 +203,7 @@ const BALANCE: &[Panel] = &[
     },
     Panel {
         title: "Hottest slot",
-        about: "The slot with the highest load; empty without spec.balance",
+        description: "The slot with the highest load; empty without spec.balance",
         view: View::Numbers(&[]),
         columns: 4,
         unit: "none",
@@ -214,7 +214,7 @@ const BALANCE: &[Panel] = &[
 const REPLICATION: &[Panel] = &[
     Panel {
         title: "Replication lag",
-        about: "Bytes that a replica has not received yet",
+        description: "Bytes that a replica has not received yet",
         view: View::Lines,
         columns: 12,
         unit: "bytes",
@@ -226,7 +226,7 @@ const REPLICATION: &[Panel] = &[
     },
     Panel {
         title: "Replication links",
-        about: "Whether a replica is connected to its primary",
+        description: "Whether a replica is connected to its primary",
         view: View::States([("down", "red"), ("up", "green")]),
         columns: 12,
         unit: "short",
@@ -237,7 +237,7 @@ const REPLICATION: &[Panel] = &[
 const CHANGES: &[Panel] = &[
     Panel {
         title: "Slots moved",
-        about: "Slots migrated per second",
+        description: "Slots migrated per second",
         view: View::Lines,
         columns: 8,
         unit: "short",
@@ -246,7 +246,7 @@ const CHANGES: &[Panel] = &[
     // Avoid `increase`, which extrapolates and can show one event as two.
     Panel {
         title: "Failovers and purges",
-        about: "Replicas that replaced a dead primary, shards that lost all copies, and intentional \
+        description: "Replicas that replaced a dead primary, shards that lost all copies, and intentional \
                 deletions of all keys",
         view: View::Lines,
         columns: 8,
@@ -271,7 +271,7 @@ const CHANGES: &[Panel] = &[
     },
     Panel {
         title: "Blocked steps",
-        about: "Steps that are currently blocked, by reason",
+        description: "Steps that are currently blocked, by reason",
         view: View::Lines,
         columns: 8,
         unit: "short",

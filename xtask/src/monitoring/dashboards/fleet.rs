@@ -10,7 +10,7 @@ const BY_CLUSTER: &str = "{{valkey_namespace}}/{{valkey_cluster}}";
 pub(super) const DASHBOARD: Dashboard = Dashboard {
     uid: "valkey-fleet",
     title: "Valkey / Fleet",
-    about: "All clusters managed by the Valkey Cluster operator, and the operator itself",
+    description: "All clusters managed by the Valkey Cluster operator, and the operator itself",
     multi_select: true,
     rows: &[
         Row { title: "Clusters", panels: CLUSTERS },
@@ -23,7 +23,7 @@ pub(super) const DASHBOARD: Dashboard = Dashboard {
 const CLUSTERS: &[Panel] = &[
     Panel {
         title: "Clusters by state",
-        about: "Complete: every shard has a primary and all its replicas in sync",
+        description: "Complete: every shard has a primary and all its replicas in sync",
         view: View::Numbers(&[("shard down", "red"), ("missing replicas", "orange")]),
         columns: 12,
         unit: "short",
@@ -54,7 +54,7 @@ const CLUSTERS: &[Panel] = &[
     },
     Panel {
         title: "Pods by state",
-        about: "Valkey Pods in all selected clusters",
+        description: "Valkey Pods in all selected clusters",
         view: View::Numbers(POD_COLOURS),
         columns: 12,
         unit: "short",
@@ -62,7 +62,7 @@ const CLUSTERS: &[Panel] = &[
     },
     Panel {
         title: "Shards without a primary",
-        about: "Their keys cannot be read or written",
+        description: "Their keys cannot be read or written",
         view: View::Lines,
         columns: 8,
         unit: "short",
@@ -73,7 +73,7 @@ const CLUSTERS: &[Panel] = &[
     },
     Panel {
         title: "Shards missing replicas",
-        about: "Still serving, but with fewer in-sync replicas than the spec requires",
+        description: "Still serving, but with fewer in-sync replicas than the spec requires",
         view: View::Lines,
         columns: 8,
         unit: "short",
@@ -84,7 +84,7 @@ const CLUSTERS: &[Panel] = &[
     },
     Panel {
         title: "Pods not ready",
-        about: "Pending, joining, unresponsive, exited or leaving",
+        description: "Pending, joining, unresponsive, exited or leaving",
         view: View::Lines,
         columns: 8,
         unit: "short",
@@ -98,7 +98,7 @@ const CLUSTERS: &[Panel] = &[
 const LOAD: &[Panel] = &[
     Panel {
         title: "Commands",
-        about: "Commands per second, on all nodes of a cluster",
+        description: "Commands per second, on all nodes of a cluster",
         view: View::Lines,
         columns: 8,
         unit: "ops",
@@ -110,7 +110,7 @@ const LOAD: &[Panel] = &[
     },
     Panel {
         title: "Memory",
-        about: "Memory used by primaries, excluding replicas",
+        description: "Memory used by primaries, excluding replicas",
         view: View::Lines,
         columns: 8,
         unit: "bytes",
@@ -121,7 +121,7 @@ const LOAD: &[Panel] = &[
     },
     Panel {
         title: "Fullest shard",
-        about: "Memory used by each cluster's fullest primary, as a percentage of maxmemory, or of the \
+        description: "Memory used by each cluster's fullest primary, as a percentage of maxmemory, or of the \
                 worker node's memory if maxmemory is not set",
         view: View::Lines,
         columns: 8,
@@ -137,7 +137,7 @@ const LOAD: &[Panel] = &[
 const CHANGES: &[Panel] = &[
     Panel {
         title: "Clusters not Ready",
-        about: "1 while the Ready condition is false, for example during a change or repair",
+        description: "1 while the Ready condition is false, for example during a change or repair",
         view: View::Lines,
         columns: 8,
         unit: "short",
@@ -149,7 +149,7 @@ const CHANGES: &[Panel] = &[
     },
     Panel {
         title: "Blocked steps",
-        about: "Steps that are currently blocked, by reason",
+        description: "Steps that are currently blocked, by reason",
         view: View::Lines,
         columns: 8,
         unit: "short",
@@ -163,7 +163,7 @@ const CHANGES: &[Panel] = &[
     // Avoid `increase`, which extrapolates and can show one event as two.
     Panel {
         title: "Forced failovers",
-        about: "Replicas that replaced a dead primary",
+        description: "Replicas that replaced a dead primary",
         view: View::Lines,
         columns: 8,
         unit: "short",
@@ -178,7 +178,7 @@ const CHANGES: &[Panel] = &[
 const OPERATOR: &[Panel] = &[
     Panel {
         title: "Leader",
-        about: "Exactly one Pod should be the leader",
+        description: "Exactly one Pod should be the leader",
         view: View::States([("standby", "text"), ("leader", "green")]),
         columns: 8,
         unit: "short",
@@ -186,7 +186,7 @@ const OPERATOR: &[Panel] = &[
     },
     Panel {
         title: "Operations",
-        about: "Steps completed per second, by reason: Upgrade, Scale, Evacuate, Repair, …",
+        description: "Steps completed per second, by reason: Upgrade, Scale, Evacuate, Repair, …",
         view: View::Lines,
         columns: 8,
         unit: "ops",
@@ -197,7 +197,7 @@ const OPERATOR: &[Panel] = &[
     },
     Panel {
         title: "Reconciliation errors",
-        about: "Errors per second, by reason. Reasons starting with api_ are failed API server requests",
+        description: "Errors per second, by reason. Reasons starting with api_ are failed API server requests",
         view: View::Lines,
         columns: 8,
         unit: "ops",
@@ -210,7 +210,7 @@ const OPERATOR: &[Panel] = &[
     },
     Panel {
         title: "Reconciliation duration",
-        about: "99th percentile, by phase",
+        description: "99th percentile, by phase",
         view: View::Lines,
         columns: 6,
         unit: "s",
@@ -222,7 +222,7 @@ const OPERATOR: &[Panel] = &[
     },
     Panel {
         title: "Reconciliations",
-        about: "Reconciliations per second",
+        description: "Reconciliations per second",
         view: View::Lines,
         columns: 6,
         unit: "ops",
@@ -230,7 +230,7 @@ const OPERATOR: &[Panel] = &[
     },
     Panel {
         title: "Operator CPU usage",
-        about: "CPU cores used by the operator",
+        description: "CPU cores used by the operator",
         view: View::Lines,
         columns: 6,
         unit: "short",
@@ -242,7 +242,7 @@ const OPERATOR: &[Panel] = &[
     },
     Panel {
         title: "Operator memory",
-        about: "Resident memory",
+        description: "Resident memory",
         view: View::Lines,
         columns: 6,
         unit: "bytes",

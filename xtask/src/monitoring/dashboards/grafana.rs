@@ -25,7 +25,7 @@ pub(super) struct Dashboard {
     /// The stable identifier used in links.
     pub(super) uid: &'static str,
     pub(super) title: &'static str,
-    pub(super) about: &'static str,
+    pub(super) description: &'static str,
     /// Whether multiple namespaces and clusters can be selected.
     pub(super) multi_select: bool,
     pub(super) rows: &'static [Row],
@@ -42,7 +42,7 @@ pub(super) struct Row {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Panel {
     pub(super) title: &'static str,
-    pub(super) about: &'static str,
+    pub(super) description: &'static str,
     pub(super) view: View,
     /// Width in grid columns, out of 24.
     pub(super) columns: u32,
@@ -91,7 +91,7 @@ impl Dashboard {
         json!({
             "uid": self.uid,
             "title": self.title,
-            "description": self.about,
+            "description": self.description,
             "tags": ["valkey"],
             "schemaVersion": SCHEMA,
             "editable": true,
@@ -181,7 +181,7 @@ impl Panel {
             "type": visualization.kind,
             "id": id,
             "title": self.title,
-            "description": self.about,
+            "description": self.description,
             "datasource": prometheus_datasource(),
             "gridPos": { "x": x, "y": y, "w": self.columns, "h": self.view.height() },
             "targets": targets.collect::<Vec<_>>(),
