@@ -11,9 +11,9 @@ use serde_json::Value;
 pub fn parse_default_clients(text: &str) -> Result<Vec<NetworkPolicyPeer>, String> {
     let advice =
         || r#"specify a JSON list of NetworkPolicy peers, such as [{"podSelector": {}}], or []"#.to_owned();
-    let written: Value = serde_json::from_str(text).map_err(|_| advice())?;
-    let peers: Vec<NetworkPolicyPeer> = serde_json::from_value(written.clone()).map_err(|_| advice())?;
-    let round_trips = serde_json::to_value(&peers).is_ok_and(|read| read == written);
+    let raw: Value = serde_json::from_str(text).map_err(|_| advice())?;
+    let peers: Vec<NetworkPolicyPeer> = serde_json::from_value(raw.clone()).map_err(|_| advice())?;
+    let round_trips = serde_json::to_value(&peers).is_ok_and(|read| read == raw);
     if !round_trips || peers.contains(&NetworkPolicyPeer::default()) {
         return Err(format!("a peer is empty or has an unknown field; {}", advice()));
     }
@@ -27,10 +27,10 @@ mod tests {
     #[test]
     fn accepts_only_valid_peer_lists() {
         assert_eq!(parse_default_clients("[]"), Ok(Vec::new()));
-        let two = r#"[{"podSelector": {}}, {"ipBlock": {"cidr": "10.0.0.0/8"}}]"#;
-        assert_eq!(parse_default_clients(two).unwrap().len(), 2);
-        for wrong in ["", "none", "{}", "[{}]", r#"[{"podSelector": {"matchLabel": {"a": "b"}}}]"#] {
-            assert!(parse_default_clients(wrong).unwrap_err().contains("specify a JSON list"), "{wrong}");
+        let two_peers = r#"[{"podSelector": {}}, {"ipBlock": {"cidr": "10.0.0.0/8"}}]"#;
+        assert_eq!(parse_default_clients(two_peers).unwrap().len(), 2);
+        for invalid in ["", "none", "{}", "[{}]", r#"[{"podSelector": {"matchLabel": {"a": "b"}}}]"#] {
+            assert!(parse_default_clients(invalid).unwrap_err().contains("specify a JSON list"), "{invalid}");
         }
     }
 }

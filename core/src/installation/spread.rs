@@ -16,17 +16,17 @@ pub fn standby_to_move<'p, 'w>(
     pods: &'p [Pod],
     workers: impl IntoIterator<Item = &'w Node>,
 ) -> Option<&'p Pod> {
-    let own = pods.iter().find(|pod| pod.name_any() == leader)?;
-    let spec = own.spec.as_ref()?;
+    let leader_pod = pods.iter().find(|pod| pod.name_any() == leader)?;
+    let spec = leader_pod.spec.as_ref()?;
     // A Pod that is terminating or belongs to another ReplicaSet means that a drain or rolling update
     // is in progress.
-    let is_beside_leader = |pod: &Pod| {
-        pod.owner_references() == own.owner_references()
+    let is_on_leader_worker = |pod: &Pod| {
+        pod.owner_references() == leader_pod.owner_references()
             && pod.metadata.deletion_timestamp.is_none()
             && pod.spec.as_ref().is_some_and(|other| other.node_name == spec.node_name)
     };
     let mut active = pods.iter().filter(|pod| !has_finished(pod));
-    if own.owner_references().is_empty() || !active.clone().all(is_beside_leader) {
+    if leader_pod.owner_references().is_empty() || !active.clone().all(is_on_leader_worker) {
         return None;
     }
     let scheduling = Scheduling {

@@ -133,63 +133,67 @@ pub fn stored_refusal<'a>(
     rules: &AclRules,
     applied: &'a AppliedValues,
 ) -> Option<&'a str> {
-    let (set, answer) = applied.get(&(node.clone(), applied_key(user)))?;
-    if *set == rules_text(&rules.words) { refusal_in(answer) } else { None }
+    let (set, reply) = applied.get(&(node.clone(), applied_key(user)))?;
+    if *set == rules_text(&rules.words) { decode_refusal(reply) } else { None }
 }
 
 /// Returns the node's error message if the stored reply is an error.
-pub fn refusal_in(answer: &str) -> Option<&str> {
-    answer.strip_prefix(REFUSED)
+pub fn decode_refusal(reply: &str) -> Option<&str> {
+    reply.strip_prefix(REFUSED)
 }
 
 /// Whether the user's `ACL LIST` line on this node matches the rules.
 pub fn is_in_effect(
     node: &NodeId,
     user: &str,
-    shown: Option<&String>,
+    acl_line: Option<&String>,
     rules: &AclRules,
     applied: &AppliedValues,
 ) -> bool {
-    let Some(shown) = shown else { return false };
-    if rules.line.as_ref().is_some_and(|line| shown == line || comparable_words(shown).eq(line.split(' '))) {
+    let Some(acl_line) = acl_line else { return false };
+    if rules
+        .line
+        .as_ref()
+        .is_some_and(|line| acl_line == line || comparable_words(acl_line).eq(line.split(' ')))
+    {
         return true;
     }
     let last = applied.get(&(node.clone(), applied_key(user)));
-    last.is_some_and(|(set, read_back)| *set == rules_text(&rules.words) && read_back == shown)
+    last.is_some_and(|(set, read_back)| *set == rules_text(&rules.words) && read_back == acl_line)
 }
 
 /// Returns the password hashes in a user's line, in the node's order.
-pub fn password_digests(shown: &str) -> impl Iterator<Item = &str> {
-    shown.split_whitespace().filter_map(|w| w.strip_prefix('#'))
+pub fn password_digests(acl_line: &str) -> impl Iterator<Item = &str> {
+    acl_line.split_whitespace().filter_map(|w| w.strip_prefix('#'))
 }
 
 /// Whether a user's line shows that the user may log in.
-pub fn is_on(shown: &str) -> bool {
-    shown.split_whitespace().next() == Some("on")
+pub fn is_on(acl_line: &str) -> bool {
+    acl_line.split_whitespace().next() == Some("on")
 }
 
 /// Whether a user's line shows that the user may log in with any password.
-pub fn is_open(shown: &str) -> bool {
-    is_on(shown) && needs_no_password(shown.split_whitespace())
+pub fn is_open(acl_line: &str) -> bool {
+    is_on(acl_line) && needs_no_password(acl_line.split_whitespace())
 }
 
 /// Returns the rules that reproduce this `ACL LIST` line on another node.
-pub fn rules_of(shown: &str) -> AclRules {
-    let line: Vec<&str> = comparable_words(shown).collect();
+pub fn rules_of(acl_line: &str) -> AclRules {
+    let line: Vec<&str> = comparable_words(acl_line).collect();
     let words = ["reset"].iter().chain(&line).map(|word| (*word).to_owned()).collect();
     AclRules { words, line: Some(line.join(" ")) }
 }
 
 /// Returns the words of a user's line without the defaults that only some versions show:
 /// `sanitize-payload` in Valkey 8.0 and 8.1, and `alldbs` in 9.1.0.
-fn comparable_words(shown: &str) -> impl Iterator<Item = &str> {
-    shown.split_whitespace().filter(|w| !["sanitize-payload", "alldbs"].contains(w))
+fn comparable_words(acl_line: &str) -> impl Iterator<Item = &str> {
+    acl_line.split_whitespace().filter(|w| !["sanitize-payload", "alldbs"].contains(w))
 }
 
 /// Parses the lines of `ACL LIST`: `user NAME …`.
 pub fn parse_user_lines<'a>(lines: impl IntoIterator<Item = &'a str>) -> AclList {
-    let read = |line: &'a str| line.strip_prefix("user ")?.split_once(' ');
-    lines.into_iter().filter_map(read).map(|(name, rest)| (name.to_owned(), rest.to_owned())).collect()
+    let parse_line = |line: &'a str| line.strip_prefix("user ")?.split_once(' ');
+    lines.into_iter().filter_map(parse_line).map(|(name, rest)| (name.to_owned(), rest.to_owned())).collect()
 }
 
 /// Returns the expected `ACL LIST` line for these rules. Returns `None` if it cannot be computed,
@@ -275,7 +279,7 @@ impl ParsedUser {
             return Some(());
         }
         let name = lower.strip_prefix(['+', '-'])?;
-        if self.commands.iter().any(|known| concerns_same_command(known, name)) {
+        if self.commands.iter().any(|known| overlaps_command(known, name)) {
             return None;
         }
         self.commands.push(lower.to_owned());
@@ -299,10 +303,10 @@ impl ParsedUser {
 
 /// Whether an earlier rule, such as `+config|get`, overlaps with the command or subcommand `name`.
 /// Different subcommands of the same command are independent.
-fn concerns_same_command(rule: &str, name: &str) -> bool {
+fn overlaps_command(rule: &str, name: &str) -> bool {
     let Some(known) = rule.get(1..) else { return false };
-    let are_other_subcommands = known.contains('|') && name.contains('|') && known != name;
-    known.split('|').next() == name.split('|').next() && !are_other_subcommands
+    let are_distinct_subcommands = known.contains('|') && name.contains('|') && known != name;
+    known.split('|').next() == name.split('|').next() && !are_distinct_subcommands
 }
 
 #[cfg(test)]
@@ -321,11 +325,11 @@ mod tests {
         let keyed = format!(
             "reset on #{a} #{b} ~k:* %R~r:* %W~w:* resetchannels &c:* +@read +set -get +CLIENT|setname -@dangerous"
         );
-        let shown = format!(
+        let acl_line = format!(
             "on sanitize-payload #{a} #{b} ~k:* %R~r:* %W~w:* resetchannels &c:* -@all +@read +set -get +client|setname -@dangerous"
         );
-        for (given, shown) in [
-            (keyed.as_str(), shown.as_str()),
+        for (input, acl_line) in [
+            (keyed.as_str(), acl_line.as_str()),
             ("reset off nopass allkeys allchannels allcommands", "off nopass sanitize-payload ~* &* +@all"),
             ("reset on nopass +@all resetchannels", "on nopass sanitize-payload resetchannels +@all"),
             ("reset on nopass ~* +@all -debug", "on nopass sanitize-payload ~* resetchannels +@all -debug"),
@@ -334,56 +338,59 @@ mod tests {
                 "on nopass sanitize-payload resetchannels -@all +select|0 +config|get +config|set",
             ),
         ] {
-            let shown: Vec<&str> = comparable_words(shown).collect();
-            assert_eq!(expected_line(&rules(given)), Some(shown.join(" ")), "{given}");
+            let acl_line: Vec<&str> = comparable_words(acl_line).collect();
+            assert_eq!(expected_line(&rules(input)), Some(acl_line.join(" ")), "{input}");
         }
     }
 
     /// The expected lines were captured from Valkey 9.1.2.
     #[test]
     fn last_database_rule_wins() {
-        for (given, shown) in [
+        for (input, acl_line) in [
             ("reset on nopass ~* +@all db=0 db=1,2", "on nopass ~* resetchannels db=1,2 +@all"),
             ("reset on nopass ~* +@all resetdbs", "on nopass ~* resetchannels resetdbs +@all"),
         ] {
-            assert_eq!(expected_line(&rules(given)).as_deref(), Some(shown));
+            assert_eq!(expected_line(&rules(input)).as_deref(), Some(acl_line));
         }
     }
 
     #[test]
     fn does_not_predict_merged_rules() {
-        for odd in [
+        for complex_rules in [
             "reset on (+get ~x)",
             "reset on +get -get",
             "reset on +config +config|get",
             "reset on ~* ~a",
             "reset on %R~z %W~z",
         ] {
-            assert_eq!(expected_line(&rules(odd)), None, "{odd}");
+            assert_eq!(expected_line(&rules(complex_rules)), None, "{complex_rules}");
         }
     }
 
     #[test]
     fn falls_back_to_read_back_line() {
-        let (node, odd) = (NodeId::new("n"), AclRules::new(rules("reset on (+get ~x)")));
+        let (node, complex_rules) = (NodeId::new("n"), AclRules::new(rules("reset on (+get ~x)")));
         let line = "on resetchannels -@all (~x resetchannels -@all +get)".to_owned();
         let mut applied = AppliedValues::new();
-        assert!(!is_in_effect(&node, "u", Some(&line), &odd, &applied));
-        applied.insert((node.clone(), applied_key("u")), (rules_text(&odd.words), line.clone()));
-        assert!(is_in_effect(&node, "u", Some(&line), &odd, &applied));
-        assert!(!is_in_effect(&node, "u", Some(&"off -@all".to_owned()), &odd, &applied));
-        assert!(!is_in_effect(&node, "u", None, &odd, &applied));
-        applied.insert((node.clone(), applied_key("u")), (rules_text(&odd.words), encode_refusal("ERR no")));
-        assert_eq!(stored_refusal(&node, "u", &odd, &applied), Some("ERR no"));
+        assert!(!is_in_effect(&node, "u", Some(&line), &complex_rules, &applied));
+        applied.insert((node.clone(), applied_key("u")), (rules_text(&complex_rules.words), line.clone()));
+        assert!(is_in_effect(&node, "u", Some(&line), &complex_rules, &applied));
+        assert!(!is_in_effect(&node, "u", Some(&"off -@all".to_owned()), &complex_rules, &applied));
+        assert!(!is_in_effect(&node, "u", None, &complex_rules, &applied));
+        applied.insert(
+            (node.clone(), applied_key("u")),
+            (rules_text(&complex_rules.words), encode_refusal("ERR no")),
+        );
+        assert_eq!(stored_refusal(&node, "u", &complex_rules, &applied), Some("ERR no"));
         assert_eq!(stored_refusal(&node, "u", &AclRules::new(rules("reset on")), &applied), None);
     }
 
     #[test]
     fn parses_acl_list() {
-        let shown =
+        let acl_line =
             parse_user_lines(["user default on nopass ~* &* +@all", "user a off #1 #2 -@all", "nonsense"]);
-        assert_eq!(shown.keys().collect::<Vec<_>>(), ["a", "default"]);
-        assert_eq!(password_digests(&shown["a"]).collect::<Vec<_>>(), ["1", "2"]);
-        assert!(is_on(&shown["default"]) && !is_on(&shown["a"]));
+        assert_eq!(acl_line.keys().collect::<Vec<_>>(), ["a", "default"]);
+        assert_eq!(password_digests(&acl_line["a"]).collect::<Vec<_>>(), ["1", "2"]);
+        assert!(is_on(&acl_line["default"]) && !is_on(&acl_line["a"]));
     }
 }

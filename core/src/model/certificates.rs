@@ -130,7 +130,7 @@ impl PublishedCertificates {
 mod tests {
     use super::*;
 
-    fn trust(authorities: &[&str], leaf: &str) -> CertificateSet {
+    fn certificate_set(authorities: &[&str], leaf: &str) -> CertificateSet {
         CertificateSet {
             authorities: authorities.iter().map(|a| Fingerprint::from(*a)).collect(),
             leaf: leaf.into(),
@@ -139,37 +139,47 @@ mod tests {
 
     /// Returns every state in the rotation, excluding the initial state.
     fn transition(from: CertificateSet, to: &CertificateSet) -> Vec<CertificateSet> {
-        let mut given = PublishedCertificates { current: from, previous: None };
+        let mut state = PublishedCertificates { current: from, previous: None };
         let mut states = Vec::new();
-        while let Some((next, _)) = given.next_state(to) {
+        while let Some((next, _)) = state.next_state(to) {
             states.push(next.current.clone());
-            given = next;
+            state = next;
             assert!(states.len() < 9, "{states:?}");
         }
-        assert_eq!(given.previous, None, "unused certificates should be removed");
+        assert_eq!(state.previous, None, "unused certificates should be removed");
         states.dedup();
         states
     }
 
     #[test]
     fn leaf_rotation_takes_one_step() {
-        assert_eq!(transition(trust(&["a"], "l"), &trust(&["a"], "m")), [trust(&["a"], "m")]);
-        assert_eq!(transition(trust(&["a"], "l"), &trust(&["a"], "l")), []);
+        assert_eq!(
+            transition(certificate_set(&["a"], "l"), &certificate_set(&["a"], "m")),
+            [certificate_set(&["a"], "m")]
+        );
+        assert_eq!(transition(certificate_set(&["a"], "l"), &certificate_set(&["a"], "l")), []);
     }
 
     #[test]
     fn ca_rotation_trusts_new_ca_first() {
-        let states = transition(trust(&["a"], "l"), &trust(&["b"], "m"));
-        assert_eq!(states, [trust(&["a", "b"], "l"), trust(&["a", "b"], "m"), trust(&["b"], "m")]);
+        let states = transition(certificate_set(&["a"], "l"), &certificate_set(&["b"], "m"));
+        assert_eq!(
+            states,
+            [
+                certificate_set(&["a", "b"], "l"),
+                certificate_set(&["a", "b"], "m"),
+                certificate_set(&["b"], "m")
+            ]
+        );
     }
 
     #[test]
     fn retargeting_mid_rotation_preserves_trust() {
-        let given = PublishedCertificates {
-            current: trust(&["a", "b"], "m"),
-            previous: Some(trust(&["a", "b"], "l")),
+        let state = PublishedCertificates {
+            current: certificate_set(&["a", "b"], "m"),
+            previous: Some(certificate_set(&["a", "b"], "l")),
         };
-        let (next, _) = given.next_state(&trust(&["c"], "n")).unwrap();
-        assert_eq!(next.current, trust(&["a", "b", "c"], "m"));
+        let (next, _) = state.next_state(&certificate_set(&["c"], "n")).unwrap();
+        assert_eq!(next.current, certificate_set(&["a", "b", "c"], "m"));
     }
 }

@@ -72,14 +72,17 @@ impl WriteCondition {
     /// defaults.
     pub fn from_spec(desired: &Desired) -> Self {
         Self {
-            replicas: number_in(&desired.config, MIN_REPLICAS).unwrap_or(Self::DEFAULT.replicas),
-            lag_s: number_in(&desired.config, MAX_LAG).unwrap_or(Self::DEFAULT.lag_s),
+            replicas: numeric_setting(&desired.config, MIN_REPLICAS).unwrap_or(Self::DEFAULT.replicas),
+            lag_s: numeric_setting(&desired.config, MAX_LAG).unwrap_or(Self::DEFAULT.lag_s),
         }
     }
 
     /// Extracts the condition from a node's settings, if they include it.
     pub fn in_settings(config: &BTreeMap<String, String>) -> Option<Self> {
-        Some(Self { replicas: number_in(config, MIN_REPLICAS)?, lag_s: number_in(config, MAX_LAG)? })
+        Some(Self {
+            replicas: numeric_setting(config, MIN_REPLICAS)?,
+            lag_s: numeric_setting(config, MAX_LAG)?,
+        })
     }
 
     /// Returns the condition for a tripped fence that requires `replicas` replicas. It is never weaker
@@ -104,10 +107,10 @@ impl WriteCondition {
 /// are left to that rule, which reports Valkey's error.
 pub fn is_fence_setting(desired: &Desired, key: &str) -> bool {
     [MIN_REPLICAS, MAX_LAG].contains(&key)
-        && (!desired.config.contains_key(key) || number_in(&desired.config, key).is_some())
+        && (!desired.config.contains_key(key) || numeric_setting(&desired.config, key).is_some())
 }
 
-fn number_in(config: &BTreeMap<String, String>, key: &str) -> Option<u64> {
+fn numeric_setting(config: &BTreeMap<String, String>, key: &str) -> Option<u64> {
     let number: i32 = without_quotes(config.get(key)?).parse().ok()?;
     u64::try_from(number).ok()
 }

@@ -74,26 +74,26 @@ impl Functions {
         }
         let agreed = |name: &str| {
             let common = self.by_node.values().next().filter(|_| self.is_common(name));
-            common.map_or(&self.agreed, |held| &held.libraries).get(name).cloned()
+            common.map_or(&self.agreed, |node| &node.libraries).get(name).cloned()
         };
         self.names().into_iter().filter_map(|name| Some((name.to_owned(), agreed(name)?))).collect()
     }
 
     fn names(&self) -> BTreeSet<&str> {
-        let held = self.by_node.values().map(|held| &held.libraries);
-        held.chain([&self.agreed]).flat_map(|l| l.keys().map(String::as_str)).collect()
+        let node = self.by_node.values().map(|node| &node.libraries);
+        node.chain([&self.agreed]).flat_map(|l| l.keys().map(String::as_str)).collect()
     }
 
     /// Whether all slot owners have the library in the same state, or none has it.
     fn is_common(&self, name: &str) -> bool {
-        let mut states = self.by_node.values().map(|held| held.libraries.get(name));
+        let mut states = self.by_node.values().map(|node| node.libraries.get(name));
         let first = states.next();
         states.all(|state| Some(state) == first)
     }
 
     fn newest(&self, name: &str) -> Newest<'_> {
         let before = self.agreed.get(name);
-        let states = self.by_node.values().map(|held| (held.libraries.get(name), held.deleted));
+        let states = self.by_node.values().map(|node| (node.libraries.get(name), node.deleted));
         let changed: BTreeSet<Option<&LibraryDigest>> = states
             .filter(|(state, deleted)| *state != before && (state.is_some() || *deleted))
             .map(|(state, _)| state)
@@ -113,28 +113,29 @@ mod tests {
 
     /// Builds the common state and each slot owner's libraries from `name=state` pairs. A `-` marks a
     /// node on which a deletion was observed.
-    fn functions(agreed: &str, on: &[&str]) -> Functions {
+    fn functions(agreed: &str, nodes: &[&str]) -> Functions {
         let read = |text: &str| -> Libraries {
             let pairs = text.split_whitespace().filter_map(|pair| pair.split_once('='));
             pairs.map(|(name, state)| (name.to_owned(), state.to_owned())).collect()
         };
-        let held = |text: &str| NodeLibraries { libraries: read(text), deleted: text.contains('-') };
-        let on = on.iter().enumerate().map(|(i, text)| (NodeId::new(i.to_string()), held(text))).collect();
-        Functions { agreed: read(agreed), by_node: on, settled: true }
+        let node = |text: &str| NodeLibraries { libraries: read(text), deleted: text.contains('-') };
+        let nodes =
+            nodes.iter().enumerate().map(|(i, text)| (NodeId::new(i.to_string()), node(text))).collect();
+        Functions { agreed: read(agreed), by_node: nodes, settled: true }
     }
 
     fn summary(f: &Functions) -> String {
-        let one = |(name, newest)| match newest {
+        let describe = |(name, newest)| match newest {
             Newest::Is(state) => format!("{name}={state}"),
             Newest::Deleted => format!("{name}="),
             Newest::Unclear => format!("{name}?"),
         };
-        f.differing().map(one).collect::<Vec<_>>().join(" ")
+        f.differing().map(describe).collect::<Vec<_>>().join(" ")
     }
 
     #[test]
     fn changed_library_counts_as_newest() {
-        for (agreed, on, newest) in [
+        for (agreed, nodes, newest) in [
             ("", ["", "", ""], ""),
             ("a=1", ["a=1", "a=1", "a=1"], ""),
             ("", ["a=1", "", ""], "a=1"),
@@ -150,14 +151,14 @@ mod tests {
             ("", ["a=1", "a=2", ""], "a?"),
             ("a=1 b=1", ["a=2 b=1", "a=1 -", "a=1 b=1"], "a=2 b="),
         ] {
-            assert_eq!(summary(&functions(agreed, &on)), newest, "{agreed:?} {on:?}");
+            assert_eq!(summary(&functions(agreed, &nodes)), newest, "{agreed:?} {nodes:?}");
         }
     }
 
     #[test]
     fn keeps_common_state_until_nodes_converge() {
-        let after = |agreed, on: &[&str]| {
-            let pairs = functions(agreed, on).agreement().into_iter().map(|(n, d)| format!("{n}={d}"));
+        let after = |agreed, nodes: &[&str]| {
+            let pairs = functions(agreed, nodes).agreement().into_iter().map(|(n, d)| format!("{n}={d}"));
             pairs.collect::<Vec<_>>().join(" ")
         };
         assert_eq!(after("a=1", &["a=2 b=1", "a=1 b=1"]), "a=1 b=1");

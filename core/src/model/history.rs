@@ -148,14 +148,14 @@ pub struct RefusedWorker {
 impl RefusedWorker {
     /// The initial backoff, in milliseconds. It doubles with each failure, because every attempt starts
     /// and stops a Pod.
-    const FIRST_MS: i64 = 600_000;
+    const INITIAL_BACKOFF_MS: i64 = 600_000;
     /// The maximum backoff, in milliseconds: 640 minutes, reached at the seventh failure.
-    const LONGEST_MS: i64 = 64 * Self::FIRST_MS;
+    const MAX_BACKOFF_MS: i64 = 64 * Self::INITIAL_BACKOFF_MS;
     /// The initial backoff for moves to any other worker, in milliseconds.
     const CLUSTER_PAUSE_MS: i64 = 60_000;
 
     fn pause_ms(&self) -> i64 {
-        doubled_delay(Self::FIRST_MS, self.times.saturating_sub(1), Self::LONGEST_MS)
+        doubled_delay(Self::INITIAL_BACKOFF_MS, self.times.saturating_sub(1), Self::MAX_BACKOFF_MS)
     }
 
     /// Whether to keep this record. It is kept for twice the backoff, so that the next failure counts
@@ -234,22 +234,22 @@ impl ObservationHistory {
             self.record_creation(outcome, now);
         }
         if let Step::Node(NodeStep::ForceFailover { on, by, .. }) = step {
-            let may_lead = match by {
+            let may_be_promoted = match by {
                 FailoverBasis::WithoutVotes(_) => !matches!(outcome, Outcome::Stale(_)),
                 FailoverBasis::WithoutMajority(_) => *outcome == Outcome::Done,
                 _ => false,
             };
-            if may_lead {
+            if may_be_promoted {
                 self.unrecorded_successors.insert(on.shard, on.node.clone());
             }
         }
         self.stalls.record(step, outcome, now);
-        let begun = match outcome {
+        let has_started = match outcome {
             Outcome::Done => true,
             Outcome::Failed(_) => matches!(step, Step::Node(NodeStep::HandOver { .. })),
             Outcome::Stale(_) => false,
         };
-        if begun {
+        if has_started {
             self.record_success(step, now);
         }
     }
@@ -322,8 +322,8 @@ impl ObservationHistory {
     /// recorded failure on any worker.
     pub fn is_in_move_backoff(&self, now: Moment) -> bool {
         let refusals = self.refused_workers.values();
-        let further = refusals.clone().map(|refused| refused.times).sum::<u32>().saturating_sub(1);
-        let pause = doubled_delay(RefusedWorker::CLUSTER_PAUSE_MS, further, RefusedWorker::LONGEST_MS);
+        let doublings = refusals.clone().map(|refused| refused.times).sum::<u32>().saturating_sub(1);
+        let pause = doubled_delay(RefusedWorker::CLUSTER_PAUSE_MS, doublings, RefusedWorker::MAX_BACKOFF_MS);
         refusals.map(|refused| refused.since).max().is_some_and(|last| now < last.plus_ms(pause))
     }
 
@@ -382,9 +382,9 @@ mod tests {
         };
         let step = Step::Node(NodeStep::HandOver { on: target("a"), from: target("b") });
         let after = |outcome: Outcome| {
-            let mut past = ObservationHistory::default();
-            past.record_outcome(&step, &outcome, Moment(0));
-            past.handing_over(Moment(100)).count()
+            let mut observations = ObservationHistory::default();
+            observations.record_outcome(&step, &outcome, Moment(0));
+            observations.handing_over(Moment(100)).count()
         };
         assert_eq!(after(Outcome::Done), 1);
         assert_eq!(after(Outcome::Failed("no answer in time".to_owned())), 1);
@@ -394,16 +394,16 @@ mod tests {
     #[test]
     fn unschedulable_worker_backs_off_exponentially() {
         const MINUTE: i64 = 60_000;
-        let (worker, mut past) = (WorkerName::new("w"), ObservationHistory::default());
+        let (worker, mut observations) = (WorkerName::new("w"), ObservationHistory::default());
         let mut tried = Vec::new();
         for minute in 0..3 * 24 * 60 {
             let now = Moment(minute * MINUTE);
-            past.refused_workers.retain(|_, refused| refused.is_remembered(now));
-            if !past.is_refused(&worker, now) {
+            observations.refused_workers.retain(|_, refused| refused.is_remembered(now));
+            if !observations.is_refused(&worker, now) {
                 tried.push(minute);
-                past.record_refusal(&worker, now);
+                observations.record_refusal(&worker, now);
             }
-            past.record_refusal(&worker, Moment(tried.last().unwrap() * MINUTE));
+            observations.record_refusal(&worker, Moment(tried.last().unwrap() * MINUTE));
         }
         assert_eq!(tried, [0, 10, 30, 70, 150, 310, 630, 1270, 1910, 2550, 3190, 3830]);
     }

@@ -27,9 +27,9 @@ type Range = (Version, Version);
 const FIRST: Version = Version::new(0, 0, 0);
 const LAST: Version = Version::new(u16::MAX, u16::MAX, u16::MAX);
 /// The first version that encodes the lengths 16383, 2097151 and 268435455 with one byte fewer.
-const SHORTER_LENGTHS: Version = Version::new(9, 1, 0);
+const LENGTH_ENCODING_CHANGED: Version = Version::new(9, 1, 0);
 /// The first version that fixes the length encoding incompatibility, according to its release notes.
-const LENGTHS_FIXED: Version = Version::new(9, 1, 3);
+const LENGTH_ENCODING_FIXED: Version = Version::new(9, 1, 3);
 
 /// A bug in a running version.
 struct RunningFault {
@@ -38,7 +38,7 @@ struct RunningFault {
     /// The first fixed release in each affected release line.
     fixed: &'static [Version],
     /// The setting that enables the bug, and the value that turns it off.
-    needs: Option<(&'static str, &'static str)>,
+    trigger_setting: Option<(&'static str, &'static str)>,
     /// The effect, worded to follow "Valkey 1.2.3" in a message.
     effect: &'static str,
 }
@@ -53,7 +53,7 @@ const RUNNING_FAULTS: [RunningFault; 3] = [
             Version::new(9, 0, 7),
             Version::new(9, 1, 3),
         ],
-        needs: None,
+        trigger_setting: None,
         effect: "has a heap overflow that any client with PUBLISH can trigger (GHSA-f4q9-j22m-xqq9)",
     },
     RunningFault {
@@ -64,7 +64,7 @@ const RUNNING_FAULTS: [RunningFault; 3] = [
             Version::new(9, 0, 8),
             Version::new(9, 1, 4),
         ],
-        needs: Some(("maxmemory-clients", "0")),
+        trigger_setting: Some(("maxmemory-clients", "0")),
         effect: "has a vulnerability involving maxmemory-clients, which is set when there is a memory limit \
              (CVE-2026-130822)",
     },
@@ -75,7 +75,7 @@ const RUNNING_FAULTS: [RunningFault; 3] = [
 const STATISTICS_CRASH: RunningFault = RunningFault {
     id: "slot-stats",
     fixed: &[Version::new(8, 0, 3), Version::new(8, 1, 1)],
-    needs: Some(("cluster-slot-stats-enabled", "no")),
+    trigger_setting: Some(("cluster-slot-stats-enabled", "no")),
     effect: "crashes on the first write after a failover while cluster-slot-stats-enabled is yes",
 };
 
@@ -98,8 +98,9 @@ pub fn running_version_warning<'a>(
     setting: impl Fn(&str) -> Option<&'a str>,
 ) -> Option<Warning> {
     let fixed = |fault: &RunningFault| fault.fixed_in(version);
-    let is_on =
-        |fault: &&RunningFault| fault.needs.is_none_or(|(key, off)| setting(key).is_some_and(|v| v != off));
+    let is_on = |fault: &&RunningFault| {
+        fault.trigger_setting.is_none_or(|(key, off)| setting(key).is_some_and(|v| v != off))
+    };
     let found = RUNNING_FAULTS.iter().filter(is_on).filter(|fault| fixed(fault).is_some());
     let (ids, effects): (Vec<&str>, Vec<&str>) = found.map(|fault| (fault.id, fault.effect)).unzip();
     let newest = RUNNING_FAULTS.iter().filter_map(fixed).max().filter(|_| !effects.is_empty())?;
@@ -126,15 +127,15 @@ const FAULTS: [Fault; 3] = [
     // https://github.com/valkey-io/valkey/pull/3601, measured with Valkey 8.1.1 and 9.1.2.
     Fault {
         id: "stream-upgrade",
-        from: (FIRST, SHORTER_LENGTHS),
-        to: (SHORTER_LENGTHS, LENGTHS_FIXED),
+        from: (FIRST, LENGTH_ENCODING_CHANGED),
+        to: (LENGTH_ENCODING_CHANGED, LENGTH_ENCODING_FIXED),
         warning: "Valkey 9.1.0 to 9.1.2 crashes when it copies a stream with a field or value of exactly 16378, 2097146 or 268435450 bytes from \
                an earlier version: the upgrade then stops at the first new Pod and nothing is lost; use 9.1.3 or newer",
     },
     Fault {
         id: "stream-downgrade",
-        from: (SHORTER_LENGTHS, LENGTHS_FIXED),
-        to: (FIRST, SHORTER_LENGTHS),
+        from: (LENGTH_ENCODING_CHANGED, LENGTH_ENCODING_FIXED),
+        to: (FIRST, LENGTH_ENCODING_CHANGED),
         warning: "Valkey older than 9.1 crashes when it reads a stream with a field or value of exactly \
              16378, 2097146 or 268435450 bytes written by 9.1.0 to 9.1.2, and its data is lost: remove such \
              entries first, or stay on 9.1 or newer",
@@ -143,7 +144,7 @@ const FAULTS: [Fault; 3] = [
     Fault {
         id: "hexpire",
         from: (FIRST, LAST),
-        to: (SHORTER_LENGTHS, Version::new(9, 1, 1)),
+        to: (LENGTH_ENCODING_CHANGED, Version::new(9, 1, 1)),
         warning: "replicas running Valkey 9.1.0 cannot sync a hash that uses HEXPIRE: use 9.1.1 or newer",
     },
 ];
@@ -158,16 +159,16 @@ pub fn upgrade_faults_between(from: Version, to: Version) -> impl Iterator<Item 
 /// release. So does any `valkey-bundle` tag, because the bundle numbers its patch releases
 /// independently (bundle 9.0.3 contains Valkey 9.0.4). Returns `None` for a digest or any other tag.
 pub fn version_of_image(image: &str) -> Option<Version> {
-    version_of_tag(image, u16::MAX - 1)
+    parse_tag_version(image, u16::MAX - 1)
 }
 
 /// Returns the oldest version that an image tag can refer to, such as 9.0.0 for `9`.
 pub fn oldest_version_of_image(image: &str) -> Option<Version> {
-    version_of_tag(image, 0)
+    parse_tag_version(image, 0)
 }
 
 /// Parses an image tag, substituting `missing` for omitted version components.
-fn version_of_tag(image: &str, missing: u16) -> Option<Version> {
+fn parse_tag_version(image: &str, missing: u16) -> Option<Version> {
     let name = image.split('@').next()?.rsplit('/').next()?;
     let (repository, tag) = name.split_once(':')?;
     let meaningful = if repository == BUNDLE { 2 } else { 3 };

@@ -11,7 +11,7 @@ pub const DATA_PERCENT: u64 = 65;
 /// The replication backlog size when there is no memory limit, in bytes.
 pub const DEFAULT_BACKLOG: u64 = 64 << 20;
 /// The limit is divided by this to size the backlog and each slot migration.
-const SMALL_SHARE: u64 = 32;
+const BACKLOG_DIVISOR: u64 = 32;
 /// How many slot migrations must fit in the target's replica buffer.
 pub const MIGRATIONS_IN_BUFFER: u64 = 3;
 /// The minimum backlog size, in bytes.
@@ -53,16 +53,16 @@ impl MemoryBudget {
     /// "unlimited" value counts as the whole limit, and a `maxmemory` above the limit is ignored
     /// because it is never applied.
     pub fn new(limit: u64, config: &BTreeMap<String, String>) -> Self {
-        let given_data = match setting(config, MAXMEMORY).and_then(parse_bytes) {
+        let configured_maxmemory = match setting(config, MAXMEMORY).and_then(parse_bytes) {
             Some(size) if size <= limit => Some(size_or_limit(size, limit)),
             _ => None,
         };
-        let share = (limit / SMALL_SHARE).max(SMALLEST_BACKLOG);
+        let share = (limit / BACKLOG_DIVISOR).max(SMALLEST_BACKLOG);
         // Any backlog beyond `DEFAULT_BACKLOG` is added to `maxmemory`, so that it does not displace
         // keys.
-        let default_backlog = if given_data.is_some() { share.min(DEFAULT_BACKLOG) } else { share };
+        let default_backlog = if configured_maxmemory.is_some() { share.min(DEFAULT_BACKLOG) } else { share };
         let default_data = percent_of(limit, DATA_PERCENT) + share.saturating_sub(DEFAULT_BACKLOG);
-        let data = given_data.unwrap_or(default_data);
+        let data = configured_maxmemory.unwrap_or(default_data);
         let default_spare = spare_memory(limit, default_data);
         let free = spare_memory(limit, data).clamp(default_spare / 2, default_spare);
         let client_buffers = match setting(config, CLIENT_MEMORY).and_then(|value| client_memory(value, data))
@@ -117,11 +117,11 @@ impl MemoryBudget {
             }
         }
 
-        let given_classes = setting(config, BUFFER_LIMITS).map(buffer_limits).unwrap_or_default();
+        let configured_classes = setting(config, BUFFER_LIMITS).map(buffer_limits).unwrap_or_default();
         let replica = format!("{} 0 0", self.replica_buffer);
         let mut classes = Vec::new();
         for (class, limits) in OTHER_CLASSES.into_iter().chain([("replica", replica.as_str())]) {
-            if !given_classes.contains_key(class) {
+            if !configured_classes.contains_key(class) {
                 classes.push(format!("{class} {limits}"));
             }
         }
@@ -199,19 +199,22 @@ mod tests {
 
     #[test]
     fn spec_values_override_defaults() {
-        let with = |pairs| MemoryBudget::new(1024 * MIB, &config(pairs));
-        let (usual, larger) = (with(&[]), with(&[("maxmemory", "800mb")]));
+        let budget_with = |pairs| MemoryBudget::new(1024 * MIB, &config(pairs));
+        let (usual, larger) = (budget_with(&[]), budget_with(&[("maxmemory", "800mb")]));
         assert_eq!(larger.data, 800 * MIB);
         assert!(larger.replica_buffer < usual.replica_buffer && larger.fork_reserve() > 0);
-        assert_eq!(with(&[("maxmemory", "2gb")]), usual);
-        assert_eq!(with(&[("maxmemory", "500mb"), ("maxmemory-clients", "10%")]).client_buffers, 50 * MIB);
+        assert_eq!(budget_with(&[("maxmemory", "2gb")]), usual);
+        assert_eq!(
+            budget_with(&[("maxmemory", "500mb"), ("maxmemory-clients", "10%")]).client_buffers,
+            50 * MIB
+        );
         for too_much in [
             &[("maxmemory", "950mb")],
             &[("maxmemory", "0")],
             &[("maxmemory-clients", "0")],
             &[("client-output-buffer-limit", "normal 0 0 0 slave 512mb 256mb 60")],
         ] {
-            assert!(with(too_much).committed() > 1024 * MIB, "{too_much:?}");
+            assert!(budget_with(too_much).committed() > 1024 * MIB, "{too_much:?}");
         }
     }
 

@@ -21,11 +21,11 @@ const FASTEST_GROWTH: u64 = 4 << 20;
 /// The factor by which copy-on-write increases the CPU time of writes.
 const FORK_SLOWDOWN: u64 = 5;
 /// Size of a short write, in bytes.
-const SHORT_WRITE: u64 = 64;
+const SHORT_WRITE_BYTES: u64 = 64;
 /// Part of `used_memory_rss` that is code, which the kernel can reclaim, in bytes.
-const CODE: u64 = 8 << 20;
+const CODE_BYTES: u64 = 8 << 20;
 /// The child's memory overhead in bytes, excluding copied pages and page tables.
-const CHILD: u64 = 2 << 20;
+const CHILD_OVERHEAD_BYTES: u64 = 2 << 20;
 /// The child's assumed throughput until it reports progress, in bytes per millisecond (measured on two
 /// cores: 40 MB/s for 100-byte values, 240 MB/s for large values).
 pub const ASSUMED_SPEED: u64 = 50_000;
@@ -35,13 +35,13 @@ const CYCLE_MS: u64 = 100;
 const LONGEST_ADMISSION_MS: u64 = 50;
 /// Writes stay paused if the headroom allows fewer than this many milliseconds of writing. Even the
 /// shortest admission (1 ms) would then use more than half of it.
-const LEAST_AFFORDABLE_MS: u64 = 2;
+const MIN_AFFORDABLE_MS: u64 = 2;
 /// An admission is sized to use at most the headroom divided by this, which leaves most of it for the
 /// rest of the fork.
-const ADMISSION_SHARE: u64 = 4;
+const ADMISSION_DIVISOR: u64 = 4;
 /// Replicas are far behind once their unread writes exceed the replica buffer divided by this. The
 /// node disconnects them when it is full.
-const FAR_BEHIND_SHARE: u64 = 3;
+const FAR_BEHIND_DIVISOR: u64 = 3;
 /// Longest pause between two admissions while memory is left, in milliseconds.
 const LONGEST_WAIT_MS: u64 = LONGEST_HOLD_MS / 2;
 /// The longest pause until the child first reports progress, in milliseconds. It is short because the
@@ -256,7 +256,7 @@ struct Headroom {
 impl Headroom {
     /// Returns the longest admission in which even the fastest writers leave most of this memory.
     fn safe_ms(self) -> u64 {
-        (self.memory / ADMISSION_SHARE / FASTEST_GROWTH).clamp(1, LONGEST_ADMISSION_MS)
+        (self.memory / ADMISSION_DIVISOR / FASTEST_GROWTH).clamp(1, LONGEST_ADMISSION_MS)
     }
 
     /// Returns how many milliseconds of writing at this rate fit into both the memory and the buffer.
@@ -305,7 +305,7 @@ impl Pacer {
             .rate
             .memory_per_ms
             .checked_div(self.rate.buffer_per_ms)
-            .unwrap_or(BYTES_PER_CHANGE / SHORT_WRITE);
+            .unwrap_or(BYTES_PER_CHANGE / SHORT_WRITE_BYTES);
         let queued_cost = queued.saturating_mul(memory_per_byte.max(1));
         let is_too_much = self.free_memory.is_some_and(|free| queued_cost > free / 2);
         if is_too_much && matches!(pace, Pace::Slowed { .. }) {
@@ -364,13 +364,15 @@ impl Pacer {
             return if self.keeps_up(now.unread, limits) {
                 Pace::Free
             } else {
-                self.without_child(now, limits, headroom)
+                self.pace_without_child(now, limits, headroom)
             };
         }
-        let server = now.resident.saturating_sub(CODE).max(now.allocated);
+        let server = now.resident.saturating_sub(CODE_BYTES).max(now.allocated);
         let copied = now.child.map_or(0, |child| child.copied);
         // Both processes have page tables: 8 bytes for each page of 4 kB.
-        let Some(below_limit) = limits.memory.checked_sub(server + server / 256 + CHILD + copied) else {
+        let Some(below_limit) =
+            limits.memory.checked_sub(server + server / 256 + CHILD_OVERHEAD_BYTES + copied)
+        else {
             return Pace::Abort(GuardFailure::NoRoom);
         };
         let safety_margin = limits.memory / 32;
@@ -387,12 +389,12 @@ impl Pacer {
         };
         self.free_memory = Some(headroom.memory);
         let affordable_ms = headroom.affordable_ms(self.rate);
-        if headroom.memory == 0 || affordable_ms < LEAST_AFFORDABLE_MS {
+        if headroom.memory == 0 || affordable_ms < MIN_AFFORDABLE_MS {
             return self.hold_or_abort(now);
         }
         match self.remaining_ms(now, limits) {
             Some(remaining_ms) => self.spread(now, headroom, remaining_ms),
-            None => self.without_child(now, limits, headroom),
+            None => self.pace_without_child(now, limits, headroom),
         }
     }
 
@@ -402,11 +404,11 @@ impl Pacer {
     }
 
     /// Returns the pace while no child runs. A fork may begin during the admission.
-    fn without_child(&self, now: &ForkSample, limits: &ForkLimits, headroom: Headroom) -> Pace {
-        if now.unread > limits.replica_buffer / FAR_BEHIND_SHARE {
+    fn pace_without_child(&self, now: &ForkSample, limits: &ForkLimits, headroom: Headroom) -> Pace {
+        if now.unread > limits.replica_buffer / FAR_BEHIND_DIVISOR {
             return Pace::Slowed { wait_ms: CATCH_UP_MS, admit_ms: 1 };
         }
-        let admit_ms = (headroom.affordable_ms(self.rate) / ADMISSION_SHARE)
+        let admit_ms = (headroom.affordable_ms(self.rate) / ADMISSION_DIVISOR)
             .clamp(1, self.longest_admission_ms(now, headroom));
         Pace::Slowed { wait_ms: 0, admit_ms }
     }

@@ -16,24 +16,24 @@ use crate::model::slots::Slots;
 pub struct Peers {
     pub(crate) lines: Arc<BTreeMap<NodeId, Peer>>,
     /// The reporting node's ID, if `lines` may include its own entry.
-    own: Option<NodeId>,
+    own_id: Option<NodeId>,
     /// Whether the list was not read from this node but taken from nodes with the same view of the
     /// cluster.
     inferred: bool,
 }
 
 impl Peers {
-    /// Creates the peer list for `own` from the entries for all nodes, including `own`.
+    /// Creates the peer list for `own_id` from the entries for all nodes, including `own_id`.
     #[must_use]
-    pub fn shared(lines: Arc<BTreeMap<NodeId, Peer>>, own: NodeId) -> Self {
-        Self { lines, own: Some(own), inferred: false }
+    pub fn shared(lines: Arc<BTreeMap<NodeId, Peer>>, own_id: NodeId) -> Self {
+        Self { lines, own_id: Some(own_id), inferred: false }
     }
 
     /// Creates the peer list for a node that was not queried, using entries from nodes with the same
     /// view of the cluster.
     #[must_use]
-    pub fn inferred(lines: Arc<BTreeMap<NodeId, Peer>>, own: NodeId) -> Self {
-        Self { lines, own: Some(own), inferred: true }
+    pub fn inferred(lines: Arc<BTreeMap<NodeId, Peer>>, own_id: NodeId) -> Self {
+        Self { lines, own_id: Some(own_id), inferred: true }
     }
 
     /// Whether the list was inferred rather than read from the node in this pass.
@@ -43,12 +43,12 @@ impl Peers {
 
     /// Whether both lists have identical entries, including those for the reporting nodes.
     pub(crate) fn has_same_entries(&self, other: &Peers) -> bool {
-        self.own.is_some() && other.own.is_some() && self.lines == other.lines
+        self.own_id.is_some() && other.own_id.is_some() && self.lines == other.lines
     }
 
     /// Returns a peer's entry.
     pub fn get(&self, id: &NodeId) -> Option<&Peer> {
-        self.lines.get(id).filter(|_| self.own.as_ref() != Some(id))
+        self.lines.get(id).filter(|_| self.own_id.as_ref() != Some(id))
     }
 
     /// Whether this node is listed.
@@ -58,7 +58,7 @@ impl Peers {
 
     /// Iterates over the peers' IDs and entries.
     pub fn iter(&self) -> impl Iterator<Item = (&NodeId, &Peer)> {
-        self.lines.iter().filter(|(id, _)| self.own.as_ref() != Some(id))
+        self.lines.iter().filter(|(id, _)| self.own_id.as_ref() != Some(id))
     }
 
     /// Returns the listed node ids.
@@ -73,7 +73,8 @@ impl Peers {
 
     /// Returns the number of listed nodes.
     pub fn len(&self) -> usize {
-        self.lines.len() - usize::from(self.own.as_ref().is_some_and(|own| self.lines.contains_key(own)))
+        self.lines.len()
+            - usize::from(self.own_id.as_ref().is_some_and(|own_id| self.lines.contains_key(own_id)))
     }
 
     /// Whether no other node is listed.
@@ -104,7 +105,7 @@ impl Peers {
 
 impl FromIterator<(NodeId, Peer)> for Peers {
     fn from_iter<T: IntoIterator<Item = (NodeId, Peer)>>(lines: T) -> Self {
-        Self { lines: Arc::new(lines.into_iter().collect()), own: None, inferred: false }
+        Self { lines: Arc::new(lines.into_iter().collect()), own_id: None, inferred: false }
     }
 }
 

@@ -395,20 +395,20 @@ struct Attempt {
 
 impl FailureBackoff {
     /// Delay after the first failure, in milliseconds. It doubles with each further failure.
-    const FIRST_MS: i64 = 500;
+    const INITIAL_DELAY_MS: i64 = 500;
     /// Longest delay, in milliseconds.
-    const LONGEST_MS: i64 = 30_000;
+    const MAX_DELAY_MS: i64 = 30_000;
 
     /// Records that the step failed.
     pub fn record_failure(&mut self, step: &Step, now: Moment, error: impl Into<String>) {
-        let a = self.failed.entry(step.backoff_key()).or_insert(Attempt {
+        let attempts = self.failed.entry(step.backoff_key()).or_insert(Attempt {
             failures: 0,
             last: now,
             error: String::new(),
         });
-        a.failures = a.failures.saturating_add(1);
-        a.last = now;
-        a.error = error.into();
+        attempts.failures = attempts.failures.saturating_add(1);
+        attempts.last = now;
+        attempts.error = error.into();
     }
 
     /// Resets the step's backoff.
@@ -429,9 +429,10 @@ impl FailureBackoff {
     /// If the step is in backoff, returns its retry time and last error.
     pub fn held_back(&self, step: &Step, now: Moment) -> Option<(Moment, &str)> {
         // Computing the key of a step is expensive, and usually no step has failed.
-        let a = if self.failed.is_empty() { None } else { self.failed.get(&step.backoff_key()) }?;
-        let delay = doubled_delay(Self::FIRST_MS, a.failures.saturating_sub(1), Self::LONGEST_MS);
-        let until = a.last.plus_ms(delay);
-        (now < until).then_some((until, a.error.as_str()))
+        let attempts = if self.failed.is_empty() { None } else { self.failed.get(&step.backoff_key()) }?;
+        let delay =
+            doubled_delay(Self::INITIAL_DELAY_MS, attempts.failures.saturating_sub(1), Self::MAX_DELAY_MS);
+        let until = attempts.last.plus_ms(delay);
+        (now < until).then_some((until, attempts.error.as_str()))
     }
 }

@@ -11,9 +11,9 @@ const BACKOFF_THRESHOLD: u32 = 5;
 /// The repeat count at which a step is reported. The backoff up to that point totals 15 s.
 const REPORT_THRESHOLD: u32 = 10;
 /// The first delay in milliseconds. It doubles with each repeat.
-const FIRST_MS: i64 = 500;
+const INITIAL_DELAY_MS: i64 = 500;
 /// The longest delay in milliseconds.
-const LONGEST_MS: i64 = 30_000;
+const MAX_DELAY_MS: i64 = 30_000;
 /// A change is considered stable after this many milliseconds without a repeat.
 const STABLE_AFTER_MS: i64 = 75_000;
 
@@ -21,7 +21,7 @@ const STABLE_AFTER_MS: i64 = 75_000;
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Repeats {
     /// A hash of everything that justifies repeating a step.
-    circumstances: u64,
+    context_hash: u64,
     series: BTreeMap<Step, Series>,
 }
 
@@ -32,12 +32,12 @@ struct Series {
 }
 
 impl Repeats {
-    /// Forgets changes that are now stable. After a failover or any other change in `circumstances`,
+    /// Forgets changes that are now stable. After a failover or any other change in `context_hash`,
     /// forgets all changes, so that a repair is never delayed.
-    pub fn observe(&mut self, circumstances: u64, now: Moment) {
-        let before = std::mem::replace(&mut self.circumstances, circumstances);
+    pub fn observe(&mut self, context_hash: u64, now: Moment) {
+        let before = std::mem::replace(&mut self.context_hash, context_hash);
         self.series
-            .retain(|_, series| before == self.circumstances && now.since(series.last) < STABLE_AFTER_MS);
+            .retain(|_, series| before == self.context_hash && now.since(series.last) < STABLE_AFTER_MS);
     }
 
     /// Records a step that has succeeded.
@@ -49,12 +49,12 @@ impl Repeats {
     }
 
     /// Whether the step must wait before it is repeated.
-    pub fn delays(&self, proposal: &Proposal, circumstances: u64, now: Moment) -> bool {
+    pub fn delays(&self, proposal: &Proposal, context_hash: u64, now: Moment) -> bool {
         let Some(series) = self.series.get(&proposal.step) else { return false };
         let Some(doublings) = series.count.checked_sub(BACKOFF_THRESHOLD) else { return false };
         corrects_drift(proposal)
-            && now.since(series.last) < doubled_delay(FIRST_MS, doublings, LONGEST_MS)
-            && self.circumstances == circumstances
+            && now.since(series.last) < doubled_delay(INITIAL_DELAY_MS, doublings, MAX_DELAY_MS)
+            && self.context_hash == context_hash
     }
 
     /// Returns a step that keeps being undone.

@@ -15,16 +15,16 @@ const CASE_SENSITIVE: [&str; 3] = ["ignore-warnings", "locale-collate", "proc-ti
 const ALL_EVENTS: &str = "g$lshzxetd";
 
 /// Whether the value that a node reports for `key` is known to be equivalent to the desired value.
-pub fn is_same_value(key: &str, shown: &str, desired: &str) -> bool {
+pub fn is_same_value(key: &str, actual: &str, desired: &str) -> bool {
     let desired = without_quotes(desired);
-    shown == desired
+    actual == desired
         || match key {
-            "notify-keyspace-events" => parse_event_flags(shown) == parse_event_flags(desired),
-            "client-output-buffer-limit" => has_limits(shown, desired),
+            "notify-keyspace-events" => parse_event_flags(actual) == parse_event_flags(desired),
+            "client-output-buffer-limit" => has_limits(actual, desired),
             // Valkey accepts any number and clamps it to this range.
-            "hz" => desired.parse::<u32>().is_ok_and(|hz| hz.clamp(1, 500).to_string() == shown),
+            "hz" => desired.parse::<u32>().is_ok_and(|hz| hz.clamp(1, 500).to_string() == actual),
             _ if is_case_sensitive(key) => false,
-            _ => normalized_words(shown).eq(normalized_words(desired)),
+            _ => normalized_words(actual).eq(normalized_words(desired)),
         }
 }
 
@@ -79,9 +79,9 @@ fn parse_event_flags(flags: &str) -> BTreeSet<char> {
 
 /// Whether the desired buffer limits are in effect. A node reports all client classes, while the
 /// desired value lists only the classes to change.
-fn has_limits(shown: &str, desired: &str) -> bool {
-    let (shown, desired) = (buffer_limits(shown), buffer_limits(desired));
-    let has = |(class, limit): (&String, &Vec<String>)| shown.get(class) == Some(limit);
+fn has_limits(actual: &str, desired: &str) -> bool {
+    let (actual, desired) = (buffer_limits(actual), buffer_limits(desired));
+    let has = |(class, limit): (&String, &Vec<String>)| actual.get(class) == Some(limit);
     !desired.is_empty() && desired.iter().all(has)
 }
 
@@ -99,7 +99,7 @@ mod tests {
 
     #[test]
     fn equivalent_spellings_are_equal() {
-        for (key, shown, desired) in [
+        for (key, actual, desired) in [
             ("maxmemory", "104857600", "100mb"),
             ("maxmemory", "104857600", "100MB"),
             ("maxmemory", "100000000", "100m"),
@@ -123,13 +123,13 @@ mod tests {
             ("locale-collate", "C", "C"),
             ("hz", "500", "1000"),
         ] {
-            assert!(is_same_value(key, shown, desired), "{key}: {shown:?} {desired:?}");
+            assert!(is_same_value(key, actual, desired), "{key}: {actual:?} {desired:?}");
         }
     }
 
     #[test]
     fn different_values_are_not_equal() {
-        for (key, shown, desired) in [
+        for (key, actual, desired) in [
             ("notify-keyspace-events", "xe", "xE"),
             ("notify-keyspace-events", "AK", "AKn"),
             ("proc-title-template", "{title} a", "{title} A"),
@@ -141,7 +141,7 @@ mod tests {
             ("maxmemory", "0", ""),
             ("latency-tracking-info-percentiles", "50 99", "50"),
         ] {
-            assert!(!is_same_value(key, shown, desired), "{key}: {shown:?} {desired:?}");
+            assert!(!is_same_value(key, actual, desired), "{key}: {actual:?} {desired:?}");
         }
     }
 
@@ -151,10 +151,10 @@ mod tests {
             (parse_bytes("1k"), parse_bytes("1kb"), parse_bytes("2GB"), parse_bytes("7b")),
             (Some(1000), Some(1024), Some(2 << 30), Some(7))
         );
-        for odd in
+        for invalid in
             ["", "mb", "100Mi", "1.5gb", "60%", "-1", "1 gb", "+1", "99999999999999999999", "99999999999gb"]
         {
-            assert_eq!(parse_bytes(odd), None, "{odd}");
+            assert_eq!(parse_bytes(invalid), None, "{invalid}");
         }
     }
 }

@@ -83,12 +83,12 @@ pub struct Memory {
 impl Memory {
     /// Whether the node rejects writes because its memory is full.
     ///
-    /// A node that was full `before` counts as full until 10% is free. A node that has rejected writes
+    /// A node that was full `was_full` counts as full until 10% is free. A node that has rejected writes
     /// counts as full until 5% is free. Client buffers count towards the limit and fluctuate
     /// constantly, so such a node would soon reject writes again.
-    pub fn is_full(&self, before: bool) -> bool {
+    pub fn is_full(&self, was_full: bool) -> bool {
         let uses = |percent: u64| self.used / percent >= self.limit / 100;
-        let nearly = (before && uses(90)) || (self.refused > 0 && uses(95));
+        let nearly = (was_full && uses(90)) || (self.refused > 0 && uses(95));
         self.limit > 0 && !self.evicts && (self.used >= self.limit || nearly)
     }
 }
@@ -99,12 +99,12 @@ mod tests {
 
     #[test]
     fn stays_full_until_ten_percent_free() {
-        let with = |used| Memory { used, limit: 1_000_000, ..Memory::default() };
-        assert!(with(1_000_000).is_full(false) && !with(990_000).is_full(false));
-        assert!(with(910_000).is_full(true) && !with(890_000).is_full(true));
-        assert!(Memory { refused: 1, ..with(960_000) }.is_full(false));
-        assert!(!Memory { refused: 1, ..with(940_000) }.is_full(false));
-        assert!(!Memory { evicts: true, ..with(1_000_000) }.is_full(true));
-        assert!(!Memory { limit: 0, ..with(1_000_000) }.is_full(true));
+        let memory_using = |used| Memory { used, limit: 1_000_000, ..Memory::default() };
+        assert!(memory_using(1_000_000).is_full(false) && !memory_using(990_000).is_full(false));
+        assert!(memory_using(910_000).is_full(true) && !memory_using(890_000).is_full(true));
+        assert!(Memory { refused: 1, ..memory_using(960_000) }.is_full(false));
+        assert!(!Memory { refused: 1, ..memory_using(940_000) }.is_full(false));
+        assert!(!Memory { evicts: true, ..memory_using(1_000_000) }.is_full(true));
+        assert!(!Memory { limit: 0, ..memory_using(1_000_000) }.is_full(true));
     }
 }

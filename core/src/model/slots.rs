@@ -203,10 +203,10 @@ impl FromStr for Slots {
 
     /// Parses the format of [`fmt::Display`]: `0-5460 6000`.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let one = |t: &str| t.parse::<u16>().map_err(|_| format!("not a slot: {t:?}"));
+        let parse_slot = |t: &str| t.parse::<u16>().map_err(|_| format!("not a slot: {t:?}"));
         let range = |t: &str| match t.split_once('-') {
-            Some((a, b)) => Ok(SlotRange { first: one(a)?, last: one(b)? }),
-            None => one(t).map(|s| SlotRange { first: s, last: s }),
+            Some((a, b)) => Ok(SlotRange { first: parse_slot(a)?, last: parse_slot(b)? }),
+            None => parse_slot(t).map(|s| SlotRange { first: s, last: s }),
         };
         let ranges: Result<Vec<SlotRange>, String> = text.split_whitespace().map(range).collect();
         ranges.map(Self::from_ranges)
@@ -255,11 +255,11 @@ mod tests {
     fn set_operations_match_btree_set() {
         let a: Slots = "0-9 20 30-40".parse().unwrap();
         let b: Slots = "5-22 40-50".parse().unwrap();
-        let plain =
+        let to_set =
             |s: &Slots| (0..SLOTS).filter(|i| s.contains(*i)).collect::<std::collections::BTreeSet<_>>();
-        assert_eq!(plain(&a.or(&b)), &plain(&a) | &plain(&b));
-        assert_eq!(plain(&a.and(&b)), &plain(&a) & &plain(&b));
-        assert_eq!(plain(&a.minus(&b)), &plain(&a) - &plain(&b));
+        assert_eq!(to_set(&a.or(&b)), &to_set(&a) | &to_set(&b));
+        assert_eq!(to_set(&a.and(&b)), &to_set(&a) & &to_set(&b));
+        assert_eq!(to_set(&a.minus(&b)), &to_set(&a) - &to_set(&b));
         assert_eq!(a.minus(&b).to_string(), "0-4 30-39");
         assert!(a.and(&b).is_subset(&a));
         assert!(a.overlaps(&b) && !a.minus(&b).overlaps(&b));

@@ -186,9 +186,9 @@ pub fn start_settings(desired: &Desired) -> impl Iterator<Item = (&str, &str)> {
 /// # Errors
 /// Describes the valid values.
 pub fn check_start_value(key: &str, value: &str) -> Result<(), String> {
-    let number = |least: u32, most: u32| {
-        let fits = value.parse::<u32>().is_ok_and(|n| (least..=most).contains(&n));
-        if fits { Ok(()) } else { Err(format!("use a number from {least} to {most}")) }
+    let number = |minimum: u32, maximum: u32| {
+        let fits = value.parse::<u32>().is_ok_and(|n| (minimum..=maximum).contains(&n));
+        if fits { Ok(()) } else { Err(format!("use a number from {minimum} to {maximum}")) }
     };
     match key {
         DATABASES | CLUSTER_DATABASES => number(1, i32::MAX.unsigned_abs()),
@@ -243,11 +243,11 @@ pub fn settings_to_read<'a>(desired: &'a Desired, pods: impl IntoIterator<Item =
             super::certificates::SETTINGS.into_iter().chain(super::tls_mode::SETTINGS).map(str::to_owned),
         );
     }
-    let noted = pods.into_iter().flat_map(|p| p.original_config.keys());
+    let changed_keys = pods.into_iter().flat_map(|p| p.original_config.keys());
     let statistics = desired.balance.map(|_| SLOT_STATISTICS);
-    let more: BTreeSet<&str> =
-        desired.config.keys().chain(noted).map(String::as_str).chain(statistics).collect();
-    keys.extend(more.into_iter().filter(|k| !managed.contains(k)).map(str::to_owned));
+    let extra_keys: BTreeSet<&str> =
+        desired.config.keys().chain(changed_keys).map(String::as_str).chain(statistics).collect();
+    keys.extend(extra_keys.into_iter().filter(|k| !managed.contains(k)).map(str::to_owned));
     keys
 }
 
@@ -280,10 +280,10 @@ pub fn managed_settings(
 /// Whether the desired value for `key` is in effect. The node must report either an equivalent value or
 /// the same string that was read back when the value was set.
 pub fn is_in_effect(node: &NodeReport, key: &str, desired_value: &str, applied: &AppliedValues) -> bool {
-    let Some(shown) = node.config.get(key) else { return false };
-    setting_values::is_same_value(key, shown, desired_value)
-        || stored_answer(node, key, applied)
-            .is_some_and(|(set, read_back)| set == desired_value && read_back == shown)
+    let Some(actual) = node.config.get(key) else { return false };
+    setting_values::is_same_value(key, actual, desired_value)
+        || stored_reply(node, key, applied)
+            .is_some_and(|(set, read_back)| set == desired_value && read_back == actual)
 }
 
 /// Returns the node's error message if it rejected exactly this value.
@@ -293,18 +293,18 @@ pub fn stored_refusal<'a>(
     desired_value: &str,
     applied: &'a AppliedValues,
 ) -> Option<&'a str> {
-    let (set, reply) = stored_answer(node, key, applied)?;
-    if set == desired_value { acl::refusal_in(reply) } else { None }
+    let (set, reply) = stored_reply(node, key, applied)?;
+    if set == desired_value { acl::decode_refusal(reply) } else { None }
 }
 
 /// Whether the node has rejected `key` as immutable.
 pub fn is_reported_immutable(node: &NodeReport, key: &str, applied: &AppliedValues) -> bool {
-    let reply = stored_answer(node, key, applied).and_then(|(_, reply)| acl::refusal_in(reply));
+    let reply = stored_reply(node, key, applied).and_then(|(_, reply)| acl::decode_refusal(reply));
     reply.is_some_and(|why| why.contains("immutable config"))
 }
 
 /// Returns the value that was last set, and the resulting read-back value or error.
-fn stored_answer<'a>(
+fn stored_reply<'a>(
     node: &NodeReport,
     key: &str,
     applied: &'a AppliedValues,
@@ -343,17 +343,20 @@ mod tests {
 
     #[test]
     fn omits_settings_unsupported_by_version() {
-        let on = |version| managed_settings(&Desired::default(), version, 2000);
-        assert!(!on(Version::new(8, 0, 1)).contains_key("cluster-manual-failover-timeout"));
-        assert!(on(Version::new(8, 1, 1)).contains_key("cluster-manual-failover-timeout"));
-        assert_eq!(on(Version::new(9, 1, 2))["shutdown-on-sigterm"], "failover");
+        let settings_for = |version| managed_settings(&Desired::default(), version, 2000);
+        assert!(!settings_for(Version::new(8, 0, 1)).contains_key("cluster-manual-failover-timeout"));
+        assert!(settings_for(Version::new(8, 1, 1)).contains_key("cluster-manual-failover-timeout"));
+        assert_eq!(settings_for(Version::new(9, 1, 2))["shutdown-on-sigterm"], "failover");
     }
 
     #[test]
     fn ping_interval_scales_with_cluster_size() {
-        let of = |shards, node_timeout_ms| {
+        let interval_ms = |shards, node_timeout_ms| {
             ping_interval_ms(&Desired { shards, replicas: 1, ..Desired::default() }, node_timeout_ms)
         };
-        assert_eq!([of(3, 6000), of(15, 6000), of(15, 500), of(500, 15_000)], [250, 750, 250, 7500]);
+        assert_eq!(
+            [interval_ms(3, 6000), interval_ms(15, 6000), interval_ms(15, 500), interval_ms(500, 15_000)],
+            [250, 750, 250, 7500]
+        );
     }
 }

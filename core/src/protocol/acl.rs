@@ -54,8 +54,8 @@ mod tests {
 
     #[test]
     fn tolerates_binary_key_patterns() {
-        let odd = Reply::Bytes(b"user a on nopass ~\xff* resetchannels -@all".to_vec());
-        let list = Reply::List(vec![odd, Reply::Text("user b off resetchannels -@all".to_owned())]);
+        let unusual = Reply::Bytes(b"user a on nopass ~\xff* resetchannels -@all".to_vec());
+        let list = Reply::List(vec![unusual, Reply::Text("user b off resetchannels -@all".to_owned())]);
         assert_eq!(parse_acl_list(&list).unwrap().into_keys().collect::<Vec<_>>(), ["a", "b"]);
     }
 }

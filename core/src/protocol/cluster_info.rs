@@ -56,11 +56,11 @@ impl ClusterInfo {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::testdata::{LINES, recorded};
+    use crate::protocol::testdata::{VERSIONS, recorded};
 
     #[test]
     fn parses_recorded_cluster_states() {
-        for version in LINES {
+        for version in VERSIONS {
             let alone = ClusterInfo::parse(&recorded(version, "cluster-info-alone")).unwrap();
             assert_eq!((alone.ok, alone.known_nodes, alone.slots_assigned, alone.my_epoch), (false, 1, 0, 0));
             let formed = ClusterInfo::parse(&recorded(version, "cluster-info-formed")).unwrap();

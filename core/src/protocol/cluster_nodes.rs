@@ -59,16 +59,16 @@ impl NodeLine {
     }
 
     /// Returns the port to use with this node's IP address, given that the queried node was reached on
-    /// port `asked_at`.
+    /// port `queried_port`.
     ///
     /// With `spec.networking.external`, the listed port belongs to a gateway or Service rather than the
     /// Pod. Operator-managed nodes are recognized by their hostnames, which start with the Pod name.
-    pub fn port_at_address(&self, asked_at: Option<u16>) -> u16 {
+    pub fn port_at_address(&self, queried_port: Option<u16>) -> u16 {
         let pod = self.hostname.as_deref().and_then(|name| name.split('.').next()?.strip_prefix("valkey-"));
         let has_shard_and_index =
             |pod: &str| pod.rsplitn(3, '-').take(2).all(|number| number.parse::<u16>().is_ok());
         if pod.is_some_and(has_shard_and_index) && self.bus_port == CLIENT_PORT + BUS_PORT_OFFSET {
-            asked_at.filter(|port| *port == SEPARATE_TLS_PORT).unwrap_or(CLIENT_PORT)
+            queried_port.filter(|port| *port == SEPARATE_TLS_PORT).unwrap_or(CLIENT_PORT)
         } else {
             self.port
         }
@@ -220,7 +220,7 @@ fn parse_slot(text: &str) -> Option<u16> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::testdata::{LINES, recorded};
+    use crate::protocol::testdata::{VERSIONS, recorded};
 
     fn read(line: &str, what: &str) -> Vec<NodeLine> {
         parse_cluster_nodes(&recorded(line, what)).unwrap_or_else(|e| panic!("{line} {what}: {e}"))
@@ -233,7 +233,7 @@ mod tests {
 
     #[test]
     fn parses_isolated_node() {
-        for version in LINES {
+        for version in VERSIONS {
             let nodes = read(version, "nodes-alone");
             assert_eq!(nodes.len(), 1, "{version}");
             assert!(
@@ -247,7 +247,7 @@ mod tests {
 
     #[test]
     fn parses_formed_cluster() {
-        for version in LINES {
+        for version in VERSIONS {
             let nodes = read(version, "nodes-formed");
             assert_eq!(nodes.len(), 6);
             let owned = nodes.iter().fold(Slots::none(), |all, n| all.or(&n.slots));
@@ -265,7 +265,7 @@ mod tests {
 
     #[test]
     fn open_slots_appear_only_on_own_line() {
-        for version in LINES {
+        for version in VERSIONS {
             let nodes = read(version, "nodes-open-source");
             let (source, target) = (by_host(&nodes, 1), by_host(&nodes, 2));
             let moving = |slot, to: &NodeLine| OpenSlot {
@@ -288,7 +288,7 @@ mod tests {
 
     #[test]
     fn handshake_entry_has_no_role() {
-        for version in LINES {
+        for version in VERSIONS {
             let nodes = read(version, "nodes-handshake");
             assert_eq!(nodes.len(), 7);
             let dead = by_host(&nodes, 99);
@@ -299,7 +299,7 @@ mod tests {
 
     #[test]
     fn suspected_and_failed_are_distinguished() {
-        for version in LINES {
+        for version in VERSIONS {
             let suspected = read(version, "nodes-pfail");
             let dead = by_host(&suspected, 6);
             assert!(dead.has_flag(Flag::Suspected) && !dead.has_flag(Flag::Failed) && !dead.connected);
@@ -314,7 +314,7 @@ mod tests {
 
     #[test]
     fn parses_noaddr_node() {
-        for version in LINES {
+        for version in VERSIONS {
             let nodes = read(version, "nodes-noaddr");
             let lost = nodes.iter().find(|n| n.has_flag(Flag::NoAddress)).unwrap();
             assert_eq!((lost.ip, lost.port, lost.bus_port), (None, 0, 0));
@@ -340,9 +340,9 @@ mod tests {
     #[test]
     fn rejects_malformed_lines() {
         let good = recorded("9.1", "nodes-formed");
-        for cut in 0..good.len() {
+        for prefix_len in 0..good.len() {
             // Every prefix must be parsed or rejected without a panic.
-            if let Ok(nodes) = parse_cluster_nodes(&good[..cut]) {
+            if let Ok(nodes) = parse_cluster_nodes(&good[..prefix_len]) {
                 assert!(nodes.len() <= 6);
             }
         }
@@ -361,9 +361,9 @@ mod tests {
 
     #[test]
     fn ignores_announced_port_for_members() {
-        let port = |address: &str, asked_at| {
+        let port = |address: &str, queried_port| {
             let line = format!("{} {address} master - 0 0 1 connected", "a".repeat(40));
-            parse_cluster_nodes(&line).unwrap()[0].port_at_address(Some(asked_at))
+            parse_cluster_nodes(&line).unwrap()[0].port_at_address(Some(queried_port))
         };
         assert_eq!(port("10.0.0.1:30001@16379,valkey-c-0-1.example.com", 6379), 6379);
         assert_eq!(port("10.0.0.1:443@16379,valkey-c-0-1.example.com", 6380), 6380);

@@ -238,7 +238,7 @@ pub(super) fn parse_field<T: FromStr>(name: &str, line: &str, key: &str) -> Resu
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::testdata::{LINES, recorded};
+    use crate::protocol::testdata::{VERSIONS, recorded};
 
     fn read(version: &str, what: &str) -> Info {
         Info::parse(&recorded(version, what)).unwrap()
@@ -255,7 +255,7 @@ mod tests {
     #[test]
     fn prefers_valkey_version() {
         let versions = ["8.0.1", "8.1.1", "9.1.2"];
-        for (line, version) in LINES.into_iter().zip(versions) {
+        for (line, version) in VERSIONS.into_iter().zip(versions) {
             assert_eq!(read(line, "info-primary").version().unwrap().to_string(), version);
         }
         assert_eq!(Info::parse("redis_version:7.2.4\r\n").unwrap().version().unwrap(), Version::new(7, 2, 4));
@@ -270,32 +270,39 @@ mod tests {
         assert_eq!(times(old), [Some(21_500_005), None]);
         assert_eq!(times(&new), [Some(21_500_005), Some(3_000_250)]);
         assert_eq!(times("used_cpu_sys_main_thread:1.000005\r\n"), [None, None]);
-        for odd in ["3", "3.25", "-3.000250", "3.00025x", "18446744073709.999999"] {
-            assert_eq!(times(&format!("used_active_time_main_thread:{odd}\r\n")), [None, None], "{odd}");
+        for unusual in ["3", "3.25", "-3.000250", "3.00025x", "18446744073709.999999"] {
+            assert_eq!(
+                times(&format!("used_active_time_main_thread:{unusual}\r\n")),
+                [None, None],
+                "{unusual}"
+            );
         }
     }
 
     #[test]
     fn parses_memory_and_eviction_policy() {
-        let with = |policy: &str, databases: &str| {
+        let parse_memory = |policy: &str, databases: &str| {
             let text = format!(
                 "used_memory:900\r\nmem_not_counted_for_evict:100\r\nused_memory_dataset:700\r\nmaxmemory:800\r\n\
                  maxmemory_policy:{policy}\r\nerrorstat_OOM:count=7\r\n{databases}"
             );
             Info::parse(&text).unwrap().memory().unwrap()
         };
-        let some = "db0:keys=3,expires=0,avg_ttl=0\r\ndb7:keys=2,expires=1,avg_ttl=5\r\n";
-        let full = with("noeviction", some);
+        let keyspace = "db0:keys=3,expires=0,avg_ttl=0\r\ndb7:keys=2,expires=1,avg_ttl=5\r\n";
+        let full = parse_memory("noeviction", keyspace);
         assert_eq!((full.used, full.limit, full.refused, full.databases), (800, 800, 7, 8));
-        assert!(!full.evicts && with("allkeys-lru", "").evicts);
-        assert!(with("volatile-ttl", some).evicts && !with("volatile-ttl", "db0:keys=3,expires=0").evicts);
+        assert!(!full.evicts && parse_memory("allkeys-lru", "").evicts);
+        assert!(
+            parse_memory("volatile-ttl", keyspace).evicts
+                && !parse_memory("volatile-ttl", "db0:keys=3,expires=0").evicts
+        );
     }
 
     #[test]
     fn truncated_replies_do_not_panic() {
         let text = recorded("9.1", "info-primary");
-        for cut in 0..text.len() {
-            let info = Info::parse(&text[..cut]).unwrap();
+        for prefix_len in 0..text.len() {
+            let info = Info::parse(&text[..prefix_len]).unwrap();
             let _ = (info.version(), info.keys(), info.replication(), info.uptime_ms());
         }
         assert!(Info::parse("role:king").unwrap().replication().is_err());

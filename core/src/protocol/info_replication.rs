@@ -188,7 +188,7 @@ fn parse_replica_line(name: &str, line: &str) -> Result<ReplicaLine, ValkeyError
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::testdata::{LINES, recorded};
+    use crate::protocol::testdata::{VERSIONS, recorded};
 
     fn read(version: &str, what: &str) -> Info {
         Info::parse(&recorded(version, what)).unwrap()
@@ -196,7 +196,7 @@ mod tests {
 
     #[test]
     fn parses_primary_with_replicas() {
-        for version in LINES {
+        for version in VERSIONS {
             let info = read(version, "info-primary");
             let Replication::Primary { replicas, offset } = info.replication().unwrap() else { panic!() };
             assert_eq!(replicas.len(), 1);
@@ -222,7 +222,7 @@ mod tests {
 
     #[test]
     fn parses_replica_link() {
-        for version in LINES {
+        for version in VERSIONS {
             let info = read(version, "info-replica");
             let Replication::Replica { host, link, down_seconds } = info.replication().unwrap() else {
                 panic!()

@@ -34,7 +34,7 @@ pub(crate) mod testdata {
     //! Replies recorded from real servers, as described in `testdata/README.md`.
 
     /// The Valkey versions of the recorded replies.
-    pub(crate) const LINES: [&str; 3] = ["8.0", "8.1", "9.1"];
+    pub(crate) const VERSIONS: [&str; 3] = ["8.0", "8.1", "9.1"];
 
     /// Returns a recorded reply, `testdata/<line>-<what>.txt`.
     pub(crate) fn recorded(line: &str, what: &str) -> String {

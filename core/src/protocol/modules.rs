@@ -4,14 +4,14 @@ use super::info::{Info, parse_field};
 use crate::model::modules::{LoadedModules, ModuleOptions, SEARCH};
 
 /// The Lua engine, which Valkey 9.1 lists as a module on every node.
-const BUILT_IN: &str = "lua";
+const LUA_MODULE: &str = "lua";
 
 impl Info {
     /// Returns the loaded modules (section `modules`, which also includes each module's own sections).
     pub fn modules(&self) -> LoadedModules {
         let modules = self.values("module").filter_map(parse_module);
         LoadedModules {
-            options: modules.filter(|(name, _)| name != BUILT_IN).collect(),
+            options: modules.filter(|(name, _)| name != LUA_MODULE).collect(),
             search_indexes: self.count("search_number_of_indexes"),
             is_indexing: self.get("search_background_indexing_status") == Some("IN_PROGRESS"),
             search_version: self.values("module").find_map(search_version).unwrap_or(0),

@@ -3,9 +3,9 @@
 use super::error::ValkeyError;
 
 /// The maximum size of a RESP length line, in bytes: a type prefix, 20 digits and CRLF.
-const LONGEST_LINE: usize = 23;
+const MAX_LINE_BYTES: usize = 23;
 /// How many bytes of a command name are needed to determine its [`Kind`].
-const LONGEST_NAME: usize = 9;
+const MAX_NAME_BYTES: usize = 9;
 
 /// What a command means for the journal.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -22,7 +22,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    fn of(name: &[u8]) -> Self {
+    fn from_name(name: &[u8]) -> Self {
         let is = |known: &str| name.eq_ignore_ascii_case(known.as_bytes());
         match name.len() {
             4 if is("PING") => Self::Heartbeat,
@@ -56,11 +56,15 @@ impl Scanner {
         Self { offset, ..Self::default() }
     }
 
-    /// Scans the next bytes, calling `ended` with the kind and end offset of each completed command.
+    /// Scans the next bytes, calling `on_command` with the kind and end offset of each completed command.
     ///
     /// # Errors
     /// If the bytes are not valid commands.
-    pub fn scan(&mut self, mut bytes: &[u8], mut ended: impl FnMut(Kind, u64)) -> Result<(), ValkeyError> {
+    pub fn scan(
+        &mut self,
+        mut bytes: &[u8],
+        mut on_command: impl FnMut(Kind, u64),
+    ) -> Result<(), ValkeyError> {
         while !bytes.is_empty() {
             let is_in_word = self.bytes_left > 0;
             let used = if is_in_word { self.take_word(bytes) } else { self.take_line(bytes)? };
@@ -69,7 +73,7 @@ impl Scanner {
             if is_in_word && self.bytes_left == 0 {
                 (self.words_left, self.is_in_name) = (self.words_left - 1, false);
                 if self.words_left == 0 {
-                    ended(Kind::of(&self.name), self.offset);
+                    on_command(Kind::from_name(&self.name), self.offset);
                 }
             }
         }
@@ -80,7 +84,7 @@ impl Scanner {
         let left = usize::try_from(self.bytes_left).unwrap_or(usize::MAX);
         let used = left.min(bytes.len());
         if self.is_in_name {
-            let wanted = used.min(left.saturating_sub(2)).min(LONGEST_NAME - self.name.len());
+            let wanted = used.min(left.saturating_sub(2)).min(MAX_NAME_BYTES - self.name.len());
             self.name.extend_from_slice(bytes.get(..wanted).unwrap_or_default());
         }
         self.bytes_left -= used as u64;
@@ -88,13 +92,13 @@ impl Scanner {
     }
 
     fn take_line(&mut self, bytes: &[u8]) -> Result<usize, ValkeyError> {
-        let (sign, known) = (if self.words_left == 0 { b'*' } else { b'$' }, self.line.len());
-        let found = if known == 0 { read_length(bytes, sign)? } else { None };
+        let (prefix, known) = (if self.words_left == 0 { b'*' } else { b'$' }, self.line.len());
+        let found = if known == 0 { read_length(bytes, prefix)? } else { None };
         let (length, size) = if let Some(found) = found {
             found
         } else {
-            self.line.extend(bytes.iter().take(LONGEST_LINE));
-            let Some(found) = read_length(&self.line, sign)? else { return Ok(bytes.len()) };
+            self.line.extend(bytes.iter().take(MAX_LINE_BYTES));
+            let Some(found) = read_length(&self.line, prefix)? else { return Ok(bytes.len()) };
             self.line.clear();
             found
         };
@@ -134,12 +138,12 @@ pub fn split_command<'a>(bytes: &'a [u8], words: &mut Vec<&'a [u8]>) -> Result<O
 }
 
 /// Returns the number in a line such as `$12`, and the size of the line; `None` if it is not complete.
-fn read_length(bytes: &[u8], sign: u8) -> Result<Option<(u64, usize)>, ValkeyError> {
+fn read_length(bytes: &[u8], prefix: u8) -> Result<Option<(u64, usize)>, ValkeyError> {
     let mut number: u64 = 0;
     for (at, byte) in bytes.iter().enumerate() {
         match byte {
-            _ if at == 0 && *byte == sign => {}
-            b'0'..=b'9' if (1..LONGEST_LINE - 2).contains(&at) => {
+            _ if at == 0 && *byte == prefix => {}
+            b'0'..=b'9' if (1..MAX_LINE_BYTES - 2).contains(&at) => {
                 number = number.saturating_mul(10).saturating_add(u64::from(byte - b'0'));
             }
             b'\r' if at > 1 => {
@@ -187,8 +191,8 @@ mod tests {
     #[test]
     fn splits_only_complete_commands() {
         let (set, mut words) = (STREAM.get(14..).unwrap(), Vec::new());
-        for cut in 0..44 {
-            assert_eq!(split_command(set.get(..cut).unwrap(), &mut words), Ok(None));
+        for prefix_len in 0..44 {
+            assert_eq!(split_command(set.get(..prefix_len).unwrap(), &mut words), Ok(None));
         }
         assert_eq!(split_command(set, &mut words), Ok(Some(44)));
         assert_eq!(words, [&b"SET"[..], b"", b"*1\r\n$8\r\nFLUSHALL\r\n"]);

@@ -95,11 +95,11 @@ impl Reply {
     /// Returns string or numeric fields as strings, such as the reply to `CONFIG GET`. Invalid UTF-8 is
     /// replaced, because clients can set arbitrary values.
     pub fn text_fields(&self) -> Result<BTreeMap<String, String>, ValkeyError> {
-        let one = |(name, value): (String, Reply)| match value {
+        let to_text = |(name, value): (String, Reply)| match value {
             Self::Int(n) => Ok((name, n.to_string())),
             other => Ok((name, other.lossy_text()?.into_owned())),
         };
-        self.fields()?.into_iter().map(one).collect()
+        self.fields()?.into_iter().map(to_text).collect()
     }
 
     fn unexpected(&self, expected: &str) -> ValkeyError {
@@ -134,18 +134,18 @@ mod tests {
 
     #[test]
     fn tolerates_binary_field_values() {
-        let odd =
+        let unusual =
             Reply::List(vec![text("maxmemory"), text("0"), text("save"), Reply::Bytes(vec![b'a', 0xff])]);
-        let read = odd.text_fields().unwrap();
+        let read = unusual.text_fields().unwrap();
         assert_eq!((read["maxmemory"].as_str(), read["save"].as_str()), ("0", "a\u{fffd}"));
         assert!(Reply::Bytes(vec![0xff]).text().is_err());
     }
 
     #[test]
     fn type_error_describes_reply() {
-        let odd = Reply::List(vec![text("a"), text("b"), text("c")]);
+        let unusual = Reply::List(vec![text("a"), text("b"), text("c")]);
         assert_eq!(
-            odd.fields().unwrap_err().to_string(),
+            unusual.fields().unwrap_err().to_string(),
             "unexpected response: expected names and values, got a list of 3"
         );
         assert!(Reply::Nil.text().is_err() && Reply::Nil.lossy_text().is_err());

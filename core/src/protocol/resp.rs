@@ -3,9 +3,9 @@
 use std::io::{self, BufRead, ErrorKind, Read as _, Write};
 
 /// The maximum line length, in bytes. A line holds a status, an error or a number.
-const LONGEST_LINE: u64 = 64 << 10;
+const MAX_LINE_BYTES: u64 = 64 << 10;
 /// The maximum nesting depth of a reply. `COMMAND INFO` needs nine levels.
-const DEEPEST: u32 = 16;
+const MAX_DEPTH: u32 = 16;
 
 /// A reply as it was sent, which may be an error.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -77,9 +77,13 @@ fn write_length(to: &mut impl Write, kind: &[u8], length: usize) -> io::Result<(
 /// Reads a line and strips its terminator.
 pub fn read_line(from: &mut impl BufRead) -> io::Result<Vec<u8>> {
     let mut line = Vec::new();
-    let length = from.take(LONGEST_LINE).read_until(b'\n', &mut line)?;
+    let length = from.take(MAX_LINE_BYTES).read_until(b'\n', &mut line)?;
     if line.pop() != Some(b'\n') {
-        return Err(if length as u64 == LONGEST_LINE { not_resp() } else { ErrorKind::UnexpectedEof.into() });
+        return Err(if length as u64 == MAX_LINE_BYTES {
+            not_resp()
+        } else {
+            ErrorKind::UnexpectedEof.into()
+        });
     }
     line.pop_if(|last| *last == b'\r');
     Ok(line)
@@ -95,7 +99,7 @@ pub fn decode(buffer: &[u8]) -> io::Result<Option<(Value, usize)>> {
         Some(_) => return Err(not_resp()),
     }
     let mut rest = buffer;
-    match read_nested(&mut rest, DEEPEST, buffer.len() as u64) {
+    match read_nested(&mut rest, MAX_DEPTH, buffer.len() as u64) {
         Ok(value) => Ok(Some((value, buffer.len() - rest.len()))),
         Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(None),
         Err(error) => Err(error),
@@ -104,7 +108,7 @@ pub fn decode(buffer: &[u8]) -> io::Result<Option<(Value, usize)>> {
 
 /// Reads one reply from a stream.
 pub fn read_value(from: &mut impl BufRead) -> io::Result<Value> {
-    read_nested(from, DEEPEST, u64::MAX)
+    read_nested(from, MAX_DEPTH, u64::MAX)
 }
 
 /// Reads a reply from at most `available` bytes. A longer string fails early, so that [`decode`] does not copy a large
@@ -151,7 +155,7 @@ fn read_length(from: &mut impl BufRead, kind: &[u8]) -> io::Result<(u64, u64)> {
 
 /// Reads a string and its terminator. Memory grows only with the bytes that arrive.
 fn read_string(from: &mut impl BufRead, length: u64) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::with_capacity(usize::try_from(length.min(LONGEST_LINE)).unwrap_or_default());
+    let mut bytes = Vec::with_capacity(usize::try_from(length.min(MAX_LINE_BYTES)).unwrap_or_default());
     from.take(length).read_to_end(&mut bytes)?;
     from.read_exact(&mut [0; 2])?;
     Ok(bytes)
@@ -179,8 +183,8 @@ mod tests {
         let (words, mut bytes) = ([b"SET".to_vec(), b"a\r\nb".to_vec(), Vec::new()], Vec::new());
         write_command(&mut bytes, &words).unwrap();
         assert_eq!(read_command(&mut &bytes[..]).unwrap(), (words.to_vec(), bytes.len() as u64));
-        for cut in 0..bytes.len() {
-            assert_eq!(read_command(&mut &bytes[..cut]).unwrap_err().kind(), ErrorKind::UnexpectedEof);
+        for prefix_len in 0..bytes.len() {
+            assert_eq!(read_command(&mut &bytes[..prefix_len]).unwrap_err().kind(), ErrorKind::UnexpectedEof);
         }
     }
 
@@ -192,8 +196,8 @@ mod tests {
     #[test]
     fn decode_waits_for_a_complete_reply() {
         let bytes = b"*2\r\n$4\r\na\r\nb\r\n:7\r\n+OK\r\n";
-        for cut in 0..18 {
-            assert_eq!(decode(&bytes[..cut]).unwrap(), None);
+        for prefix_len in 0..18 {
+            assert_eq!(decode(&bytes[..prefix_len]).unwrap(), None);
         }
         let reply = Value::List(vec![Value::Text(b"a\r\nb".to_vec()), Value::Number(7)]);
         assert_eq!(decode(bytes).unwrap(), Some((reply, 18)));

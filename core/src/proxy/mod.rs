@@ -34,10 +34,10 @@ pub fn proxy_for(
     let in_either_case = |name: &str| {
         [name, &name.to_lowercase()].into_iter().filter_map(&variable).find(|value| !value.is_empty())
     };
-    let (name, usual_port) =
+    let (name, default_port) =
         if server.scheme_str() == Some("https") { ("HTTPS_PROXY", 443) } else { ("HTTP_PROXY", 80) };
     let host = without_brackets(server.host().unwrap_or_default()).to_lowercase();
-    let port = server.port_u16().unwrap_or(usual_port);
+    let port = server.port_u16().unwrap_or(default_port);
     let exceptions = in_either_case("NO_PROXY").unwrap_or_default().to_lowercase();
     let is_direct = host == "localhost"
         || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
@@ -86,7 +86,11 @@ fn parse_proxy(text: &str) -> Option<Uri> {
 mod tests {
     use super::*;
 
-    fn chosen(server: &str, proxy_url: &str, variables: &[(&str, &str)]) -> Result<String, UnusableProxy> {
+    fn selected_proxy(
+        server: &str,
+        proxy_url: &str,
+        variables: &[(&str, &str)],
+    ) -> Result<String, UnusableProxy> {
         let variable = |name: &str| Some(variables.iter().find(|(n, _)| *n == name)?.1.to_owned());
         let proxy = proxy_for(&server.parse().unwrap(), Some(proxy_url), variable)?;
         Ok(proxy.map_or_else(|| "direct".to_owned(), |url| url.to_string()))
@@ -118,7 +122,7 @@ mod tests {
         ] {
             let variables = [("HTTPS_PROXY", "proxy:3128"), ("no_proxy", exceptions)];
             let expected = if is_direct { "direct" } else { "http://proxy:3128/" };
-            let found = chosen(&format!("https://{server}"), "", &variables).unwrap();
+            let found = selected_proxy(&format!("https://{server}"), "", &variables).unwrap();
             assert_eq!(found, expected, "{server} with {exceptions}");
         }
     }
@@ -126,18 +130,24 @@ mod tests {
     #[test]
     fn selects_proxy_by_kubeconfig_then_scheme() {
         let variables = [("HTTPS_PROXY", ""), ("https_proxy", "http://u:p@tls:1"), ("ALL_PROXY", "all:1")];
-        assert_eq!(chosen("https://api", "", &variables).unwrap(), "http://u:p@tls:1/");
-        assert_eq!(chosen("http://api", "", &variables).unwrap(), "direct");
-        assert_eq!(chosen("http://api", "", &[("HTTP_PROXY", "plain:1")]).unwrap(), "http://plain:1/");
-        let named = chosen("https://localhost", "socks5h://jump", &[("NO_PROXY", "*")]);
+        assert_eq!(selected_proxy("https://api", "", &variables).unwrap(), "http://u:p@tls:1/");
+        assert_eq!(selected_proxy("http://api", "", &variables).unwrap(), "direct");
+        assert_eq!(
+            selected_proxy("http://api", "", &[("HTTP_PROXY", "plain:1")]).unwrap(),
+            "http://plain:1/"
+        );
+        let named = selected_proxy("https://localhost", "socks5h://jump", &[("NO_PROXY", "*")]);
         assert_eq!(named.unwrap(), "socks5://jump:1080/");
     }
 
     #[test]
     fn invalid_proxy_fails_only_when_used() {
         for url in ["ftp://proxy", "socks5://user:secret@proxy", "two words"] {
-            assert_eq!(chosen("https://api", "", &[("HTTPS_PROXY", url)]), Err(UnusableProxy("HTTPS_PROXY")));
-            assert_eq!(chosen("https://localhost", "", &[("HTTPS_PROXY", url)]).unwrap(), "direct");
+            assert_eq!(
+                selected_proxy("https://api", "", &[("HTTPS_PROXY", url)]),
+                Err(UnusableProxy("HTTPS_PROXY"))
+            );
+            assert_eq!(selected_proxy("https://localhost", "", &[("HTTPS_PROXY", url)]).unwrap(), "direct");
         }
     }
 }

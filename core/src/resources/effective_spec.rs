@@ -38,7 +38,7 @@ pub struct LiveCluster<'a> {
 pub fn effective_spec(requested: Desired, live: &LiveCluster<'_>) -> EffectiveSpec {
     let LiveCluster { pods, valkey, recorded, services, .. } = *live;
     let running = Running { pods, nodes: &valkey.nodes, applied: &valkey.applied };
-    let shard_memory = memory_of_shards(&valkey.nodes);
+    let shard_memory = shard_memory_usage(&valkey.nodes);
     let memory_of = |uid: &PodUid| shard_memory.get(uid).copied();
 
     // The order matters: the startup settings and the memory limit compare Pod revisions, which the
@@ -71,7 +71,7 @@ pub fn no_pod_has_certificates(pods: &BTreeMap<PodName, Pod>) -> bool {
 }
 
 /// Returns the memory usage of each slot owner, or of its replicas if the owner is unresponsive.
-fn memory_of_shards(nodes: &BTreeMap<PodUid, Observed<NodeReport>>) -> BTreeMap<&PodUid, Memory> {
+fn shard_memory_usage(nodes: &BTreeMap<PodUid, Observed<NodeReport>>) -> BTreeMap<&PodUid, Memory> {
     let reports = nodes.iter().filter_map(|(uid, node)| Some((uid, node.reported()?)));
     let owners: BTreeSet<&NodeId> =
         reports.clone().filter(|(_, n)| !n.slots().is_empty()).map(|(_, n)| &n.id).collect();

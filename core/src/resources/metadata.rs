@@ -47,8 +47,12 @@ pub(super) fn add_metadata(to: &mut ObjectMeta, added: &Metadata) {
 }
 
 /// Returns a merge patch that changes the custom metadata from `before` to `desired` and sets the
-/// operator's labels `own`.
-pub fn metadata_patch(before: &Metadata, desired: &Metadata, own: &BTreeMap<String, String>) -> Value {
+/// operator's labels `operator_labels`.
+pub fn metadata_patch(
+    before: &Metadata,
+    desired: &Metadata,
+    operator_labels: &BTreeMap<String, String>,
+) -> Value {
     let change = |before: &BTreeMap<String, String>, desired: &BTreeMap<String, String>| {
         let removed = before.keys().map(|k| (k.clone(), Value::Null));
         let set = desired.iter().map(|(k, v)| (k.clone(), Value::from(v.as_str())));
@@ -61,7 +65,7 @@ pub fn metadata_patch(before: &Metadata, desired: &Metadata, own: &BTreeMap<Stri
         if encoded.is_empty() { Value::Null } else { Value::from(encoded) },
     );
     let mut labels = change(&before.labels, &desired.labels);
-    labels.extend(own.iter().map(|(key, value)| (key.clone(), Value::from(value.as_str()))));
+    labels.extend(operator_labels.iter().map(|(key, value)| (key.clone(), Value::from(value.as_str()))));
     json!({ "labels": labels, "annotations": annotations })
 }
 
@@ -69,14 +73,14 @@ pub fn metadata_patch(before: &Metadata, desired: &Metadata, own: &BTreeMap<Stri
 mod tests {
     use super::*;
 
-    fn of(labels: &[(&str, &str)], annotations: &[(&str, &str)]) -> Metadata {
+    fn metadata(labels: &[(&str, &str)], annotations: &[(&str, &str)]) -> Metadata {
         let map = |list: &[(&str, &str)]| list.iter().map(|(k, v)| ((*k).into(), (*v).into())).collect();
         Metadata { labels: map(labels), annotations: map(annotations) }
     }
 
     #[test]
     fn tracking_annotation_round_trips() {
-        let added = of(&[("team", "a")], &[("b", "\"quoted\"")]);
+        let added = metadata(&[("team", "a")], &[("b", "\"quoted\"")]);
         assert_eq!(decode_added(&encode_added(&added)), added);
         assert_eq!(encode_added(&Metadata::default()), "");
         assert_eq!(decode_added("altered"), Metadata::default());
@@ -85,9 +89,9 @@ mod tests {
     #[test]
     fn patch_removes_stale_entries() {
         let (before, desired) =
-            (of(&[("old", "1"), ("kept", "1")], &[]), of(&[("kept", "2")], &[("new", "3")]));
-        let own = [("valkey.io/cluster".to_owned(), "c".to_owned())].into();
-        let patch = metadata_patch(&before, &desired, &own);
+            (metadata(&[("old", "1"), ("kept", "1")], &[]), metadata(&[("kept", "2")], &[("new", "3")]));
+        let operator_labels = [("valkey.io/cluster".to_owned(), "c".to_owned())].into();
+        let patch = metadata_patch(&before, &desired, &operator_labels);
         assert_eq!(patch["labels"], json!({ "old": null, "kept": "2", "valkey.io/cluster": "c" }));
         assert_eq!(patch["annotations"]["new"], "3");
         assert_eq!(decode_added(patch["annotations"][ADDED_METADATA].as_str().unwrap()), desired);
@@ -97,7 +101,7 @@ mod tests {
     fn preserves_operator_entries() {
         let mut meta =
             ObjectMeta { labels: Some([("a".to_owned(), "ours".to_owned())].into()), ..Default::default() };
-        add_metadata(&mut meta, &of(&[("a", "theirs"), ("b", "1")], &[]));
+        add_metadata(&mut meta, &metadata(&[("a", "theirs"), ("b", "1")], &[]));
         assert_eq!(
             meta.labels.unwrap(),
             [("a", "ours"), ("b", "1")].map(|(k, v)| (k.to_owned(), v.to_owned())).into()

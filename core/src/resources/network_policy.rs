@@ -38,7 +38,7 @@ const DNS: [(&str, i32); 2] = [("kube-system", 53), ("openshift-dns", 5353)];
 /// Builds the policy for a cluster's member Pods.
 pub fn build_network_policy(desired: &Desired) -> NetworkPolicy {
     let clients = client_peers(desired);
-    let members = || Some(vec![own_pods(desired, CLUSTER_UID)]);
+    let members = || Some(vec![cluster_pods(desired, CLUSTER_UID)]);
     let mut ingress = vec![
         ingress_rule(CLIENT_PORT, clients.clone()),
         // Nodes only listen on this port while TLS is being enabled or disabled.
@@ -86,7 +86,7 @@ fn policy(
             ..object_metadata(desired, name)
         },
         spec: Some(NetworkPolicySpec {
-            pod_selector: own_pods(desired, label).pod_selector,
+            pod_selector: cluster_pods(desired, label).pod_selector,
             policy_types: Some(types.map(str::to_owned).collect()),
             ingress: Some(ingress),
             egress,
@@ -100,14 +100,14 @@ fn has_transfers(desired: &Desired) -> bool {
 
 /// Returns the peers allowed on the client port, or `None` if it is unrestricted.
 fn client_peers(desired: &Desired) -> Option<Vec<NetworkPolicyPeer>> {
-    let named = match (desired.allowed_clients.as_slice(), &desired.network_defaults) {
+    let allowed = match (desired.allowed_clients.as_slice(), &desired.network_defaults) {
         ([], None) => return None,
         ([], Some(defaults)) => &defaults.clients,
-        (named, _) => named,
+        (allowed, _) => allowed,
     };
-    let members = [own_pods(desired, CLUSTER_UID)];
-    let transfers = has_transfers(desired).then(|| own_pods(desired, TRANSFER_OF));
-    Some([&members, operator_peers(desired).as_slice(), transfers.as_slice(), named].concat())
+    let members = [cluster_pods(desired, CLUSTER_UID)];
+    let transfers = has_transfers(desired).then(|| cluster_pods(desired, TRANSFER_OF));
+    Some([&members, operator_peers(desired).as_slice(), transfers.as_slice(), allowed].concat())
 }
 
 /// Whether the operator adds this peer automatically, as opposed to a peer for an application.
@@ -132,8 +132,10 @@ fn egress_rules(
     extra: &[NetworkPolicyEgressRule],
 ) -> Vec<NetworkPolicyEgressRule> {
     let rule = |peer, ports| NetworkPolicyEgressRule { to: Some(vec![peer]), ports: Some(ports) };
-    let members =
-        rule(own_pods(desired, CLUSTER_UID), ports.iter().map(|port| policy_port("TCP", *port)).collect());
+    let members = rule(
+        cluster_pods(desired, CLUSTER_UID),
+        ports.iter().map(|port| policy_port("TCP", *port)).collect(),
+    );
     let dns = DNS.map(|(namespace, port)| {
         let peer = policy_peer(Some(namespace_selector(namespace)), None);
         rule(peer, vec![policy_port("UDP", port), policy_port("TCP", port)])
@@ -142,7 +144,7 @@ fn egress_rules(
 }
 
 /// Returns a peer that selects the Pods whose `label` is set to the cluster's UID.
-fn own_pods(desired: &Desired, label: &str) -> NetworkPolicyPeer {
+fn cluster_pods(desired: &Desired, label: &str) -> NetworkPolicyPeer {
     policy_peer(None, Some(label_selector([(label, desired.key.uid.as_str())])))
 }
 

@@ -52,7 +52,7 @@ pub fn build_client_service(desired: &Desired) -> Service {
 
 /// Returns the spec of a headless Service. Its selector contains the UID, because Pods left over
 /// from an earlier cluster of the same name are not part of this one.
-fn headless_spec(desired: &Desired, all: bool) -> ServiceSpec {
+fn headless_spec(desired: &Desired, publish_unready: bool) -> ServiceSpec {
     let port = |name: &str, port: i32| ServicePort {
         name: Some(name.to_owned()),
         port,
@@ -63,7 +63,7 @@ fn headless_spec(desired: &Desired, all: bool) -> ServiceSpec {
     ServiceSpec {
         type_: Some("ClusterIP".to_owned()),
         cluster_ip: Some("None".to_owned()),
-        publish_not_ready_addresses: Some(all),
+        publish_not_ready_addresses: Some(publish_unready),
         selector: Some(BTreeMap::from([
             (CLUSTER.to_owned(), desired.key.name.clone()),
             (CLUSTER_UID.to_owned(), desired.key.uid.clone()),

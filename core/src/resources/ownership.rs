@@ -8,19 +8,19 @@ use super::labels::{CLUSTER, CLUSTER_UID, MANAGED_BY, OPERATOR};
 /// the object, either for this cluster or for a predecessor of the same name.
 pub fn ownership_conflict(kind: &str, object: &ObjectMeta, cluster_uid: &str) -> Option<String> {
     let manager = object.labels.as_ref().and_then(|labels| labels.get(MANAGED_BY));
-    let marked_for = object.annotations.as_ref().and_then(|annotations| annotations.get(CLUSTER_UID));
+    let annotated_uid = object.annotations.as_ref().and_then(|annotations| annotations.get(CLUSTER_UID));
     let controller = object.owner_references.iter().flatten().find(|owner| owner.controller == Some(true));
     let is_own = manager.is_some_and(|manager| manager == OPERATOR)
-        || marked_for.is_some_and(|uid| uid == cluster_uid)
+        || annotated_uid.is_some_and(|uid| uid == cluster_uid)
         || controller.is_some_and(|owner| owner.uid == cluster_uid);
-    let whose = match (manager, controller) {
+    let ownership = match (manager, controller) {
         _ if is_own => return None,
         (Some(manager), _) => format!("is managed by {manager}"),
         (None, Some(owner)) => format!("belongs to {} {}", owner.kind, owner.name),
         (None, None) => "was not created by this operator".to_owned(),
     };
     let name = object.name.as_deref().unwrap_or_default();
-    Some(format!("{kind} {name} {whose}, so it is left unchanged; remove it if nothing else uses it"))
+    Some(format!("{kind} {name} {ownership}, so it is left unchanged; remove it if nothing else uses it"))
 }
 
 /// Returns a conflict message if an operator-managed object belongs to a different cluster. For
@@ -43,18 +43,25 @@ mod tests {
 
     #[test]
     fn detects_foreign_objects() {
-        let of =
+        let conflict =
             |metadata: Value| ownership_conflict("Service", &serde_json::from_value(metadata).unwrap(), "u");
         let owner =
             |uid| json!([{ "apiVersion": "v1", "kind": "App", "name": "a", "uid": uid, "controller": true }]);
         assert!(
-            of(json!({ "name": "s" })).unwrap().starts_with("Service s was not created by this operator")
+            conflict(json!({ "name": "s" }))
+                .unwrap()
+                .starts_with("Service s was not created by this operator")
         );
-        assert!(of(json!({ "labels": { MANAGED_BY: "Helm" } })).unwrap().contains("is managed by Helm"));
-        assert!(of(json!({ "ownerReferences": owner("other") })).unwrap().contains("belongs to App a"));
-        assert_eq!(of(json!({ "labels": { MANAGED_BY: OPERATOR } })), None);
-        assert_eq!(of(json!({ "labels": { MANAGED_BY: "Helm" }, "ownerReferences": owner("u") })), None);
-        assert_eq!(of(json!({ "annotations": { CLUSTER_UID: "u" } })), None);
+        assert!(
+            conflict(json!({ "labels": { MANAGED_BY: "Helm" } })).unwrap().contains("is managed by Helm")
+        );
+        assert!(conflict(json!({ "ownerReferences": owner("other") })).unwrap().contains("belongs to App a"));
+        assert_eq!(conflict(json!({ "labels": { MANAGED_BY: OPERATOR } })), None);
+        assert_eq!(
+            conflict(json!({ "labels": { MANAGED_BY: "Helm" }, "ownerReferences": owner("u") })),
+            None
+        );
+        assert_eq!(conflict(json!({ "annotations": { CLUSTER_UID: "u" } })), None);
     }
 
     #[test]

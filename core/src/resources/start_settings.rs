@@ -52,10 +52,10 @@ pub fn with_start_settings(mut desired: Desired, file: Option<&str>, running: Ru
     // `databases` has no effect in cluster mode, so changing it must not replace Pods.
     if running.pods().next().is_some() && file.is_some() {
         at_start.remove(DATABASES);
-        at_start.extend(in_file.get(DATABASES).map(|kept| (DATABASES.to_owned(), kept.clone())));
+        at_start.extend(in_file.get(DATABASES).map(|file_value| (DATABASES.to_owned(), file_value.clone())));
     }
-    if let Some(least) = running.databases_in_use(&desired) {
-        at_start.insert(CLUSTER_DATABASES.to_owned(), least);
+    if let Some(databases_needed) = running.databases_in_use(&desired) {
+        at_start.insert(CLUSTER_DATABASES.to_owned(), databases_needed);
     }
     desired.template.at_start = Some(at_start);
     desired
@@ -84,28 +84,31 @@ impl<'a> Running<'a> {
         key: &str,
         value: &str,
     ) -> Option<(String, String)> {
-        let kept = in_file.get(key).map(String::as_str);
+        let file_value = in_file.get(key).map(String::as_str);
         let nodes = || self.pods().filter_map(|p| self.node(p));
-        if is_live(key) && kept.is_none() && !nodes().any(|n| is_reported_immutable(n, key, self.applied)) {
+        if is_live(key)
+            && file_value.is_none()
+            && !nodes().any(|n| is_reported_immutable(n, key, self.applied))
+        {
             return None;
         }
         // During a canary, Pods of every running image start from this file.
         let relevant_pods =
             || self.pods().filter(|p| p.image == desired.template.image || desired.canary_shards.is_some());
         let reports: Vec<&NodeReport> = relevant_pods().filter_map(|p| self.node(p)).collect();
-        let is_known = if reports.is_empty() {
-            kept.is_some() || relevant_pods().next().is_none()
+        let is_supported = if reports.is_empty() {
+            file_value.is_some() || relevant_pods().next().is_none()
         } else {
             // Valkey 8.1 and later accept this setting in the file but do not report it.
-            let is_unreported = key == THREADS_DO_READS && kept.is_some();
+            let is_unreported = key == THREADS_DO_READS && file_value.is_some();
             let supporting = reports.iter().filter(|n| n.config.contains_key(key)).count();
             let needed = if desired.canary_shards.is_some() { reports.len() } else { 1 };
             is_unreported || supporting >= needed
         };
         let is_live_now =
             !is_live(key) && relevant_pods().next().is_some() && nodes().all(|n| is_live_on(key, n.version));
-        let value = if is_live_now || check_start_value(key, value).is_err() { kept? } else { value };
-        is_known.then(|| (key.to_owned(), value.to_owned()))
+        let value = if is_live_now || check_start_value(key, value).is_err() { file_value? } else { value };
+        is_supported.then(|| (key.to_owned(), value.to_owned()))
     }
 
     /// Returns the current database count if the desired count would remove databases that still have
@@ -113,9 +116,9 @@ impl<'a> Running<'a> {
     fn databases_in_use(self, desired: &Desired) -> Option<String> {
         let nodes = || self.pods().filter_map(|p| self.node(p));
         let in_use = nodes().filter_map(|n| Some(n.memory?.databases)).max()?;
-        let now = nodes().filter_map(|n| n.config.get(CLUSTER_DATABASES)?.parse::<u32>().ok()).max()?;
+        let current = nodes().filter_map(|n| n.config.get(CLUSTER_DATABASES)?.parse::<u32>().ok()).max()?;
         let target = desired_databases(desired);
-        (in_use > target && now > target).then(|| now.to_string())
+        (in_use > target && current > target).then(|| current.to_string())
     }
 }
 

@@ -195,8 +195,8 @@ impl Credentials {
     /// Generates new passwords for the users in `missing`, or for every user if `all` is set.
     #[must_use]
     pub fn renewed(mut self, all: bool, mut generate: impl FnMut() -> String) -> Self {
-        let lacks = std::mem::take(&mut self.missing);
-        let mut renew = |user| (all || lacks.contains(user)).then(&mut generate);
+        let missing_users = std::mem::take(&mut self.missing);
+        let mut renew = |user| (all || missing_users.contains(user)).then(&mut generate);
         if let Some(new) = renew(OPERATOR_USER) {
             self.former = Some(std::mem::replace(&mut self.operator, new));
         }
@@ -211,16 +211,16 @@ impl Credentials {
         Self { former: None, ..self }
     }
 
-    /// Returns the Secret's data: the passwords and the files that nodes mount. If `open` is set, nodes
+    /// Returns the Secret's data: the passwords and the files that nodes mount. If `is_default_open` is set, nodes
     /// start with a passwordless `default` user.
-    pub fn secret_data(&self, open: bool) -> BTreeMap<String, ByteString> {
+    pub fn secret_data(&self, is_default_open: bool) -> BTreeMap<String, ByteString> {
         let bytes = |(key, text): (&str, String)| (key.to_owned(), ByteString(text.into_bytes()));
         [
             (OPERATOR_USER, self.operator.clone()),
             (PREVIOUS_PASSWORD_KEY, self.former.clone().unwrap_or_else(|| self.operator.clone())),
             (REPLICATION_USER, self.replication.clone()),
             (EXPORTER_USER, self.exporter.clone()),
-            (USERS_FILE, self.users_acl(open)),
+            (USERS_FILE, self.users_acl(is_default_open)),
             (PRIMARY_FILE, format!("primaryuser {REPLICATION_USER}\nprimaryauth {}\n", self.replication)),
         ]
         .map(bytes)
@@ -231,8 +231,8 @@ impl Credentials {
     /// node cannot take part in a sync until the operator enables it.
     ///
     /// Users from the spec are omitted, because an unsupported rule would stop the node from starting.
-    fn users_acl(&self, open: bool) -> String {
-        let default = if open { "on nopass ~* &* +@all" } else { "off resetchannels -@all" };
+    fn users_acl(&self, is_default_open: bool) -> String {
+        let default = if is_default_open { "on nopass ~* &* +@all" } else { "off resetchannels -@all" };
         let line = |user: &str, state: &str, password: &str| {
             let permissions: Vec<&str> = user_permissions(user).collect();
             format!(
@@ -287,20 +287,20 @@ mod tests {
         Secret { data: Some(data), ..Secret::default() }
     }
 
-    fn known() -> Credentials {
+    fn sample_credentials() -> Credentials {
         Credentials::new("operator00000000", "replication00000", "exporter00000000")
     }
 
     #[test]
     fn regenerates_deleted_password() {
         for user in SYSTEM_USERS {
-            let mut data = known().secret_data(true);
+            let mut data = sample_credentials().secret_data(true);
             data.remove(user);
             let found = Credentials::from_secret(&secret(data)).unwrap();
             assert_eq!(found.missing, BTreeSet::from([user]));
             let next = found.renewed(false, || "new0000000000000".to_owned());
             assert!(next.missing.is_empty());
-            let former = (user == OPERATOR_USER).then(|| known().operator);
+            let former = (user == OPERATOR_USER).then(|| sample_credentials().operator);
             assert_eq!(next.former, former, "{user}: only the operator's previous password should be kept");
             assert_eq!(Credentials::from_secret(&secret(next.secret_data(true))).unwrap(), next);
         }
@@ -309,7 +309,7 @@ mod tests {
     #[test]
     fn rotation_keeps_previous_operator_password() {
         let mut count = 0;
-        let next = known().renewed(true, || {
+        let next = sample_credentials().renewed(true, || {
             count += 1;
             format!("new0000000000000{count}")
         });
@@ -317,7 +317,7 @@ mod tests {
             (next.operator.as_str(), next.replication.as_str()),
             ("new00000000000001", "new00000000000002")
         );
-        assert_eq!(next.former, Some(known().operator));
+        assert_eq!(next.former, Some(sample_credentials().operator));
         let read = Credentials::from_secret(&secret(next.secret_data(true))).unwrap();
         assert_eq!(read, next);
         assert_eq!(
@@ -328,7 +328,7 @@ mod tests {
 
     #[test]
     fn fails_without_operator_password() {
-        let mut data = known().secret_data(true);
+        let mut data = sample_credentials().secret_data(true);
         data.insert(OPERATOR_USER.into(), ByteString(b"two\nlines".to_vec()));
         data.remove(PREVIOUS_PASSWORD_KEY);
         let error = Credentials::from_secret(&secret(data)).unwrap_err();

@@ -15,7 +15,7 @@ use rand::{Rng, SeedableRng};
 use testkit::targets::{TARGETS, Target};
 
 /// Numbers and tokens that are likely to break a parser.
-const POISON: &[&str] = &[
+const TRICKY_TOKENS: &[&str] = &[
     "18446744073709551616",
     "-1",
     "99999999999999999999999999999999",
@@ -44,9 +44,9 @@ const POISON: &[&str] = &[
     "é",
 ];
 /// Maximum time for one input. A parser that is quadratic in its input exceeds it.
-const SLOW: Duration = Duration::from_secs(1);
+const TIME_LIMIT: Duration = Duration::from_secs(1);
 
-fn number(name: &str, default: u64) -> u64 {
+fn env_number(name: &str, default: u64) -> u64 {
     std::env::var(name).ok().map_or(default, |text| text.parse().unwrap())
 }
 
@@ -71,8 +71,8 @@ fn mutate(text: &str, others: &[String], rng: &mut StdRng) -> String {
                 chars.extend(&other[from..]);
             }
             _ => {
-                let poison = POISON[rng.random_range(0..POISON.len())];
-                chars.splice(at..end, poison.chars());
+                let token = TRICKY_TOKENS[rng.random_range(0..TRICKY_TOKENS.len())];
+                chars.splice(at..end, token.chars());
             }
         }
     }
@@ -81,19 +81,24 @@ fn mutate(text: &str, others: &[String], rng: &mut StdRng) -> String {
 
 /// Runs the target on the seed inputs, then on mutations of them. A failure reports the random seed
 /// that reproduces it.
-fn feed(target: Target, seeds: &[String]) {
+fn fuzz(target: Target, seeds: &[String]) {
     for text in seeds {
         (target.run)(text);
     }
-    let (first, count) = (number("FIRST", 0), number("MUTATIONS", 4000));
+    let (first, count) = (env_number("FIRST", 0), env_number("MUTATIONS", 4000));
     for seed in first..first + count {
         let mut rng = StdRng::seed_from_u64(seed);
         let text = mutate(&seeds[rng.random_range(0..seeds.len())], seeds, &mut rng);
         let began = Instant::now();
-        let ended = std::panic::catch_unwind(|| (target.run)(&text));
-        assert!(ended.is_ok(), "{}: FIRST={seed} MUTATIONS=1: {text:?}", target.name);
+        let result = std::panic::catch_unwind(|| (target.run)(&text));
+        assert!(result.is_ok(), "{}: FIRST={seed} MUTATIONS=1: {text:?}", target.name);
         let took = began.elapsed();
-        assert!(took < SLOW, "{}: FIRST={seed} MUTATIONS=1: {took:?} for {} bytes", target.name, text.len());
+        assert!(
+            took < TIME_LIMIT,
+            "{}: FIRST={seed} MUTATIONS=1: {took:?} for {} bytes",
+            target.name,
+            text.len()
+        );
     }
 }
 
@@ -103,6 +108,6 @@ fn parsers_survive_mutated_input() {
         let files = target.seeds(testkit::root()).unwrap();
         let seeds: Vec<String> = files.iter().map(|f| fs::read_to_string(f).unwrap()).collect();
         assert!(seeds.len() >= 2, "{} has only {} seed files", target.name, seeds.len());
-        feed(target, &seeds);
+        fuzz(target, &seeds);
     }
 }

@@ -97,16 +97,16 @@ fn rules_have_valid_and_invalid_examples() {
 fn stricter_rules_exempt_stored_values() {
     for id in api::validation::STRICTER_THAN_RELEASED {
         let (_, examples) = documents(&root().join(format!("core/tests/golden/admission/{id}.yaml")));
-        let wrong = &examples[1];
-        assert_eq!(admission_errors(wrong).len(), 1, "{id} in a new cluster");
+        let invalid = &examples[1];
+        assert_eq!(admission_errors(invalid).len(), 1, "{id} in a new cluster");
 
-        let mut plain = wrong.clone();
+        let mut plain = invalid.clone();
         plain["spec"] = json!({ "shards": 1 });
-        assert_eq!(update_errors(Some(&plain), wrong).len(), 1, "{id} in an added field");
+        assert_eq!(update_errors(Some(&plain), invalid).len(), 1, "{id} in an added field");
 
-        let mut scaled = wrong.clone();
+        let mut scaled = invalid.clone();
         scaled["spec"]["shards"] = json!(9);
-        assert_eq!(update_errors(Some(wrong), &scaled), Vec::<String>::new(), "{id} in a stored field");
+        assert_eq!(update_errors(Some(invalid), &scaled), Vec::<String>::new(), "{id} in a stored field");
     }
 }
 
@@ -122,12 +122,12 @@ fn rejects_unsupported_fields_with_advice() {
             "apiVersion": "valkey.io/v1alpha1", "kind": "ValkeyCluster",
             "metadata": {"name": "c", "namespace": "default"}, "spec": {"shards": 3}
         });
-        let holder = field.within.iter().fold(&mut object, |at, name| &mut at[name]);
-        if !holder.is_object() {
-            *holder = json!({});
+        let parent = field.within.iter().fold(&mut object, |at, name| &mut at[name]);
+        if !parent.is_object() {
+            *parent = json!({});
         }
         if field.within.ends_with(&["tls"]) {
-            holder["certificates"] = json!({"server": {"secretName": "a"}});
+            parent["certificates"] = json!({"server": {"secretName": "a"}});
         }
         assert_eq!(
             admission_errors(&object),
@@ -152,8 +152,9 @@ fn list_items_have_no_defaults() {
     let (spec, mut found) = (schema()["properties"]["spec"].clone(), Vec::new());
     items(&spec, &mut found);
     assert!(found.len() > 10, "found only {} lists", found.len());
-    let with: Vec<_> = found.into_iter().filter(|item| item.to_string().contains("\"default\":")).collect();
-    assert!(with.is_empty(), "{with:?}");
+    let with_defaults: Vec<_> =
+        found.into_iter().filter(|item| item.to_string().contains("\"default\":")).collect();
+    assert!(with_defaults.is_empty(), "{with_defaults:?}");
 }
 
 /// The API server does not prune string-or-object fields. `maxProperties` rejects unknown properties
@@ -174,9 +175,9 @@ fn untyped_fields_reject_unknown_properties() {
 fn schema_valid_objects_deserialize() {
     let (schema, mut rng, mut has_arbitrary_content) = (schema(), StdRng::seed_from_u64(1), 0);
     for _ in 0..10_000 {
-        let made = objects::generate_object(&schema, &mut |n| rng.random_range(0..n));
-        targets::assert_readable(&made);
-        has_arbitrary_content += usize::from(made.has_arbitrary_content);
+        let generated = objects::generate_object(&schema, &mut |n| rng.random_range(0..n));
+        targets::assert_readable(&generated);
+        has_arbitrary_content += usize::from(generated.has_arbitrary_content);
     }
     assert!(
         (1000..9000).contains(&has_arbitrary_content),
@@ -187,15 +188,15 @@ fn schema_valid_objects_deserialize() {
 #[test]
 fn coerces_yaml_numbers_and_nulls() {
     let spec = |spec: Value| serde_json::from_value::<api::ValkeyClusterSpec>(spec).unwrap();
-    let given = spec(json!({
+    let coerced = spec(json!({
         "shards": 3, "image": null, "maxDisruptedShards": null, "users": null, "config": {"io-threads": 2, "activedefrag": true},
         "networking": {"allowedClients": [{"podSelector": {"matchLabels": {"tier": 1}}}]}
     }));
-    let meant = spec(json!({
+    let expected = spec(json!({
         "shards": 3, "config": {"io-threads": "2", "activedefrag": "yes"},
         "networking": {"allowedClients": [{"podSelector": {"matchLabels": {"tier": "1"}}}]}
     }));
-    assert_eq!(given, meant);
+    assert_eq!(coerced, expected);
     let value = &schema()["properties"]["spec"]["properties"]["config"]["additionalProperties"];
     assert_eq!(value["x-kubernetes-int-or-string"], true);
     assert_eq!(value["pattern"], r"^[^\x00-\x1f\x7f]*$", "values should be limited to one line");
@@ -250,13 +251,13 @@ fn schema_declares_defaults() {
 #[test]
 fn has_expected_printer_columns() {
     let columns = crd()["spec"]["versions"][0]["additionalPrinterColumns"].clone();
-    let named = |priority: i64| -> Vec<String> {
+    let column_names = |priority: i64| -> Vec<String> {
         let columns = columns.as_array().unwrap().iter();
-        let of = columns.filter(|c| c["priority"].as_i64().unwrap_or(0) == priority);
-        of.map(|c| c["name"].as_str().unwrap().to_uppercase()).collect()
+        let matching = columns.filter(|c| c["priority"].as_i64().unwrap_or(0) == priority);
+        matching.map(|c| c["name"].as_str().unwrap().to_uppercase()).collect()
     };
-    assert_eq!(named(0), ["STATE", "REASON", "READYSHARDS", "OPERATION", "PROGRESS", "AGE"]);
-    assert_eq!(named(1), ["SHARDS", "REPLICAS", "PODS", "IMAGE", "BACKUP"]);
+    assert_eq!(column_names(0), ["STATE", "REASON", "READYSHARDS", "OPERATION", "PROGRESS", "AGE"]);
+    assert_eq!(column_names(1), ["SHARDS", "REPLICAS", "PODS", "IMAGE", "BACKUP"]);
 }
 
 /// Checks the Kubernetes API conventions: every field is described, no floats, no unsigned numbers,
@@ -279,8 +280,8 @@ fn walk(path: &str, node: &Value, faults: &mut Vec<String>) {
     if node["description"].as_str().is_none_or(|d| d.trim().is_empty()) {
         fault("no description");
     }
-    let ours = !path.contains("podSecurityContext");
-    if ours && node["type"] == "array" && node["x-kubernetes-list-type"].is_null() {
+    let is_own_field = !path.contains("podSecurityContext");
+    if is_own_field && node["type"] == "array" && node["x-kubernetes-list-type"].is_null() {
         fault("a list without x-kubernetes-list-type");
     }
     for (name, property) in node["properties"].as_object().into_iter().flatten() {
@@ -290,7 +291,7 @@ fn walk(path: &str, node: &Value, faults: &mut Vec<String>) {
         walk(&format!("{path}.{name}"), property, faults);
     }
     for (key, name) in [("items", "[]"), ("additionalProperties", "{}")] {
-        if node[key].is_object() && (ours || key == "items" && node[key]["type"] == "object") {
+        if node[key].is_object() && (is_own_field || key == "items" && node[key]["type"] == "object") {
             // The description of a list covers its scalar items.
             if matches!(node[key]["type"].as_str(), Some("string" | "integer")) && key == "items" {
                 continue;

@@ -17,13 +17,13 @@ fn custom_settings_select_redis_exporter() {
     let (enabled, none) = (json!({ "enabled": true }), json!([]));
     assert!(wants_own_exporter(&desired(&enabled, &none)));
     let variables = json!([{ "name": "metrics-exporter", "env": [{ "name": "A", "value": "b" }] }]);
-    for kept in [
+    for customized in [
         desired(&enabled, &variables),
         desired(&json!({ "enabled": true, "args": ["--is-cluster"] }), &none),
         desired(&json!({ "enabled": true, "image": api::DEFAULT_EXPORTER_IMAGE }), &none),
     ] {
-        assert!(!wants_own_exporter(&kept));
-        assert_eq!(kept.template.exporter.unwrap().image, api::DEFAULT_EXPORTER_IMAGE);
+        assert!(!wants_own_exporter(&customized));
+        assert_eq!(customized.template.exporter.unwrap().image, api::DEFAULT_EXPORTER_IMAGE);
     }
 }
 

@@ -37,9 +37,9 @@ fn affinity_with_other_worker(desired: &Desired, labels: &Value) -> Value {
 /// weight, then node affinity terms.
 fn relaxation_order(affinity: &Value) -> Vec<&str> {
     let terms = |kind: &str| affinity[kind][PREFERRED].as_array().into_iter().flatten();
-    let mut apart: Vec<&Value> = terms("podAntiAffinity").collect();
-    apart.sort_by_key(|term| Reverse(term["weight"].as_i64()));
-    let keys = apart.into_iter().map(|term| term["podAffinityTerm"]["topologyKey"].as_str().unwrap());
+    let mut anti_affinity: Vec<&Value> = terms("podAntiAffinity").collect();
+    anti_affinity.sort_by_key(|term| Reverse(term["weight"].as_i64()));
+    let keys = anti_affinity.into_iter().map(|term| term["podAffinityTerm"]["topologyKey"].as_str().unwrap());
     keys.chain(terms("nodeAffinity").map(|_| "the chosen worker")).collect()
 }
 

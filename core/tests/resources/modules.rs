@@ -17,7 +17,7 @@ fn with_modules(modules: &[(&str, &[&str])]) -> Desired {
     desired
 }
 
-fn pod_of(desired: &Desired) -> Value {
+fn pod_json(desired: &Desired) -> Value {
     let plan = PodPlan {
         name: "valkey-c-0-1".into(),
         shard: Shard(0),
@@ -33,7 +33,7 @@ fn pod_of(desired: &Desired) -> Value {
 
 #[test]
 fn quotes_and_escapes_module_arguments() {
-    let pod = pod_of(&with_modules(&[("/a b.so", &[]), ("/c.so", &["--flag", r#"$(POD_IP) "x\"#, ""])]));
+    let pod = pod_json(&with_modules(&[("/a b.so", &[]), ("/c.so", &["--flag", r#"$(POD_IP) "x\"#, ""])]));
     let command = pod["spec"]["containers"][0]["command"].as_array().unwrap();
     assert_eq!(
         command[command.len() - 2..],

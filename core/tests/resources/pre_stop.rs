@@ -14,8 +14,8 @@ use valkey_cluster_core::resources::{self, PodPlan, labels};
 /// The hook's timeout in these tests, in seconds: the grace period minus 15 s.
 const HOOK_TIMEOUT_SECONDS: i64 = 20;
 
-const ANSWERS: &str = "echo PONG";
-const HANGS: &str = "exec sleep 60";
+const RESPONSIVE_CLI: &str = "echo PONG";
+const HANGING_CLI: &str = "exec sleep 60";
 /// A fake coreutils `timeout`, which exits with 124 on expiry.
 const COREUTILS: &str =
     r#"s=$1; shift; "$@" & p=$!; sleep "$s" && kill $p & wait $p; [ $? -gt 128 ] && exit 124; exit 0"#;
@@ -58,7 +58,7 @@ fn hook(dir: &Path) -> (String, String) {
     (script.replace("/dev/shm", dir.to_str().unwrap()), seconds)
 }
 
-fn program(dir: &Path, name: &str, body: &str) {
+fn write_script(dir: &Path, name: &str, body: &str) {
     let path = dir.join(name);
     fs::write(&path, format!("#!/bin/sh\n{body}\n")).unwrap();
     fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
@@ -81,8 +81,8 @@ fn run_modified_hook(
 ) -> Option<Duration> {
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("hold-{name}"));
     fs::create_dir_all(&dir).unwrap();
-    program(&dir, "valkey-cli", cli);
-    program(&dir, "timeout", timeout);
+    write_script(&dir, "valkey-cli", cli);
+    write_script(&dir, "timeout", timeout);
     match nodes {
         "" => drop(fs::remove_file(dir.join("nodes.conf"))),
         nodes => fs::write(dir.join("nodes.conf"), nodes).unwrap(),
@@ -119,23 +119,25 @@ fn wait_for_exit(child: &mut Child, began: Instant, limit: Duration) -> Option<D
 fn waits_until_released() {
     let serving = format!("{}{PEER_LINE}", myself_line("valkey-c-0-0", "101-200"));
     let limit = Duration::from_secs(5);
-    assert_eq!(hook_duration("serving", ANSWERS, COREUTILS, &serving, limit), None);
+    assert_eq!(hook_duration("serving", RESPONSIVE_CLI, COREUTILS, &serving, limit), None);
     let other_pod_released = format!("{}{PEER_LINE}", myself_line("released:u-2", "101-200"));
     assert_eq!(
-        hook_duration("another", ANSWERS, COREUTILS, &other_pod_released, limit),
+        hook_duration("another", RESPONSIVE_CLI, COREUTILS, &other_pod_released, limit),
         None,
         "the hook should ignore another Pod's release marker"
     );
     let released = format!("{}{PEER_LINE}", myself_line("released:u-1", ""));
-    assert!(hook_duration("released", ANSWERS, COREUTILS, &released, limit).is_some());
+    assert!(hook_duration("released", RESPONSIVE_CLI, COREUTILS, &released, limit).is_some());
 }
 
 #[test]
 fn exits_for_lone_node_without_slots() {
     let limit = Duration::from_secs(5);
-    assert!(hook_duration("alone", ANSWERS, COREUTILS, &myself_line("valkey-c-0-0", ""), limit).is_some());
+    assert!(
+        hook_duration("alone", RESPONSIVE_CLI, COREUTILS, &myself_line("valkey-c-0-0", ""), limit).is_some()
+    );
     assert_eq!(
-        hook_duration("sole", ANSWERS, COREUTILS, &myself_line("valkey-c-0-0", "0-16383"), limit),
+        hook_duration("sole", RESPONSIVE_CLI, COREUTILS, &myself_line("valkey-c-0-0", "0-16383"), limit),
         None,
         "the hook should wait for a lone node that owns slots"
     );
@@ -144,8 +146,8 @@ fn exits_for_lone_node_without_slots() {
 #[test]
 fn waits_for_starting_server() {
     let limit = Duration::from_secs(5);
-    let half = "vars currentEpoch 0 lastVoteEpoch 0\n";
-    for (name, nodes) in [("no-file", ""), ("partial-file", half)] {
+    let partial_file = "vars currentEpoch 0 lastVoteEpoch 0\n";
+    for (name, nodes) in [("no-file", ""), ("partial-file", partial_file)] {
         assert_eq!(
             hook_duration(name, "exit 1", COREUTILS, nodes, limit),
             None,
@@ -157,14 +159,15 @@ fn waits_for_starting_server() {
 /// The hook gives up on a server that never writes `nodes.conf` after 30 s, shortened to 3 s here.
 #[test]
 fn startup_wait_times_out() {
-    let sooner = |script: String| {
+    let shorten_timeout = |script: String| {
         assert_eq!(script.matches("+ 30 ))").count(), 1, "expected one startup timeout: {script}");
         script.replace("+ 30 ))", "+ 3 ))")
     };
-    let half = "vars currentEpoch 0 lastVoteEpoch 0\n";
-    for (name, nodes) in [("stuck-no-file", ""), ("stuck-partial-file", half)] {
+    let partial_file = "vars currentEpoch 0 lastVoteEpoch 0\n";
+    for (name, nodes) in [("stuck-no-file", ""), ("stuck-partial-file", partial_file)] {
         let took =
-            run_modified_hook(name, "exit 1", COREUTILS, nodes, Duration::from_secs(15), sooner).unwrap();
+            run_modified_hook(name, "exit 1", COREUTILS, nodes, Duration::from_secs(15), shorten_timeout)
+                .unwrap();
         assert!(took >= Duration::from_secs(2), "{name}: gave up too early, after {took:?}");
     }
 }
@@ -208,7 +211,7 @@ fn keeps_waiting_after_error_replies() {
 fn exits_for_unresponsive_server() {
     let serving = format!("{}{PEER_LINE}", myself_line("valkey-c-0-0", "101-200"));
     for (name, timeout) in [("hung-coreutils", COREUTILS), ("hung-busybox", BUSYBOX)] {
-        let took = hook_duration(name, HANGS, timeout, &serving, Duration::from_mins(1));
+        let took = hook_duration(name, HANGING_CLI, timeout, &serving, Duration::from_mins(1));
         let took = took.unwrap();
         assert!(took < Duration::from_secs(18), "{name}: took {took:?}, so the hang was not detected");
         assert!(took >= Duration::from_secs(5), "{name}: gave up too early, after {took:?}");
@@ -218,7 +221,7 @@ fn exits_for_unresponsive_server() {
 #[test]
 fn exits_before_grace_period_expires() {
     let serving = format!("{}{PEER_LINE}", myself_line("valkey-c-0-0", "101-200"));
-    let took = hook_duration("end", ANSWERS, COREUTILS, &serving, Duration::from_mins(1)).unwrap();
+    let took = hook_duration("end", RESPONSIVE_CLI, COREUTILS, &serving, Duration::from_mins(1)).unwrap();
     assert!(
         (HOOK_TIMEOUT_SECONDS - 2..=HOOK_TIMEOUT_SECONDS + 3)
             .contains(&i64::try_from(took.as_secs()).unwrap()),
@@ -232,7 +235,7 @@ fn image(name: &str, programs: &[(&str, &str)]) -> PathBuf {
     let _ = fs::remove_dir_all(&dir);
     fs::create_dir_all(&dir).unwrap();
     for (name, body) in programs {
-        program(&dir, name, body);
+        write_script(&dir, name, body);
     }
     dir
 }
@@ -301,11 +304,11 @@ fn startup_fails_without_required_binaries() {
 
 #[test]
 fn enforces_minimum_grace_period() {
-    for (asked, given, hook_duration) in
+    for (requested, effective, hook_duration) in
         [(1, 30, "15"), (10, 30, "15"), (30, 30, "15"), (31, 31, "16"), (300, 300, "285")]
     {
-        let pod = pod(asked);
-        assert_eq!(pod.termination_grace_period_seconds, Some(given), "spec: {asked} s");
-        assert_eq!(script(pod).1, hook_duration, "spec: {asked} s");
+        let pod = pod(requested);
+        assert_eq!(pod.termination_grace_period_seconds, Some(effective), "spec: {requested} s");
+        assert_eq!(script(pod).1, hook_duration, "spec: {requested} s");
     }
 }

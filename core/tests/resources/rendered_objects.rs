@@ -228,12 +228,12 @@ type Change = (&'static str, &'static dyn Fn(&mut Desired));
 #[test]
 fn revision_tracks_only_immutable_fields() {
     let base = resources::pod_revision(&full());
-    let with = |change: &dyn Fn(&mut Desired)| {
+    let revision_after = |change: &dyn Fn(&mut Desired)| {
         let mut desired = full();
         change(&mut desired);
         resources::pod_revision(&desired)
     };
-    let fixed: &[Change] = &[
+    let immutable_changes: &[Change] = &[
         ("image", &|d| d.template.image = "other".into()),
         ("pull secrets", &|d| d.template.image_pull_secrets.clear()),
         ("limits", &|d| d.template.resources.limits = Some(amounts(&[("memory", "2Gi")]))),
@@ -247,10 +247,10 @@ fn revision_tracks_only_immutable_fields() {
         }),
         ("a setting read at start", &|d| drop(d.config.insert("databases".into(), "2".into()))),
     ];
-    for (name, change) in fixed {
-        assert_ne!(with(*change), base, "{name}");
+    for (name, change) in immutable_changes {
+        assert_ne!(revision_after(*change), base, "{name}");
     }
-    let free: &[Change] = &[
+    let live_changes: &[Change] = &[
         ("shards", &|d| d.shards = 9),
         ("replicas", &|d| d.replicas = 0),
         ("paused", &|d| d.paused = true),
@@ -264,8 +264,8 @@ fn revision_tracks_only_immutable_fields() {
         ("another spelling", &|d| d.template.resources.limits = Some(amounts(&[("memory", "1024Mi")]))),
         ("another name", &|d| d.key.name = "other".into()),
     ];
-    for (name, change) in free {
-        assert_eq!(with(*change), base, "{name}");
+    for (name, change) in live_changes {
+        assert_eq!(revision_after(*change), base, "{name}");
     }
 }
 
@@ -285,7 +285,7 @@ fn tls_settings_do_not_affect_revision() {
 #[test]
 fn objects_have_recommended_labels() {
     let d = full();
-    let own = [
+    let cluster_objects = [
         serde_json::to_value(resources::build_client_service(&d)).unwrap(),
         serde_json::to_value(resources::build_config_map(&EffectiveSpec::unadjusted(d.clone()))).unwrap(),
         serde_json::to_value(resources::build_password_secret(
@@ -295,7 +295,7 @@ fn objects_have_recommended_labels() {
         .unwrap(),
         serde_json::to_value(resources::build_pod(&d, &resources::pod_revision(&d), &plan())).unwrap(),
     ];
-    for object in own.iter().chain(&crate::installed_objects()) {
+    for object in cluster_objects.iter().chain(&crate::installed_objects()) {
         let labels = &object["metadata"]["labels"];
         for key in ["name", "instance", "version", "component", "part-of", "managed-by"] {
             let value = labels[format!("app.kubernetes.io/{key}")].as_str().unwrap_or("missing!");
@@ -309,7 +309,7 @@ fn objects_have_recommended_labels() {
             );
         }
     }
-    for object in &own {
+    for object in &cluster_objects {
         assert_eq!(object["metadata"]["labels"][labels::CLUSTER_UID], "uid-1");
         assert_eq!(object["metadata"]["labels"][labels::MANAGED_BY], labels::OPERATOR);
     }
@@ -341,15 +341,15 @@ fn mounted_files_omit_operator_password() {
 
 #[test]
 fn server_defaults_are_not_drift() {
-    let wanted = resources::build_client_service(&minimal());
-    let mut live = serde_json::to_value(&wanted).unwrap();
+    let expected = resources::build_client_service(&minimal());
+    let mut live = serde_json::to_value(&expected).unwrap();
     live["metadata"]["resourceVersion"] = Value::from("7");
     live["spec"]["sessionAffinity"] = Value::from("None");
     live["metadata"]["labels"]["other"] = Value::from("x");
-    let wanted = serde_json::to_value(wanted).unwrap();
-    assert!(!resources::has_drifted(&wanted, &live));
+    let expected = serde_json::to_value(expected).unwrap();
+    assert!(!resources::has_drifted(&expected, &live));
     live["spec"]["selector"][labels::CLUSTER_UID] = Value::from("another");
-    assert!(resources::has_drifted(&wanted, &live));
+    assert!(resources::has_drifted(&expected, &live));
 }
 
 #[test]
@@ -382,8 +382,9 @@ fn merges_user_and_operator_scheduling() {
     assert_eq!(spec.tolerations.unwrap().len(), 1);
     assert_eq!(spec.priority_class_name.as_deref(), Some("important"));
     let affinity = spec.affinity.unwrap();
-    let apart = affinity.pod_anti_affinity.unwrap().preferred_during_scheduling_ignored_during_execution;
-    assert_eq!(apart.unwrap().len(), 3, "expected the spec's term plus the worker and zone terms");
+    let anti_affinity =
+        affinity.pod_anti_affinity.unwrap().preferred_during_scheduling_ignored_during_execution;
+    assert_eq!(anti_affinity.unwrap().len(), 3, "expected the spec's term plus the worker and zone terms");
     let chosen = affinity.node_affinity.unwrap().preferred_during_scheduling_ignored_during_execution;
     assert_eq!(chosen.unwrap().len(), 1);
 }
@@ -403,7 +404,7 @@ fn required_spread_uses_hard_constraints() {
     let affinity = desired.template.scheduling.affinity.take();
     assert_eq!(resources::pod_revision(&desired), before, "spread modes should not change the revision");
     desired.template.scheduling.affinity = affinity;
-    let beside = PodPlan {
+    let replacement = PodPlan {
         constraints: PlacementConstraints {
             uncounted: true,
             excluded_zones: ["b".into()].into(),
@@ -411,15 +412,15 @@ fn required_spread_uses_hard_constraints() {
         },
         ..plan()
     };
-    let of = |plan: &PodPlan| resources::build_pod(&desired, &resources::pod_revision(&desired), plan);
-    golden::check("core/tests/golden/pod-apart.yaml", &yaml(&of(&beside).spec.unwrap().affinity));
+    let render = |plan: &PodPlan| resources::build_pod(&desired, &resources::pod_revision(&desired), plan);
+    golden::check("core/tests/golden/pod-apart.yaml", &yaml(&render(&replacement).spec.unwrap().affinity));
     golden::check(
         "core/tests/golden/pod-spread.yaml",
-        &yaml(&of(&beside).spec.unwrap().topology_spread_constraints),
+        &yaml(&render(&replacement).spec.unwrap().topology_spread_constraints),
     );
-    let counted = |plan: &PodPlan| of(plan).metadata.labels.unwrap().contains_key(labels::APART);
+    let has_label = |plan: &PodPlan| render(plan).metadata.labels.unwrap().contains_key(labels::APART);
     assert!(
-        counted(&plan()) && !counted(&beside),
+        has_label(&plan()) && !has_label(&replacement),
         "only a replacement should start without the anti-affinity label"
     );
 }
@@ -439,14 +440,14 @@ fn pinned_pod_selects_zone() {
 #[test]
 fn defaults_to_namespace_ids() {
     let ids = PodIds { user: 5000, group: None, fs_group: 7000 };
-    let of = |desired: &Desired| {
+    let render = |desired: &Desired| {
         let pod =
             resources::build_pod(desired, &resources::pod_revision(desired), &PodPlan { ids, ..plan() });
         let context = pod.spec.unwrap().security_context.unwrap();
         (context.run_as_user, context.run_as_group, context.fs_group)
     };
-    assert_eq!(of(&minimal()), (Some(5000), None, Some(7000)));
-    assert_eq!(of(&full()), (Some(1001), None, Some(7000)), "the spec should override the user ID");
+    assert_eq!(render(&minimal()), (Some(5000), None, Some(7000)));
+    assert_eq!(render(&full()), (Some(1001), None, Some(7000)), "the spec should override the user ID");
 }
 
 #[test]

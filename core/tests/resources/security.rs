@@ -158,9 +158,13 @@ fn restricts_bus_and_client_ports() {
         ("same-name cluster", &SAME_NAME_CLUSTER, 6380, true, false),
         ("same-name cluster", &SAME_NAME_CLUSTER, 16379, false, false),
     ];
-    for (who, from, port, without, with) in cases {
-        assert_eq!(allows_ingress(&open, from, port), without, "{who} {port}, without allowedClients");
-        assert_eq!(allows_ingress(&closed, from, port), with, "{who} {port}, with allowedClients");
+    for (source, from, port, unrestricted, restricted) in cases {
+        assert_eq!(
+            allows_ingress(&open, from, port),
+            unrestricted,
+            "{source} {port}, without allowedClients"
+        );
+        assert_eq!(allows_ingress(&closed, from, port), restricted, "{source} {port}, with allowedClients");
     }
     let member = resources::build_pod(&desired(&json!({ "shards": 3 })), &"r".into(), &first_member());
     let selects = open.spec.unwrap().pod_selector.unwrap();
@@ -171,14 +175,16 @@ fn restricts_bus_and_client_ports() {
 fn network_defaults_preserve_default_deny() {
     let spec = json!({ "shards": 1, "exporter": { "enabled": true },
         "backup": { "storage": { "persistentVolumeClaim": { "claimName": "a" } } } });
-    let without = desired(&spec);
-    assert!(allows_ingress(&resources::build_network_policy(&without), &APPLICATION, 9121));
-    assert_eq!(resources::build_transfer_policy(&without), None);
+    let unrestricted = desired(&spec);
+    assert!(allows_ingress(&resources::build_network_policy(&unrestricted), &APPLICATION, 9121));
+    assert_eq!(resources::build_transfer_policy(&unrestricted), None);
 
     let defaults = NetworkDefaults { clients: Vec::new(), operator_namespace: OPERATOR.namespace.to_owned() };
-    let mut with = Desired { network_defaults: Some(defaults), ..without };
-    let (members, transfers) =
-        (resources::build_network_policy(&with), resources::build_transfer_policy(&with).unwrap());
+    let mut restricted = Desired { network_defaults: Some(defaults), ..unrestricted };
+    let (members, transfers) = (
+        resources::build_network_policy(&restricted),
+        resources::build_transfer_policy(&restricted).unwrap(),
+    );
     let impostor = Peer { pod_labels: OPERATOR.pod_labels, ..APPLICATION };
     for (policy, port) in [(&members, 6379), (&members, 6380), (&members, 9121), (&transfers, 8080)] {
         let admitted =
@@ -187,11 +193,11 @@ fn network_defaults_preserve_default_deny() {
     }
 
     let shop = json!([{ "namespaceSelector": { "matchLabels": { "team": "shop" } } }]);
-    with.network_defaults.as_mut().unwrap().clients = serde_json::from_value(shop).unwrap();
-    assert!(allows_ingress(&resources::build_network_policy(&with), &APPLICATION, 6379));
-    with.allowed_clients = serde_json::from_value(json!([{ "podSelector": {} }])).unwrap();
+    restricted.network_defaults.as_mut().unwrap().clients = serde_json::from_value(shop).unwrap();
+    assert!(allows_ingress(&resources::build_network_policy(&restricted), &APPLICATION, 6379));
+    restricted.allowed_clients = serde_json::from_value(json!([{ "podSelector": {} }])).unwrap();
     assert!(
-        !allows_ingress(&resources::build_network_policy(&with), &APPLICATION, 6379),
+        !allows_ingress(&resources::build_network_policy(&restricted), &APPLICATION, 6379),
         "the spec should replace the default clients"
     );
 }
@@ -227,9 +233,9 @@ fn egress_allows_members_dns_and_custom_rules() {
         (&APPLICATION, "TCP", 4317, true, false),
         (&APPLICATION, "TCP", 443, false, true),
     ];
-    for (to, protocol, port, of_members, of_transfers) in cases {
+    for (to, protocol, port, for_members, for_transfers) in cases {
         let allowed = [&members, &transfers].map(|policy| allows_egress(policy, to, protocol, port));
-        assert_eq!(allowed, [of_members, of_transfers], "{} {protocol} {port}", to.namespace);
+        assert_eq!(allowed, [for_members, for_transfers], "{} {protocol} {port}", to.namespace);
     }
     assert!(allows_ingress(&transfers, &OPERATOR, 8080) && !allows_ingress(&transfers, &APPLICATION, 8080));
     let selector = transfers.spec.unwrap().pod_selector.unwrap();

@@ -63,8 +63,9 @@ fn transfer_pods_match_golden_files() {
 fn mounts_secrets_without_operator_password() {
     for (name, desired) in specs() {
         let (pod, task) = first_pod(&desired);
-        let told: Task = serde_json::from_str(&pod.metadata.annotations.unwrap()[labels::TASK]).unwrap();
-        assert_eq!(told, task, "{name}");
+        let annotated_task: Task =
+            serde_json::from_str(&pod.metadata.annotations.unwrap()[labels::TASK]).unwrap();
+        assert_eq!(annotated_task, task, "{name}");
         let spec = pod.spec.unwrap();
         let container = &spec.containers[0];
         assert_eq!(container.args, Some(vec!["transfer".to_owned()]), "{name}");
@@ -97,8 +98,12 @@ fn transfer_pods_are_clients_not_members() {
 
 #[test]
 fn transfer_settings_do_not_affect_revision() {
-    for (name, with) in specs() {
-        assert_eq!(resources::pod_revision(&with), resources::pod_revision(&desired(json!({}))), "{name}");
+    for (name, with_transfer) in specs() {
+        assert_eq!(
+            resources::pod_revision(&with_transfer),
+            resources::pod_revision(&desired(json!({}))),
+            "{name}"
+        );
     }
 }
 
@@ -116,14 +121,14 @@ fn azure_label_requires_workload_identity() {
 fn latest_accepts_foreign_backup_only_with_explicit_path() {
     let storage =
         |path: Option<&str>| json!({"persistentVolumeClaim": {"claimName": "backups"}, "path": path});
-    for (own, read, expected) in [
+    for (own, restore_storage, expected) in [
         (Some(storage(Some("shop"))), None, BackupChoice::Latest),
         (Some(storage(Some("shop"))), Some(storage(Some("shop"))), BackupChoice::Latest),
         (None, Some(storage(None)), BackupChoice::Latest),
         (None, Some(storage(Some("shop"))), BackupChoice::LatestOfAny),
         (Some(storage(None)), Some(storage(Some("shop"))), BackupChoice::LatestOfAny),
     ] {
-        let spec = json!({"backup": own.map(|own| json!({"storage": own})), "restore": {"backup": {"storage": read}}});
+        let spec = json!({"backup": own.map(|own| json!({"storage": own})), "restore": {"backup": {"storage": restore_storage}}});
         let work = desired(spec.clone()).restore.unwrap().work;
         assert!(matches!(work, Work::Restore { choice, .. } if choice == expected), "{spec}");
     }

@@ -24,7 +24,7 @@ const FREE_MEMORY_FACTOR: u64 = 32;
 /// Tracks slot size measurements during a layout change.
 #[derive(Clone, Debug, Default)]
 pub struct SizeSurvey {
-    seen: SizeObservation,
+    observation: SizeObservation,
     /// When any primary was last queried.
     queried_at: Option<Moment>,
     /// When all primaries were last queried.
@@ -37,19 +37,19 @@ impl SizeSurvey {
     pub fn is_needed(s: &Snapshot) -> bool {
         let shards = s.desired.shards.max(1);
         let layout = s.desired.balance.and(s.recorded.balance.as_ref()).map(|record| &record.layout);
-        let even = SLOTS / shards..=SLOTS.div_ceil(shards);
+        let even_share = SLOTS / shards..=SLOTS.div_ceil(shards);
         let is_in_place = |(pod, node): (&Pod, &NodeReport)| match layout {
             Some(layout) => {
                 layout.len() == usize::from(shards) && layout.get(&pod.shard) == Some(node.slots())
             }
-            None => s.desired.wants(pod.shard) && even.contains(&node.slots().len()),
+            None => s.desired.wants(pod.shard) && even_share.contains(&node.slots().len()),
         };
-        let served = s.recorded.shards_with_slots.len();
+        let serving_shards = s.recorded.shards_with_slots.len();
         s.recorded.formation_complete
             && s.recorded.restore.is_none()
             && slot_owners(s).any(|(_, node)| node.keys > 0)
             && !has_negligible_data(s)
-            && ((served > 0 && served != usize::from(shards))
+            && ((serving_shards > 0 && serving_shards != usize::from(shards))
                 || !slot_owners(s).all(is_in_place)
                 || slot_owners(s).any(|(_, node)| node.is_exporting_slots()))
     }
@@ -61,7 +61,7 @@ impl SizeSurvey {
             return Vec::new();
         }
         let refreshes = has_passed(self.refreshed_at, REFRESH_MS);
-        let due = slot_owners(s).filter(|(_, node)| refreshes || !self.seen.latest.covers(node));
+        let due = slot_owners(s).filter(|(_, node)| refreshes || !self.observation.latest.covers(node));
         let due: Vec<IpAddr> = due.filter_map(|(pod, _)| pod.ip).collect();
         if !due.is_empty() {
             self.queried_at = Some(s.now);
@@ -75,7 +75,7 @@ impl SizeSurvey {
     /// Records one primary's slot sizes. `key_sizes` holds the mean size of each slot's sampled keys,
     /// in bytes.
     pub fn record(&mut self, reading: &Reading, key_sizes: &PerSlot) {
-        let sizes = Arc::make_mut(&mut self.seen.latest);
+        let sizes = Arc::make_mut(&mut self.observation.latest);
         sizes.measured = sizes.measured.or(&reading.slots.iter().map(|stats| stats.slot).collect());
         sizes.bytes.extend(reading.slot_bytes(key_sizes));
         sizes.keys.extend(reading.slots.iter().map(|stats| (stats.slot, stats.keys)));
@@ -83,9 +83,10 @@ impl SizeSurvey {
 
     /// Returns the sizes known for this snapshot.
     pub fn observe(&mut self, s: &Snapshot) -> SizeObservation {
-        let is_complete = slot_owners(s).all(|(_, node)| self.seen.latest.covers(node));
-        self.seen.incomplete_since = (!is_complete).then(|| self.seen.incomplete_since.unwrap_or(s.now));
-        self.seen.clone()
+        let is_complete = slot_owners(s).all(|(_, node)| self.observation.latest.covers(node));
+        self.observation.incomplete_since =
+            (!is_complete).then(|| self.observation.incomplete_since.unwrap_or(s.now));
+        self.observation.clone()
     }
 }
 

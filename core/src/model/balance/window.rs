@@ -60,8 +60,8 @@ impl Reading {
     /// times its mean key size.
     pub(super) fn slot_bytes(&self, key_sizes: &PerSlot) -> Vec<(u16, u64)> {
         let keys = self.slots.iter().map(|s| s.keys).fold(0, u64::saturating_add);
-        let usual = part_of(self.data, 1, keys);
-        let size = |slot| Some(key_sizes.of(slot)).filter(|size| *size > 0).unwrap_or(usual);
+        let mean_key_size = part_of(self.data, 1, keys);
+        let size = |slot| Some(key_sizes.of(slot)).filter(|size| *size > 0).unwrap_or(mean_key_size);
         divide(self.data, self.slots.iter().map(|s| (s.slot, s.keys.saturating_mul(size(s.slot)))).collect())
     }
 }
@@ -105,12 +105,12 @@ impl LoadWindow {
             load.owners.keys().any(|shard| load.samples_above(*shard, settings.tolerance_percent) > 0)
         };
         let sizes_matter = self.by == Measure::Memory || self.load.as_ref().is_some_and(is_uneven);
-        let oldest = if sizes_matter {
+        let max_age_ms = if sizes_matter {
             settings.window_ms - settings.sample_interval_ms()
         } else {
             settings.pause_ms()
         };
-        self.key_sizes.as_ref().is_none_or(|(at, _)| now.since(*at) >= oldest)
+        self.key_sizes.as_ref().is_none_or(|(at, _)| now.since(*at) >= max_age_ms)
     }
 
     /// Records each slot's mean key size in bytes, for use in this and later samples.
@@ -120,14 +120,14 @@ impl LoadWindow {
 
     /// Records a sample. Pass `None` if any primary did not respond.
     pub fn record(&mut self, sample: Option<LoadSample>) {
-        let sample = sample.filter(|sample| covers_all_slots_once(&owners_in(sample)));
+        let sample = sample.filter(|sample| covers_all_slots_once(&sample_layout(sample)));
         let before = std::mem::replace(&mut self.last, sample);
         let Some((before, now)) = before.as_ref().zip(self.last.as_ref()) else { return self.restart() };
         let unsampled = PerSlot::default();
         let key_sizes = self.key_sizes.as_ref().map_or(&unsampled, |(_, sizes)| sizes);
         let bytes: PerSlot = now.values().flat_map(|reading| reading.slot_bytes(key_sizes)).collect();
         let Some(weights) = self.weights_between(before, now, &bytes) else { return self.restart() };
-        let owners = owners_in(now);
+        let owners = sample_layout(now);
         let keys = now.values().flat_map(|reading| &reading.slots).map(|s| (s.slot, s.keys)).collect();
         if self.intervals.len() == SAMPLES_PER_WINDOW {
             self.intervals.pop_front();
@@ -153,10 +153,10 @@ impl LoadWindow {
 
     /// Returns the weights between two samples, or `None` if the samples are not comparable.
     fn weights_between(&self, before: &LoadSample, now: &LoadSample, bytes: &PerSlot) -> Option<PerSlot> {
-        if owners_in(before) != owners_in(now) {
+        if sample_layout(before) != sample_layout(now) {
             return None;
         }
-        let of_shard = |(before, now): (&Reading, &Reading)| {
+        let shard_weights = |(before, now): (&Reading, &Reading)| {
             let elapsed_us =
                 now.at_us.checked_sub(before.at_us).filter(|us| *us > 0 && before.node == now.node)?;
             match self.by {
@@ -173,12 +173,13 @@ impl LoadWindow {
                 }
             }
         };
-        let shards: Option<Vec<Vec<(u16, u64)>>> = before.values().zip(now.values()).map(of_shard).collect();
+        let shards: Option<Vec<Vec<(u16, u64)>>> =
+            before.values().zip(now.values()).map(shard_weights).collect();
         Some(shards?.into_iter().flatten().collect())
     }
 }
 
-fn owners_in(sample: &LoadSample) -> Layout {
+fn sample_layout(sample: &LoadSample) -> Layout {
     sample
         .iter()
         .map(|(shard, reading)| (*shard, reading.slots.iter().map(|s| s.slot).collect::<Slots>()))

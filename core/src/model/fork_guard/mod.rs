@@ -62,7 +62,7 @@ pub use action::{Action, Owner, Reading};
 const LINGER_MS: u64 = 700;
 /// How long a guard keeps running after it last delayed writes, in milliseconds. Writers that outpace
 /// the replicas would otherwise disconnect one replica after another.
-const STAY_MS: u64 = 10_000;
+const THROTTLED_LINGER_MS: u64 = 10_000;
 /// How long a child may take to exit after an abort, in milliseconds. A child that runs longer must
 /// have been started by a client or a module.
 pub const CHILD_EXIT_MS: u64 = 2000;
@@ -99,7 +99,7 @@ pub struct ForkGuard {
     /// When the dead man's switch was last armed.
     armed_at_ms: Option<u64>,
     /// When the guard ends if no fork is left.
-    stays_until_ms: u64,
+    linger_until_ms: u64,
     phase: Phase,
     failure: Option<GuardFailure>,
 }
@@ -142,7 +142,7 @@ impl ForkGuard {
             allows_sync: false,
             excluded: BTreeSet::new(),
             armed_at_ms: None,
-            stays_until_ms: 0,
+            linger_until_ms: 0,
             phase: Phase::Guarding,
             failure: None,
         }
@@ -308,7 +308,7 @@ impl ForkGuard {
 
     /// Whether there is a fork to guard, or replicas may still be catching up after one.
     fn is_needed(&self, now_ms: u64) -> bool {
-        self.fork.is_some() || (self.owner == Owner::Operator && now_ms < self.stays_until_ms)
+        self.fork.is_some() || (self.owner == Owner::Operator && now_ms < self.linger_until_ms)
     }
 
     /// Returns the actions that throttle writes. If they delay any writes, the guard keeps running for
@@ -319,7 +319,7 @@ impl ForkGuard {
         let delayed_before_ms = self.writers.delayed_ms();
         let actions = self.writers.pace(&reading, &self.order.limits)?;
         if self.writers.delayed_ms() > delayed_before_ms {
-            self.stays_until_ms = now.sample.at_ms + STAY_MS;
+            self.linger_until_ms = now.sample.at_ms + THROTTLED_LINGER_MS;
         }
         Ok(actions)
     }
@@ -347,7 +347,7 @@ impl ForkGuard {
             }
             // The node has forked, and the child has exited.
             Some(Fork::Expected { .. } | Fork::Running) => {
-                self.stays_until_ms = self.stays_until_ms.max(now_ms + LINGER_MS);
+                self.linger_until_ms = self.linger_until_ms.max(now_ms + LINGER_MS);
                 self.has_copied = true;
                 self.fork = None;
             }

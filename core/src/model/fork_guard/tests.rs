@@ -6,7 +6,7 @@ use crate::model::pacing::Child;
 const MIB: u64 = 1 << 20;
 
 /// Returns a guard for a node with a 128 MiB memory limit.
-fn guard_of(owner: Owner, is_marked: bool) -> ForkGuard {
+fn new_guard(owner: Owner, is_marked: bool) -> ForkGuard {
     let limits = ForkLimits { memory: 128 * MIB, replica_buffer: 15 * MIB, copy: 83 * MIB, cautious: false };
     ForkGuard::new(
         owner,
@@ -17,7 +17,7 @@ fn guard_of(owner: Owner, is_marked: bool) -> ForkGuard {
 
 /// Returns a reading from a primary whose memory is full. It has a child process if `percent_done` is
 /// set.
-fn full(at_ms: u64, percent_done: Option<u64>) -> Reading {
+fn full_memory(at_ms: u64, percent_done: Option<u64>) -> Reading {
     let child = percent_done.map(|percent_done| Child { percent_done, copied: 1, ..Child::default() });
     Reading {
         sample: ForkSample { at_ms, allocated: 83 * MIB, child, ..ForkSample::default() },
@@ -29,9 +29,9 @@ fn full(at_ms: u64, percent_done: Option<u64>) -> Reading {
 
 #[test]
 fn operator_pause_outlasts_fork() {
-    let mut guard = guard_of(Owner::Operator, false);
+    let mut guard = new_guard(Owner::Operator, false);
     for at_ms in (0..50_000).step_by(100) {
-        for action in guard.next_actions(&full(at_ms, Some(at_ms / 500))) {
+        for action in guard.next_actions(&full_memory(at_ms, Some(at_ms / 500))) {
             match action {
                 Action::Pause(ms) | Action::AdmitBatch(ms) => assert!(at_ms + ms > 70_000, "{ms} at {at_ms}"),
                 Action::Lift | Action::Admit { .. } | Action::Disarm => panic!("{action:?} at {at_ms}"),
@@ -43,29 +43,32 @@ fn operator_pause_outlasts_fork() {
 
 #[test]
 fn allows_sync_only_after_pausing_writes() {
-    let mut guard = guard_of(Owner::Operator, false);
-    let first = guard.next_actions(&full(0, None));
+    let mut guard = new_guard(Owner::Operator, false);
+    let first = guard.next_actions(&full_memory(0, None));
     assert!(matches!(
         first[..],
         [Action::Arm, Action::Mark(true), Action::Pause(_), .., Action::AdmitBatch(_)]
     ));
-    assert!(guard.next_actions(&full(5, None)).ends_with(&[Action::AllowSync(true), Action::Confirm]));
-    assert!(guard.next_actions(&full(10, None)).contains(&Action::AllowSync(true)));
+    assert!(guard.next_actions(&full_memory(5, None)).ends_with(&[Action::AllowSync(true), Action::Confirm]));
+    assert!(guard.next_actions(&full_memory(10, None)).contains(&Action::AllowSync(true)));
 }
 
 #[test]
 fn stop_unpauses_writes_after_child_exits() {
-    let mut guard = guard_of(Owner::Operator, false);
-    guard.next_actions(&full(0, Some(1)));
+    let mut guard = new_guard(Owner::Operator, false);
+    guard.next_actions(&full_memory(0, Some(1)));
     assert_eq!(guard.stop(), []);
-    assert_eq!(guard.next_actions(&full(5, Some(1))), [Action::AllowSync(false), Action::EndCopy]);
-    assert_eq!(guard.next_actions(&full(10, Some(1))), [Action::Sleep(POLL_MS)]);
-    assert_eq!(guard.next_actions(&full(30, None)), [Action::Disarm, Action::Lift, Action::Mark(false)]);
+    assert_eq!(guard.next_actions(&full_memory(5, Some(1))), [Action::AllowSync(false), Action::EndCopy]);
+    assert_eq!(guard.next_actions(&full_memory(10, Some(1))), [Action::Sleep(POLL_MS)]);
+    assert_eq!(
+        guard.next_actions(&full_memory(30, None)),
+        [Action::Disarm, Action::Lift, Action::Mark(false)]
+    );
 }
 
 #[test]
 fn stop_leaves_unthrottled_fork_running() {
-    let (mut guard, mut small) = (guard_of(Owner::Operator, false), full(0, Some(1)));
+    let (mut guard, mut small) = (new_guard(Owner::Operator, false), full_memory(0, Some(1)));
     small.sample.allocated = 10 * MIB;
     guard.next_actions(&small);
     assert_eq!(guard.stop(), [Action::AllowSync(false), Action::Disarm]);
@@ -74,14 +77,14 @@ fn stop_leaves_unthrottled_fork_running() {
 
 #[test]
 fn failure_cancels_queued_migration_before_unpausing() {
-    let mut guard = guard_of(Owner::Operator, false);
+    let mut guard = new_guard(Owner::Operator, false);
     guard.renew(Order { sync: SyncPermission::GuardOnly, ..guard.order.clone() });
-    guard.next_actions(&full(0, None));
-    assert!(guard.next_actions(&full(5, None)).contains(&Action::Confirm));
+    guard.next_actions(&full_memory(0, None));
+    assert!(guard.next_actions(&full_memory(5, None)).contains(&Action::Confirm));
 
     let mut actions = Vec::new();
     for at_ms in [10, 15, 20] {
-        let mut no_room = full(at_ms, None);
+        let mut no_room = full_memory(at_ms, None);
         no_room.sample.allocated = 127 * MIB;
         no_room.is_exporting = guard.asks_for_exports(at_ms) && !actions.contains(&Action::EndCopy);
         actions.extend(guard.next_actions(&no_room));
@@ -96,15 +99,15 @@ fn failure_cancels_queued_migration_before_unpausing() {
 #[test]
 fn renewal_keeps_replica_excluded() {
     let replica = [10, 0, 0, 2].into();
-    let mut guard = guard_of(Owner::Operator, false);
+    let mut guard = new_guard(Owner::Operator, false);
     let limits = guard.order.limits;
     guard.renew(Order { limits, sync: SyncPermission::AllowOne { excluded: [replica].into() } });
-    guard.next_actions(&full(0, None));
-    guard.next_actions(&full(5, None));
+    guard.next_actions(&full_memory(0, None));
+    guard.next_actions(&full_memory(5, None));
     guard.renew(Order { limits, sync: SyncPermission::GuardOnly });
-    assert!(guard.next_actions(&full(10, None)).contains(&Action::AllowSync(true)));
+    assert!(guard.next_actions(&full_memory(10, None)).contains(&Action::AllowSync(true)));
 
-    let mut waiting = full(15, None);
+    let mut waiting = full_memory(15, None);
     waiting.syncs.receivers.insert(Some(replica));
     let actions = guard.next_actions(&waiting);
     assert_eq!(actions.first(), Some(&Action::AllowSync(false)));
@@ -113,10 +116,10 @@ fn renewal_keeps_replica_excluded() {
 
 #[test]
 fn lifts_long_pause_only_when_marked() {
-    let former_primary = Reading { is_primary: false, paused_ms: 80_000, ..full(0, None) };
-    assert_eq!(guard_of(Owner::Operator, false).next_actions(&former_primary), []);
+    let former_primary = Reading { is_primary: false, paused_ms: 80_000, ..full_memory(0, None) };
+    assert_eq!(new_guard(Owner::Operator, false).next_actions(&former_primary), []);
     assert_eq!(
-        guard_of(Owner::Operator, true).next_actions(&former_primary),
+        new_guard(Owner::Operator, true).next_actions(&former_primary),
         [Action::Lift, Action::Mark(false)]
     );
 }
@@ -128,7 +131,7 @@ fn backup_fails_at_ms(copy: u64, copy_ms: u64, reports: bool) -> Option<u64> {
     let mut guard = ForkGuard::new(Owner::Backup, Order { limits, sync: SyncPermission::GuardOnly }, false);
     let (mut at_ms, mut changes) = (0, 0);
     while at_ms < copy_ms {
-        let mut reading = full(at_ms, Some(if reports { at_ms * 100 / copy_ms } else { 0 }));
+        let mut reading = full_memory(at_ms, Some(if reports { at_ms * 100 / copy_ms } else { 0 }));
         reading.sent = copy / copy_ms * at_ms;
         (reading.sample.allocated, reading.sample.changes) = (copy, changes);
         reading.sample.child.iter_mut().for_each(|child| child.copied = 1 + changes * 8192);

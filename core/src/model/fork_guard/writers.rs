@@ -33,14 +33,14 @@ const FORK_SPEED: u64 = 10 << 20;
 /// up to a second late.
 const MARGIN_MS: u64 = 2000;
 /// The operator's pause covers a fork that takes this many times longer than estimated.
-const SLOWDOWN: u64 = 3;
+const SAFETY_FACTOR: u64 = 3;
 /// The minimum estimate for a fork that has not reported progress yet, in milliseconds.
 const UNKNOWN_COPY_MS: u64 = 20_000;
 /// How long a child normally takes to first report its progress, in milliseconds.
-const REPORTED_MS: u64 = 2500;
+const FIRST_REPORT_MS: u64 = 2500;
 /// A backup is not retried if it delayed writes this much longer than its progress justifies, in
 /// milliseconds.
-const BEHIND_MS: u64 = 5000;
+const MAX_EXCESS_DELAY_MS: u64 = 5000;
 
 /// The write throttling state for one primary.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -64,7 +64,7 @@ pub(super) struct Writers {
     first_sent: Option<u64>,
     delayed_ms: u64,
     /// The delay that the fork's progress justifies, in milliseconds.
-    earned_ms: u64,
+    justified_delay_ms: u64,
 }
 
 /// What the next reading is used for. An admission after a long wait takes two readings.
@@ -99,7 +99,7 @@ impl Writers {
             forked_at_ms: None,
             first_sent: None,
             delayed_ms: 0,
-            earned_ms: 0,
+            justified_delay_ms: 0,
         }
     }
 
@@ -120,7 +120,7 @@ impl Writers {
     }
 
     pub(super) fn is_behind(&self) -> bool {
-        self.delayed_ms > self.earned_ms + BEHIND_MS
+        self.delayed_ms > self.justified_delay_ms + MAX_EXCESS_DELAY_MS
     }
 
     /// Returns the throttling actions to execute before the next reading.
@@ -231,7 +231,7 @@ impl Writers {
         let copied = child.map_or(0, |child| limits.copy / 100 * child.percent_done.min(100));
         // A child reports only after 1024 keys, which may be gigabytes.
         let sent = now.sent.saturating_sub(*self.first_sent.get_or_insert(now.sent));
-        self.earned_ms = self.earned_ms.max(copied.max(sent) / SLOWEST_STORAGE);
+        self.justified_delay_ms = self.justified_delay_ms.max(copied.max(sent) / SLOWEST_STORAGE);
     }
 
     /// Attributes a pause to someone else if it is longer than both this guard's own pause and a normal
@@ -250,14 +250,14 @@ impl Writers {
 
     /// Whether a backup has delayed writes for longer than it may. The operator has no such budget.
     fn is_over_delay_budget(&self) -> bool {
-        self.owner == Owner::Backup && self.delayed_ms > DELAY_BUDGET_MS + self.earned_ms
+        self.owner == Owner::Backup && self.delayed_ms > DELAY_BUDGET_MS + self.justified_delay_ms
     }
 
     /// Whether the current pause is recent and long enough to last until the next admission.
-    fn has_reliable_pause(&self, now: &ForkSample, wanted_ms: u64) -> bool {
+    fn has_reliable_pause(&self, now: &ForkSample, needed_ms: u64) -> bool {
         let Some(pause) = self.pause else { return false };
         let is_recent = now.at_ms < pause.at_ms + PAUSE_TRUSTED_MS;
-        is_recent && pause.ms != UNKNOWN_LENGTH && pause.ms >= wanted_ms / 2
+        is_recent && pause.ms != UNKNOWN_LENGTH && pause.ms >= needed_ms / 2
     }
 
     /// Whether the node must be marked first, so that the next operator recognises the long pause.
@@ -330,13 +330,13 @@ impl Writers {
         // replication timeout for which the node waits for a stalled receiver.
         let elapsed_ms = now.at_ms.saturating_sub(self.forked_at_ms.unwrap_or(now.at_ms));
         let remaining_ms = match now.child.map_or(0, |child| child.percent_done.min(100)) {
-            0 if elapsed_ms < REPORTED_MS => (limits.copy / ASSUMED_SPEED).max(UNKNOWN_COPY_MS),
+            0 if elapsed_ms < FIRST_REPORT_MS => (limits.copy / ASSUMED_SPEED).max(UNKNOWN_COPY_MS),
             // No progress is reported, so assume that only 1% is done. The estimate is pessimistic because
             // nobody can extend the pause if the operator dies.
             0 => (limits.copy / ASSUMED_SPEED).max(elapsed_ms * 100),
             done => elapsed_ms.max(SHORTEST_ELAPSED_MS) * (100 - done) / done,
         };
-        SLOWDOWN * remaining_ms + u64::from(REPLICATION_TIMEOUT_S) * 1000 + MARGIN_MS
+        SAFETY_FACTOR * remaining_ms + u64::from(REPLICATION_TIMEOUT_S) * 1000 + MARGIN_MS
     }
 
     /// Returns the length of a backup's pause, which only has to outlast the dead man's switch.

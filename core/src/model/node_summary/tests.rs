@@ -35,7 +35,7 @@ fn lines() -> BTreeMap<NodeId, Peer> {
 
 const UP: ReplicationLink = ReplicationLink { up: true, syncing: false, offset: 50, idle_seconds: 0 };
 
-fn last(n: u8) -> NodeReport {
+fn last_report(n: u8) -> NodeReport {
     NodeReport {
         uptime_ms: 1000,
         role: if n == 2 {
@@ -69,10 +69,10 @@ fn summary(n: u8, slots: &str, primary: Option<u8>) -> NodeSummary {
 #[test]
 fn infers_report_from_summary_and_shared_list() {
     let lines = Arc::new(lines());
-    let owner = summary(1, "0-99", None).infer_report(&last(1), 500, &lines).unwrap();
+    let owner = summary(1, "0-99", None).infer_report(&last_report(1), 500, &lines).unwrap();
     assert_eq!((owner.slots().to_string().as_str(), owner.keys, owner.uptime_ms), ("0-99", 12, 1500));
     assert!(owner.peers.is_inferred() && owner.peers.len() == 2 && !owner.peers.contains_key(&id(1)));
-    let replica = summary(2, "", Some(1)).infer_report(&last(2), 0, &lines).unwrap();
+    let replica = summary(2, "", Some(1)).infer_report(&last_report(2), 0, &lines).unwrap();
     assert_eq!(replica.role, Role::Replica { of: id(1), link: UP });
 }
 
@@ -80,7 +80,7 @@ fn infers_report_from_summary_and_shared_list() {
 fn rejects_summary_contradicting_peer_list() {
     let lines = Arc::new(lines());
     let is_rejected = |summary: NodeSummary| {
-        summary.infer_report(&last(u8::from(summary.primary_link.is_some()) + 1), 0, &lines).is_none()
+        summary.infer_report(&last_report(u8::from(summary.primary_link.is_some()) + 1), 0, &lines).is_none()
     };
     assert!(!is_rejected(summary(1, "0-99", None)) && !is_rejected(summary(2, "", Some(1))));
     assert!(is_rejected(summary(1, "0-98", None)), "should reject different slots");
@@ -109,16 +109,16 @@ fn rejects_summary_contradicting_peer_list() {
         is_rejected(NodeSummary { id: id(3), ..summary(1, "100-16383", None) }),
         "should reject a different node ID"
     );
-    let stranger = NodeSummary { id: id(9), ..summary(1, "0-99", None) };
-    assert!(stranger.infer_report(&last(9), 0, &lines).is_none(), "should reject an unlisted node");
-    let promoted = NodeReport { role: last(2).role, ..last(1) };
+    let unlisted = NodeSummary { id: id(9), ..summary(1, "0-99", None) };
+    assert!(unlisted.infer_report(&last_report(9), 0, &lines).is_none(), "should reject an unlisted node");
+    let promoted = NodeReport { role: last_report(2).role, ..last_report(1) };
     assert!(
         summary(1, "0-99", None).infer_report(&promoted, 0, &lines).is_none(),
         "should reject a newly promoted replica"
     );
     let moving = NodeReport {
         open_slots: OpenSlots { outgoing: BTreeMap::from([(id(3), Slots::all())]), ..OpenSlots::default() },
-        ..last(1)
+        ..last_report(1)
     };
     assert!(
         summary(1, "0-99", None).infer_report(&moving, 0, &lines).is_none(),

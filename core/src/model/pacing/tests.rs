@@ -67,7 +67,7 @@ fn copy(load: Load) -> Run {
         if now.at_ms >= 10 {
             copied = data.min(copied + writes * (3 * 4096 + load.value));
             run.buffered += writes * load.value;
-            run.peak = run.peak.max(now.resident - CODE + copied);
+            run.peak = run.peak.max(now.resident - CODE_BYTES + copied);
             let child = now.child.get_or_insert_default();
             if now.at_ms >= reported_at + 1000 {
                 (reported_at, child.copied, child.percent_done) = (now.at_ms, copied, now.at_ms * 100 / end);

@@ -65,8 +65,8 @@ impl fmt::Display for NodeStep {
     }
 }
 
-fn pod_names(of: &[Target]) -> String {
-    of.iter().map(|t| t.pod.as_str()).collect::<Vec<_>>().join(" ")
+fn pod_names(targets: &[Target]) -> String {
+    targets.iter().map(|t| t.pod.as_str()).collect::<Vec<_>>().join(" ")
 }
 
 fn library_text(name: &str, on: &Target, from: Option<&Target>) -> String {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 /// The maximum number of examples in a [`Readiness`].
-const EXAMPLES: usize = 10;
+const MAX_EXAMPLES: usize = 10;
 
 /// Whether an import keeps following its source.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
@@ -79,7 +79,7 @@ impl Readiness {
     /// key.
     pub fn add_example(&mut self, example: String) {
         let is_alike = |other: &String| other.split('"').next() == example.split('"').next();
-        if self.examples.len() < EXAMPLES && !self.examples.iter().any(is_alike) {
+        if self.examples.len() < MAX_EXAMPLES && !self.examples.iter().any(is_alike) {
             self.examples.push(example);
         }
     }

@@ -41,7 +41,7 @@ const FIELDS: [Field; 5] = [
 pub fn next_scheduled(schedule: &str, after: Moment) -> Result<Moment, Advice> {
     let next = match schedule.strip_prefix("@every ") {
         Some(interval) => interval_ms(interval).map(|ms| after.plus_ms(ms)),
-        None => next_occurrence(&with_plain_lists(schedule), after),
+        None => next_occurrence(&expand_fields(schedule), after),
     };
     next.map_err(|error| {
         Advice::new(
@@ -66,12 +66,12 @@ fn next_occurrence(schedule: &str, after: Moment) -> Result<Moment, String> {
     next.map(|next| Moment(next.and_utc().timestamp_millis())).map_err(|error| error.to_string())
 }
 
-fn with_plain_lists(schedule: &str) -> String {
+fn expand_fields(schedule: &str) -> String {
     let texts: Vec<&str> = schedule.split_whitespace().collect();
     if texts.len() != FIELDS.len() {
         return schedule.to_owned();
     }
-    let plain = |(text, field): (&str, &Field)| field.plain_list(text).unwrap_or_else(|| text.to_owned());
+    let plain = |(text, field): (&str, &Field)| field.expand(text).unwrap_or_else(|| text.to_owned());
     texts.into_iter().zip(&FIELDS).map(plain).collect::<Vec<_>>().join(" ")
 }
 
@@ -81,7 +81,7 @@ impl Field {
     ///
     /// `*` is not equivalent to a list of all values: if neither the day nor the weekday is `*`, the
     /// schedule fires when either matches.
-    fn plain_list(&self, text: &str) -> Option<String> {
+    fn expand(&self, text: &str) -> Option<String> {
         let (mut values, mut has_star) = (BTreeSet::new(), false);
         for item in text.split(',').filter(|item| !item.is_empty()) {
             let (range, step) = match item.split_once('/') {
@@ -158,7 +158,7 @@ mod tests {
 
     #[test]
     fn rejects_invalid_schedules() {
-        for wrong in [
+        for invalid in [
             "61 * * * *",
             "0 24 * * *",
             "* * * *",
@@ -168,8 +168,8 @@ mod tests {
             "@every day",
             "soon",
         ] {
-            let error = next_scheduled(wrong, Moment(0)).unwrap_err().to_string();
-            assert!(error.contains(wrong) && error.contains("specify minute, hour"), "{error}");
+            let error = next_scheduled(invalid, Moment(0)).unwrap_err().to_string();
+            assert!(error.contains(invalid) && error.contains("specify minute, hour"), "{error}");
         }
     }
 }

@@ -131,8 +131,8 @@ mod tests {
 
     #[test]
     fn escapes_and_truncates_label_values() {
-        let odd = with_labels("a=\"1\"", &[("b", "x\"y\\z\n\r{},="), ("none", "")]);
-        assert_eq!(odd, r#"a="1",b="x\"y\\z\n {},=""#);
+        let unusual = with_labels("a=\"1\"", &[("b", "x\"y\\z\n\r{},="), ("none", "")]);
+        assert_eq!(unusual, r#"a="1",b="x\"y\\z\n {},=""#);
         assert_eq!(with_labels("", &[("c", &"é".repeat(5000))]).chars().count(), MAX_LABEL_CHARS + 4);
     }
 }

@@ -14,7 +14,7 @@ use crate::protocol::info::{Info, parse_field};
 /// subcommands.
 const MAX_SERIES: usize = 500;
 /// The maximum command name length, in bytes. The longest name in Valkey 9.1.2 has 29 bytes.
-const LONGEST_COMMAND: usize = 64;
+const MAX_COMMAND_BYTES: usize = 64;
 
 /// The error prefixes in Valkey 9.1.2. Scripts can return arbitrary prefixes, which could leak key
 /// names.
@@ -74,17 +74,17 @@ const ENGINE_OVERHEAD: Family =
 const IO_THREAD: Family =
     counter_family("redis_active_time_io_thread_seconds_total", "Active time per I/O thread.");
 
-/// Adds all labelled families. `own` holds the labels that identify the node.
-pub(super) fn add_families(page: &mut Exposition, own: &str, info: &Info, detail: Detail) {
-    add_instance(page, own, info);
-    add_databases(page, own, info, detail);
-    add_errors(page, own, info);
-    add_primary_link(page, own, info, detail);
+/// Adds all labelled families. `node_labels` holds the labels that identify the node.
+pub(super) fn add_families(page: &mut Exposition, node_labels: &str, info: &Info, detail: Detail) {
+    add_instance(page, node_labels, info);
+    add_databases(page, node_labels, info, detail);
+    add_errors(page, node_labels, info);
+    add_primary_link(page, node_labels, info, detail);
     if detail == Detail::All {
-        add_replicas(page, own, info);
-        add_commands(page, own, info);
-        add_times(page, own, info);
-        add_engines(page, own, info);
+        add_replicas(page, node_labels, info);
+        add_commands(page, node_labels, info);
+        add_times(page, node_labels, info);
+        add_engines(page, node_labels, info);
     }
 }
 
@@ -114,34 +114,34 @@ fn is_number(text: &str) -> bool {
     !text.is_empty() && text.len() <= 9 && text.bytes().all(|b| b.is_ascii_digit())
 }
 
-fn add_instance(page: &mut Exposition, own: &str, info: &Info) {
-    let of = |name: &str| info.get(name).unwrap_or_default();
+fn add_instance(page: &mut Exposition, node_labels: &str, info: &Info) {
+    let field_text = |name: &str| info.get(name).unwrap_or_default();
     let mode = info.get("server_mode").or(info.get("redis_mode")).unwrap_or_default();
     // The labels of a member already contain its role.
-    let role = if own.is_empty() { of("role") } else { "" };
-    let facts = [
+    let role = if node_labels.is_empty() { field_text("role") } else { "" };
+    let label_pairs = [
         ("role", role),
-        ("redis_version", of("redis_version")),
-        ("redis_build_id", of("redis_build_id")),
+        ("redis_version", field_text("redis_version")),
+        ("redis_build_id", field_text("redis_build_id")),
         ("redis_mode", mode),
-        ("os", of("os")),
-        ("maxmemory_policy", of("maxmemory_policy")),
-        ("tcp_port", of("tcp_port")),
-        ("run_id", of("run_id")),
-        ("process_id", of("process_id")),
-        ("master_replid", of("master_replid")),
-        ("valkey_version", of("valkey_version")),
-        ("valkey_release_stage", of("valkey_release_stage")),
-        ("availability_zone", of("availability_zone")),
+        ("os", field_text("os")),
+        ("maxmemory_policy", field_text("maxmemory_policy")),
+        ("tcp_port", field_text("tcp_port")),
+        ("run_id", field_text("run_id")),
+        ("process_id", field_text("process_id")),
+        ("master_replid", field_text("master_replid")),
+        ("valkey_version", field_text("valkey_version")),
+        ("valkey_release_stage", field_text("valkey_release_stage")),
+        ("availability_zone", field_text("availability_zone")),
     ];
-    page.add(&INSTANCE, &with_labels(own, &facts), 1.0);
+    page.add(&INSTANCE, &with_labels(node_labels, &label_pairs), 1.0);
 }
 
 /// Adds per-database metrics. `INFO` omits empty databases, but `db0` is always exported.
-fn add_databases(page: &mut Exposition, own: &str, info: &Info, detail: Detail) {
+fn add_databases(page: &mut Exposition, node_labels: &str, info: &Info, detail: Detail) {
     let empty = info.get("db0").is_none().then_some(("0", "keys=0,expires=0"));
     for (number, line) in with_prefix(info, "db").filter(|(number, _)| is_number(number)).chain(empty) {
-        let labels = with_labels(own, &[("db", &format!("db{number}"))]);
+        let labels = with_labels(node_labels, &[("db", &format!("db{number}"))]);
         page.add(&KEYS, &labels, part_number(line, "keys"));
         page.add(&KEYS_EXPIRING, &labels, part_number(line, "expires"));
         if detail == Detail::All {
@@ -151,25 +151,25 @@ fn add_databases(page: &mut Exposition, own: &str, info: &Info, detail: Detail) 
     }
 }
 
-fn add_errors(page: &mut Exposition, own: &str, info: &Info) {
+fn add_errors(page: &mut Exposition, node_labels: &str, info: &Info) {
     let mut others = None;
     for (word, line) in with_prefix(info, "errorstat_") {
         let Some(count) = part_number(line, "count") else { continue };
         if ERRORS.split(' ').any(|known| known == word) {
-            page.add(&ERROR, &with_labels(own, &[("err", word)]), count);
+            page.add(&ERROR, &with_labels(node_labels, &[("err", word)]), count);
         } else {
             *others.get_or_insert(0.0) += count;
         }
     }
     if let Some(count) = others {
-        page.add(&ERROR, &with_labels(own, &[("err", "other")]), count);
+        page.add(&ERROR, &with_labels(node_labels, &[("err", "other")]), count);
     }
 }
 
 /// Adds metrics for a replica's link to its primary.
-fn add_primary_link(page: &mut Exposition, own: &str, info: &Info, detail: Detail) {
+fn add_primary_link(page: &mut Exposition, node_labels: &str, info: &Info, detail: Detail) {
     let (Some(host), Some(port)) = (info.get("master_host"), info.get("master_port")) else { return };
-    let primary = with_labels(own, &[("master_host", host), ("master_port", port)]);
+    let primary = with_labels(node_labels, &[("master_host", host), ("master_port", port)]);
     let up = info.get("master_link_status").map(|status| f64::from(u8::from(status == "up")));
     page.add(&LINK_UP, &primary, up);
     page.add(&LINK_IDLE, &primary, field_number(info, "master_last_io_seconds_ago"));
@@ -183,7 +183,7 @@ fn add_primary_link(page: &mut Exposition, own: &str, info: &Info, detail: Detai
 
 /// Adds metrics for a primary's replicas. Skips clients that dump the data, which are listed with port
 /// 0, and duplicate entries from reconnecting replicas.
-fn add_replicas(page: &mut Exposition, own: &str, info: &Info) {
+fn add_replicas(page: &mut Exposition, node_labels: &str, info: &Info) {
     let mut seen = BTreeSet::new();
     for (_, line) in with_prefix(info, "slave").filter(|(number, _)| is_number(number)) {
         let text = |key: &str| parse_field::<String>("slave", line, key).unwrap_or_default();
@@ -192,7 +192,7 @@ fn add_replicas(page: &mut Exposition, own: &str, info: &Info) {
             continue;
         }
         let replica = [("slave_ip", &*text("ip")), ("slave_port", &port), ("slave_state", &text("state"))];
-        let replica = with_labels(own, &replica);
+        let replica = with_labels(node_labels, &replica);
         if seen.insert(replica.clone()) {
             page.add(&REPLICA_OFFSET, &replica, part_number(line, "offset"));
             page.add(&REPLICA_LAG, &replica, part_number(line, "lag"));
@@ -200,22 +200,22 @@ fn add_replicas(page: &mut Exposition, own: &str, info: &Info) {
     }
 }
 
-fn add_commands(page: &mut Exposition, own: &str, info: &Info) {
+fn add_commands(page: &mut Exposition, node_labels: &str, info: &Info) {
     for (command, line) in with_prefix(info, "cmdstat_").filter(|(command, _)| is_command(command)) {
-        let of_command = with_labels(own, &[("cmd", command)]);
+        let command_labels = with_labels(node_labels, &[("cmd", command)]);
         let (calls, time) = (part_number(line, "calls"), part_number(line, "usec"));
-        page.add(&CALLS, &of_command, calls);
-        page.add(&CALLS_SECONDS, &of_command, time.map(|us| us / 1e6));
-        page.add(&CALLS_REJECTED, &of_command, part_number(line, "rejected_calls"));
-        page.add(&CALLS_FAILED, &of_command, part_number(line, "failed_calls"));
+        page.add(&CALLS, &command_labels, calls);
+        page.add(&CALLS_SECONDS, &command_labels, time.map(|us| us / 1e6));
+        page.add(&CALLS_REJECTED, &command_labels, part_number(line, "rejected_calls"));
+        page.add(&CALLS_FAILED, &command_labels, part_number(line, "failed_calls"));
         let latency = info.get(&format!("latency_percentiles_usec_{command}"));
         if let (Some(percentiles), Some(calls), Some(time)) = (latency, calls, time) {
             for share in ["50", "99", "99.9"] {
-                let quantile = with_labels(&of_command, &[("quantile", share)]);
+                let quantile = with_labels(&command_labels, &[("quantile", share)]);
                 page.add(&LATENCY, &quantile, part_number(percentiles, &format!("p{share}")));
             }
-            page.add_with_suffix(&LATENCY, "_sum", &of_command, time);
-            page.add_with_suffix(&LATENCY, "_count", &of_command, calls);
+            page.add_with_suffix(&LATENCY, "_sum", &command_labels, time);
+            page.add_with_suffix(&LATENCY, "_count", &command_labels, calls);
         }
     }
 }
@@ -223,35 +223,35 @@ fn add_commands(page: &mut Exposition, own: &str, info: &Info) {
 /// Whether this can be the name of a command, or of a subcommand (`config|get`).
 fn is_command(name: &str) -> bool {
     let is_part = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'|' | b'-' | b'_' | b'.');
-    (1..=LONGEST_COMMAND).contains(&name.len()) && name.bytes().all(is_part)
+    (1..=MAX_COMMAND_BYTES).contains(&name.len()) && name.bytes().all(is_part)
 }
 
-fn add_times(page: &mut Exposition, own: &str, info: &Info) {
+fn add_times(page: &mut Exposition, node_labels: &str, info: &Info) {
     let now = field_number(info, "server_time_usec").map(|us| (us / 1e6).floor());
     page.add(
         &STARTED,
-        own,
+        node_labels,
         now.zip(field_number(info, "uptime_in_seconds")).map(|(now, uptime)| now - uptime),
     );
-    page.add(&FORK, own, field_number(info, "latest_fork_usec").map(|us| us / 1e6));
+    page.add(&FORK, node_labels, field_number(info, "latest_fork_usec").map(|us| us / 1e6));
     let threads = with_prefix(info, "used_active_time_io_thread_").filter(|(number, _)| is_number(number));
     for (thread, text) in threads {
-        page.add(&IO_THREAD, &with_labels(own, &[("thread", thread)]), parse_finite(text));
+        page.add(&IO_THREAD, &with_labels(node_labels, &[("thread", thread)]), parse_finite(text));
     }
     for certificate in ["server", "client", "ca"] {
         let Some(serial) = info.get(&format!("tls_{certificate}_cert_serial")) else { continue };
-        let facts = [("certificate", certificate), ("serial", serial)];
-        page.add(&CERTIFICATE, &with_labels(own, &facts), 1.0);
+        let label_pairs = [("certificate", certificate), ("serial", serial)];
+        page.add(&CERTIFICATE, &with_labels(node_labels, &label_pairs), 1.0);
     }
 }
 
-fn add_engines(page: &mut Exposition, own: &str, info: &Info) {
+fn add_engines(page: &mut Exposition, node_labels: &str, info: &Info) {
     let mut seen = BTreeSet::new();
     for (_, line) in with_prefix(info, "engine_").filter(|(number, _)| is_number(number)) {
         let text = |key: &str| parse_field::<String>("engine", line, key).unwrap_or_default();
-        let facts =
+        let label_pairs =
             [("engine", &*text("name")), ("module", &text("module")), ("abi_version", &text("abi_version"))];
-        let engine = with_labels(own, &facts);
+        let engine = with_labels(node_labels, &label_pairs);
         if seen.insert(engine.clone()) {
             page.add(&ENGINE, &engine, 1.0);
             page.add(&ENGINE_USED, &engine, part_number(line, "used_memory"));

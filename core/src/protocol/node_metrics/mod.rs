@@ -63,14 +63,14 @@ impl NodeMetrics {
             return self.add_unresponsive(member);
         };
         let role = info.get("role").filter(|role| ["master", "slave"].contains(role)).unwrap_or_default();
-        let own = member.map(|member| identity_labels(member, role)).unwrap_or_default();
-        self.page.add(&UP, &own, 1.0);
+        let node_labels = member.map(|member| identity_labels(member, role)).unwrap_or_default();
+        self.page.add(&UP, &node_labels, 1.0);
         for field in &self.fields {
             if let Some(value) = info.get(field.name).and_then(parse_sample_value) {
-                self.page.add(&field.family, &own, value);
+                self.page.add(&field.family, &node_labels, value);
             }
         }
-        labelled::add_families(&mut self.page, &own, &info, self.detail);
+        labelled::add_families(&mut self.page, &node_labels, &info, self.detail);
     }
 
     /// Adds an unresponsive node, whose role is unknown.

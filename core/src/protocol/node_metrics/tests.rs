@@ -2,11 +2,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use super::*;
-use crate::protocol::testdata::{LINES, recorded};
+use crate::protocol::testdata::{VERSIONS, recorded};
 
 /// Families of `redis_exporter` that need more than `INFO` and `CLUSTER INFO`, are about the
 /// exporter itself, or exist by mistake (`redis_db_keys_cached`).
-const LEFT_OUT: [&str; 7] = [
+const OMITTED_FAMILIES: [&str; 7] = [
     "redis_config_",
     "redis_db_keys_cached",
     "redis_exporter_",
@@ -84,7 +84,7 @@ fn families_match_redis_exporter() {
     for line in include_str!("../testdata/redis-exporter.txt").lines() {
         let mut words = line.split(' ');
         let (name, kind) = (words.next().unwrap(), words.next().unwrap());
-        if LEFT_OUT.iter().any(|prefix| name.starts_with(prefix)) {
+        if OMITTED_FAMILIES.iter().any(|prefix| name.starts_with(prefix)) {
             continue;
         }
         let (our_kind, our_labels) = ours.get(name).unwrap_or_else(|| panic!("{name} is missing"));
@@ -105,7 +105,7 @@ fn own_labels(pod: &str) -> String {
 
 #[test]
 fn exports_values_and_labels_from_replies() {
-    let own = &own_labels("valkey-cache-0-0");
+    let node_labels = &own_labels("valkey-cache-0-0");
     let primary = page("9.1", "everything-primary", Detail::All);
     for line in [
         r#"redis_up{OWN,role="master",worker="w1"} 1"#,
@@ -116,12 +116,12 @@ fn exports_values_and_labels_from_replies() {
         r#"redis_errors_total{OWN,role="master",worker="w1",err="other"} 1"#,
         r#"redis_commands_total{OWN,role="master",worker="w1",cmd="config|get"} 3"#,
     ] {
-        let line = line.replace("OWN", own);
+        let line = line.replace("OWN", node_labels);
         assert!(primary.lines().any(|l| l == line), "{line} is not in\n{primary}");
     }
     let replica = page("9.1", "everything-replica", Detail::Basic);
     let link = r#"{OWN,role="slave",worker="w1",master_host="127.0.0.1",master_port="21020"} 1"#;
-    let link = format!("redis_master_link_up{}", link.replace("OWN", own));
+    let link = format!("redis_master_link_up{}", link.replace("OWN", node_labels));
     assert!(replica.lines().any(|l| l == link), "{link} is not in\n{replica}");
 }
 
@@ -131,7 +131,7 @@ fn all_versions_export_basic_metrics() {
         let families = families(&page(version, what, Detail::Basic));
         families.into_keys().collect::<BTreeSet<_>>()
     };
-    for version in LINES {
+    for version in VERSIONS {
         let primary = names(version, "everything-primary");
         assert_eq!(primary, names("9.1", "everything-primary"), "{version}");
         let replica = names(version, "everything-replica");
@@ -177,12 +177,12 @@ fn handles_unresponsive_and_unlabelled_nodes() {
 #[test]
 fn sanitizes_malformed_replies() {
     let text = recorded("9.1", "everything-primary");
-    for cut in (0..text.len()).step_by(97) {
+    for prefix_len in (0..text.len()).step_by(97) {
         let mut page = NodeMetrics::new(Detail::All);
-        page.add_node(Some(&member("a")), &text[..cut], &text[cut..]);
+        page.add_node(Some(&member("a")), &text[..prefix_len], &text[prefix_len..]);
         families(&page.text());
     }
-    let mut odd = String::from(
+    let mut unusual = String::from(
         "role:master\nused_memory:many\nmaxmemory:NaN\nconnected_clients:inf\nuptime_in_seconds:-0x7\n\
          errorstat_user:1001:count=3\nerrorstat_SECRETKEY:count=4\ndb0:keys=,expires=1\ndb00:keys=1\n\
          slave0:ip=10.9.9.9,port=0,state=wait_bgsave,offset=0,lag=0,type=replica\n\
@@ -190,10 +190,10 @@ fn sanitizes_malformed_replies() {
          cmdstat_a\"b{}:calls=1,usec=1\nos:\"}\\\nredis_up:7\nslave1:ip=x\",port=\\,offset=1,lag=1\n",
     );
     for n in 0..5000 {
-        writeln!(odd, "cmdstat_c{n}:calls=1,usec=1\ndb{n}:keys=1,expires=0").unwrap();
+        writeln!(unusual, "cmdstat_c{n}:calls=1,usec=1\ndb{n}:keys=1,expires=0").unwrap();
     }
     let mut page = NodeMetrics::new(Detail::All);
-    page.add_node(Some(&member("a")), &odd, "cluster_state:\u{fffd}\n::::\n=\n");
+    page.add_node(Some(&member("a")), &unusual, "cluster_state:\u{fffd}\n::::\n=\n");
     let text = page.text();
     families(&text);
     for secret in ["user", "SECRETKEY", "10.9.9.9", "NaN", "redis_memory_used_bytes", "cluster_state"] {

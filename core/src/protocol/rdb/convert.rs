@@ -7,7 +7,7 @@ use super::error::{RdbError, Result};
 use super::input::{Input, write_length, write_string};
 use super::listpack::Listpack;
 use super::types::{EXPIRING_HASH, HASH, LAST_COMMON};
-use super::value::{ID, counters_after_length, skip_consumer, skip_start_of_group};
+use super::value::{ENTRY_ID_BYTES, counters_after_length, skip_consumer, skip_group_header};
 
 /// The placeholder consumer for entries released by `XNACK`. Valkey requires every pending entry to
 /// have a consumer.
@@ -123,7 +123,7 @@ pub(super) fn convert_stream(value: &[u8], number: u8) -> Result<Option<Vec<u8>>
 }
 
 fn convert_group(original: &mut Original<'_>, number: u8, stream: &mut Vec<u8>) -> Result<()> {
-    stream.extend_from_slice(original.part(|input| skip_start_of_group(input, number))?);
+    stream.extend_from_slice(original.part(|input| skip_group_header(input, number))?);
     let count = original.input.length()?;
     let consumers = original.part(|input| (0..count).try_for_each(|_| skip_consumer(input, number)))?;
     let released = if number >= 27 { original.input.length()? } else { 0 };
@@ -134,7 +134,7 @@ fn convert_group(original: &mut Original<'_>, number: u8, stream: &mut Vec<u8>) 
         stream.extend(0_i64.to_le_bytes());
         stream.extend(NEVER.to_le_bytes());
         write_length(stream, released);
-        stream.extend_from_slice(original.part(|input| input.skip(released.saturating_mul(ID)))?);
+        stream.extend_from_slice(original.part(|input| input.skip(released.saturating_mul(ENTRY_ID_BYTES)))?);
     }
     Ok(())
 }

@@ -10,7 +10,7 @@ use super::error::{RdbError, Result};
 /// The maximum LZF expansion ratio: a 3-byte back reference yields at most 264 bytes.
 const LZF_EXPANSION: usize = 88;
 /// The longest string that is decoded, in bytes: Valkey's `proto-max-bulk-len`.
-const LONGEST_STRING: usize = 512 << 20;
+const MAX_STRING_BYTES: usize = 512 << 20;
 
 /// A string's encoding, as given by its prefix.
 enum Encoding {
@@ -29,7 +29,7 @@ pub(super) struct Input<R, W> {
     /// which is far cheaper than doing so per value.
     used: usize,
     /// The number of bytes consumed before the current buffer.
-    passed: u64,
+    consumed: u64,
     checksum: Digest,
     /// Collects every byte read during [`Input::capture`].
     captured: Option<Vec<u8>>,
@@ -37,11 +37,11 @@ pub(super) struct Input<R, W> {
 
 impl<R: BufRead, W: Write> Input<R, W> {
     pub(super) fn new(stream: R, copy: W) -> Self {
-        Self { stream, copy, used: 0, passed: 0, checksum: Digest::new(Crc64Redis), captured: None }
+        Self { stream, copy, used: 0, consumed: 0, checksum: Digest::new(Crc64Redis), captured: None }
     }
 
     pub(super) fn position(&self) -> u64 {
-        self.passed + self.used as u64
+        self.consumed + self.used as u64
     }
 
     /// Appends the bytes that `read` reads to `into`.
@@ -83,7 +83,7 @@ impl<R: BufRead, W: Write> Input<R, W> {
         self.checksum.update(used);
         self.copy.write_all(used)?;
         self.stream.consume(self.used);
-        (self.passed, self.used) = (self.position(), 0);
+        (self.consumed, self.used) = (self.position(), 0);
         Ok(())
     }
 
@@ -118,7 +118,7 @@ impl<R: BufRead, W: Write> Input<R, W> {
     }
 
     fn bytes(&mut self, count: u64) -> Result<Vec<u8>> {
-        if count > LONGEST_STRING as u64 {
+        if count > MAX_STRING_BYTES as u64 {
             return Err(RdbError::Damaged("a string is longer than 512 MiB"));
         }
         let mut bytes = Vec::new();
@@ -181,8 +181,8 @@ impl<R: BufRead, W: Write> Input<R, W> {
     fn compressed_string(&mut self) -> Result<Vec<u8>> {
         let (count, length) = (self.length()?, self.length()?);
         let compressed = self.bytes(count)?;
-        let most = compressed.len().saturating_mul(LZF_EXPANSION).min(LONGEST_STRING);
-        let length = usize::try_from(length).ok().filter(|length| (1..=most).contains(length));
+        let max_length = compressed.len().saturating_mul(LZF_EXPANSION).min(MAX_STRING_BYTES);
+        let length = usize::try_from(length).ok().filter(|length| (1..=max_length).contains(length));
         let text =
             length.and_then(|length| lzf::decompress(&compressed, length).ok().filter(|t| t.len() == length));
         text.ok_or(RdbError::Damaged("a compressed string cannot be decoded"))

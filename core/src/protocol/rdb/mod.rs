@@ -123,11 +123,11 @@ pub struct Reader<R, W> {
     database: u64,
     properties: Properties,
     /// The value that comes next, if the last entry was a key.
-    unread: Option<Unread>,
+    pending_value: Option<PendingValue>,
 }
 
 /// A value whose key has been read, but whose contents have not.
-struct Unread {
+struct PendingValue {
     number: u8,
     kind: Type,
     /// The value's offset in the RDB.
@@ -145,7 +145,7 @@ impl<R: BufRead, W: Write> Reader<R, W> {
         let version = digits.and_then(|digits| str::from_utf8(digits).ok()?.parse().ok());
         let version = version.ok_or(RdbError::Damaged("it does not start with REDIS or VALKEY"))?;
         check_version(version)?;
-        Ok(Self { input, version, database: 0, properties: Properties::default(), unread: None })
+        Ok(Self { input, version, database: 0, properties: Properties::default(), pending_value: None })
     }
 
     /// Returns the version in the header.
@@ -199,10 +199,12 @@ impl<R: BufRead, W: Write> Reader<R, W> {
                 248 => key.idle_seconds = Some(input.length()?),
                 249 => key.frequency = Some(input.byte()?),
                 250 => match input.string()?.as_slice() {
-                    b"repl-stream-db" => self.properties.stream_database = parsed(input)?.unwrap_or(0),
-                    b"aof-base" => self.properties.is_base_of_aof = parsed(input)? == Some(1_u8),
-                    b"used-mem" => self.properties.used_memory = parsed(input)?,
-                    b"valkey-ver" => self.properties.valkey_version = parsed(input)?,
+                    b"repl-stream-db" => {
+                        self.properties.stream_database = parse_property(input)?.unwrap_or(0)
+                    }
+                    b"aof-base" => self.properties.is_base_of_aof = parse_property(input)? == Some(1_u8),
+                    b"used-mem" => self.properties.used_memory = parse_property(input)?,
+                    b"valkey-ver" => self.properties.valkey_version = parse_property(input)?,
                     _ => input.skip_string()?,
                 },
                 // The size of a database.
@@ -237,21 +239,21 @@ impl<R: BufRead, W: Write> Reader<R, W> {
         let module_id = if number == MODULE { Some(self.input.length()?) } else { None };
         key.module_type = module_id.map(value::module_type_name);
         key.foreign_type = (kind == Type::RedisArray).then_some(payload::REDIS_ARRAY);
-        self.unread = Some(Unread { number, kind, start, module_id });
+        self.pending_value = Some(PendingValue { number, kind, start, module_id });
         Ok(key)
     }
 
     /// Skips the last key's value, and returns its size in bytes.
     pub fn skip_value(&mut self) -> Result<u64> {
-        let Some(Unread { kind, start, .. }) = self.unread.take() else { return Ok(0) };
+        let Some(PendingValue { kind, start, .. }) = self.pending_value.take() else { return Ok(0) };
         value::skip_value(&mut self.input, kind)?;
         Ok(self.input.position() - start)
     }
 
     /// Overwrites `payload` with the last key's value, in Valkey's `RESTORE` format.
     pub fn read_value(&mut self, payload: &mut Vec<u8>) -> Result<()> {
-        let Unread { number, kind, module_id, .. } =
-            self.unread.take().ok_or(RdbError::Damaged("there is no value to read"))?;
+        let PendingValue { number, kind, module_id, .. } =
+            self.pending_value.take().ok_or(RdbError::Damaged("there is no value to read"))?;
         payload.clear();
         payload.push(number);
         if let Some(id) = module_id {
@@ -268,7 +270,7 @@ impl<R: BufRead, W: Write> Reader<R, W> {
 }
 
 /// Reads the value of a property; `None` if it is malformed.
-fn parsed<T: FromStr, R: BufRead, W: Write>(input: &mut Input<R, W>) -> Result<Option<T>> {
+fn parse_property<T: FromStr, R: BufRead, W: Write>(input: &mut Input<R, W>) -> Result<Option<T>> {
     Ok(String::from_utf8(input.string()?).ok().and_then(|text| text.parse().ok()))
 }
 

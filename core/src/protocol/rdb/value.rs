@@ -7,9 +7,9 @@ use super::input::Input;
 use super::types::{EXPIRING_HASH, HASH, MODULE, PATH_HASH, Type};
 
 /// The size of a stream entry ID, in bytes.
-pub(super) const ID: u64 = 16;
+pub(super) const ENTRY_ID_BYTES: u64 = 16;
 /// The size of a timestamp, in bytes.
-const TIME: u64 = 8;
+const TIMESTAMP_BYTES: u64 = 8;
 
 /// Skips a value. For a module value, the type ID must already have been read.
 pub(super) fn skip_value<R: BufRead, W: Write>(input: &mut Input<R, W>, kind: Type) -> Result<()> {
@@ -17,7 +17,7 @@ pub(super) fn skip_value<R: BufRead, W: Write>(input: &mut Input<R, W>, kind: Ty
         Type::Native(number) => skip_native(input, number),
         Type::Stream(number) => skip_stream(input, number),
         Type::RedisHash { is_packed, has_minimum } => {
-            input.skip(if has_minimum { TIME } else { 0 })?;
+            input.skip(if has_minimum { TIMESTAMP_BYTES } else { 0 })?;
             if is_packed {
                 return input.skip_string();
             }
@@ -45,7 +45,9 @@ fn skip_native<R: BufRead, W: Write>(input: &mut Input<R, W>, number: u8) -> Res
         MODULE => skip_module_values(input).map(drop),
         // A list of plain and packed nodes.
         18 => skip_items(input, |input| input.length().and_then(|_| input.skip_string())),
-        EXPIRING_HASH => skip_items(input, |input| input.skip_strings(2).and_then(|()| input.skip(TIME))),
+        EXPIRING_HASH => {
+            skip_items(input, |input| input.skip_strings(2).and_then(|()| input.skip(TIMESTAMP_BYTES)))
+        }
         PATH_HASH => skip_items(input, |input| {
             input.skip_string()?;
             skip_items(input, |input| input.skip_strings(2))
@@ -92,11 +94,11 @@ fn skip_stream<R: BufRead, W: Write>(input: &mut Input<R, W>, number: u8) -> Res
     skip_items(input, |input| input.skip_strings(2))?;
     input.skip_lengths(1 + counters_after_length(number))?;
     skip_items(input, |input| {
-        skip_start_of_group(input, number)?;
+        skip_group_header(input, number)?;
         skip_items(input, |input| skip_consumer(input, number))?;
         if number >= 27 {
             // The pending entries that `XNACK` has released.
-            skip_items(input, |input| input.skip(ID))?;
+            skip_items(input, |input| input.skip(ENTRY_ID_BYTES))?;
         }
         Ok(())
     })?;
@@ -119,17 +121,19 @@ pub(super) fn counters_after_length(number: u8) -> u64 {
 }
 
 /// Skips a consumer group's name, stream position and pending entries.
-pub(super) fn skip_start_of_group<R: BufRead, W: Write>(input: &mut Input<R, W>, number: u8) -> Result<()> {
+pub(super) fn skip_group_header<R: BufRead, W: Write>(input: &mut Input<R, W>, number: u8) -> Result<()> {
     input.skip_string()?;
     input.skip_lengths(if number >= 19 { 3 } else { 2 })?;
-    skip_items(input, |input| input.skip(ID + TIME).and_then(|()| input.skip_lengths(1)))
+    skip_items(input, |input| {
+        input.skip(ENTRY_ID_BYTES + TIMESTAMP_BYTES).and_then(|()| input.skip_lengths(1))
+    })
 }
 
 /// Skips a consumer's name, timestamps and pending entry IDs.
 pub(super) fn skip_consumer<R: BufRead, W: Write>(input: &mut Input<R, W>, number: u8) -> Result<()> {
     input.skip_string()?;
-    input.skip(if number >= 21 { 2 * TIME } else { TIME })?;
-    skip_items(input, |input| input.skip(ID))
+    input.skip(if number >= 21 { 2 * TIMESTAMP_BYTES } else { TIMESTAMP_BYTES })?;
+    skip_items(input, |input| input.skip(ENTRY_ID_BYTES))
 }
 
 /// Skips an array's size, its optional cursor, and each index with its tagged element.

@@ -74,9 +74,9 @@ fn set_without_comparison<'a>(words: &'a [&'a [u8]]) -> Write<'a> {
     let Some((at, option)) = words.iter().enumerate().skip(3).find(|(_, word)| is_comparison(word)) else {
         return Write::unchanged(words);
     };
-    let kept = words.iter().take(at).chain(words.iter().skip(at + 2)).copied().collect();
+    let translated = words.iter().take(at).chain(words.iter().skip(at + 2)).copied().collect();
     let lacking = if is_one_of(option, &["IFEQ"]) { None } else { Some("SET with IFNE, IFDEQ or IFDNE") };
-    Write { effect: Effect::Command(kept), lacking }
+    Write { effect: Effect::Command(translated), lacking }
 }
 
 #[cfg(test)]

@@ -11,17 +11,17 @@ fn parse_references(word: &[u8]) -> Option<References> {
 /// Parses `XADD` or `XTRIM`, dropping the options that Valkey does not accept.
 pub(super) fn parse_trimming<'a>(words: &'a [&'a [u8]]) -> Write<'a> {
     let [command, key, options @ ..] = words else { return Write::unchanged(words) };
-    let (mut kept, mut rest) = (vec![*command, key], options);
+    let (mut translated, mut rest) = (vec![*command, key], options);
     let (mut lacking, mut references, mut trims) = (None, References::Keep, false);
     loop {
         let length = match rest {
             [word, ..] if is_one_of(word, &["NOMKSTREAM"]) => {
-                kept.push(word);
+                translated.push(word);
                 1
             }
             [word, next, ..] if is_one_of(word, &["MAXLEN", "MINID"]) => {
                 let length = if is_one_of(next, &["=", "~"]) { 3 } else { 2 };
-                kept.extend(rest.iter().take(length));
+                translated.extend(rest.iter().take(length));
                 trims = true;
                 length
             }
@@ -44,8 +44,8 @@ pub(super) fn parse_trimming<'a>(words: &'a [&'a [u8]]) -> Write<'a> {
     if trims && references != References::Keep {
         return Write::lacking("trimming with DELREF or ACKED", Effect::Impossible(key));
     }
-    kept.extend(rest);
-    Write { effect: Effect::Command(kept.into()), lacking }
+    translated.extend(rest);
+    Write { effect: Effect::Command(translated.into()), lacking }
 }
 
 /// Reads an `XACKDEL` or `XDELEX`.

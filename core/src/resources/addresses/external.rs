@@ -22,8 +22,8 @@ use crate::resources::tls::secret::auth_clients;
 /// Whether `host` is a member's external hostname.
 pub fn is_external_name(key: &ClusterKey, host: &str) -> bool {
     host.split_once('.').is_some_and(|(pod, domain)| {
-        let inside = || format!("{}.{}.svc.", labels::nodes_name(&key.name), key.namespace);
-        labels::shard_and_index(pod).is_some() && !domain.starts_with(&inside())
+        let internal_domain = || format!("{}.{}.svc.", labels::nodes_name(&key.name), key.namespace);
+        labels::shard_and_index(pod).is_some() && !domain.starts_with(&internal_domain())
     })
 }
 
@@ -50,11 +50,11 @@ pub fn keep_protection(
 ) -> Option<Hold> {
     let nodes: Vec<&NodeReport> = running.nodes.values().filter_map(Observed::reported).collect();
     // Even if all nodes are lost, the gateway will route to their replacements.
-    let was_reached = desired.access.external.is_some() && recorded.external_port.is_some();
+    let was_exposed = desired.access.external.is_some() && recorded.external_port.is_some();
     if has_external_names(&desired.key, &nodes) {
         // Keep announcing hostnames, because a Pod IP combined with an external port is unreachable.
         desired.host_names.get_or_insert_with(|| desired.access.cluster_domain.clone());
-    } else if !was_reached && !has_external_services {
+    } else if !was_exposed && !has_external_services {
         return None;
     }
     let is_spec_open = desired.is_open();
@@ -71,9 +71,11 @@ pub fn keep_protection(
         let client_auth = ClientAuth::default();
         desired.template.tls.get_or_insert(TlsSettings { secret: None, client_auth });
     }
-    let may_open = is_spec_open || system_secret.is_some_and(opens_default_user) || has_unseen_pod(running);
-    let needs_certificates =
-        |node: &&NodeReport| requires_certificates(node) && (may_open || may_have_open_user(node));
+    let may_allow_passwordless =
+        is_spec_open || system_secret.is_some_and(opens_default_user) || has_unobserved_pod(running);
+    let needs_certificates = |node: &&NodeReport| {
+        requires_certificates(node) && (may_allow_passwordless || may_have_open_user(node))
+    };
     if let Some(tls) = desired.template.tls.as_mut().filter(|_| nodes.iter().any(needs_certificates)) {
         tls.client_auth = ClientAuth::Required;
     }
@@ -90,7 +92,7 @@ fn opens_default_user(secret: &Secret) -> bool {
 }
 
 /// Whether any Pod may have started with an outdated ACL file and has not reported its users.
-fn has_unseen_pod(running: Running<'_>) -> bool {
+fn has_unobserved_pod(running: Running<'_>) -> bool {
     let is_seen = |pod: &Pod| running.nodes.get(&pod.uid).and_then(Observed::reported).is_some();
     running.pods.values().any(|pod| may_run(pod) && !is_seen(pod))
 }

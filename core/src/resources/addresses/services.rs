@@ -67,9 +67,10 @@ pub(crate) fn baseline_targets(
     shards: impl IntoIterator<Item = Shard>,
     kind: ServiceKind,
 ) -> impl Iterator<Item = ServiceTarget> {
-    let of_shard = |shard| baseline_indexes(desired).map(move |index| ServiceTarget::Member(shard, index));
+    let shard_targets =
+        |shard| baseline_indexes(desired).map(move |index| ServiceTarget::Member(shard, index));
     let seed_service = kind.is_external().then_some(ServiceTarget::AnyMember);
-    shards.into_iter().flat_map(of_shard).chain(seed_service)
+    shards.into_iter().flat_map(shard_targets).chain(seed_service)
 }
 
 /// Whether a Service must set `publishNotReadyAddresses`, because the Pod that it selects is starting, syncing or
@@ -103,7 +104,7 @@ pub fn build_node_service(
     publish_all: bool,
 ) -> Service {
     let external = desired.access.external.as_ref().filter(|_| kind.is_external());
-    let balanced = external.filter(|_| kind == ServiceKind::LoadBalancer);
+    let load_balanced = external.filter(|_| kind == ServiceKind::LoadBalancer);
     let component = match target {
         ServiceTarget::AnyMember => "external",
         ServiceTarget::Primary => "primary-service",
@@ -112,24 +113,25 @@ pub fn build_node_service(
     let mut meta = labels::object_metadata(desired, service_name(&desired.key.name, target));
     meta.owner_references = Some(labels::owned_by(&desired.key));
     meta.labels.get_or_insert_default().insert(COMPONENT.to_owned(), component.to_owned());
-    let annotations = external.map(|external| annotations(desired, external, target, balanced.is_some()));
+    let annotations =
+        external.map(|external| annotations(desired, external, target, load_balanced.is_some()));
     metadata::add_metadata(
         &mut meta,
         &Metadata { annotations: annotations.unwrap_or_default(), ..Metadata::default() },
     );
-    let own = meta.annotations.get_or_insert_default();
+    let all_annotations = meta.annotations.get_or_insert_default();
     // Always set the annotation, so that removing the last custom entry is detected as drift.
-    own.entry(ADDED_METADATA.to_owned()).or_default();
+    all_annotations.entry(ADDED_METADATA.to_owned()).or_default();
     let records = route_annotations(desired, route).into_iter();
-    own.extend(records.filter_map(|(key, value)| Some((key.to_owned(), value?))));
+    all_annotations.extend(records.filter_map(|(key, value)| Some((key.to_owned(), value?))));
     let ports = PORTS.into_iter().take(if route.is_some() && !kind.is_external() { PORTS.len() } else { 1 });
     let spec = ServiceSpec {
         type_: Some(kind.to_string()),
         publish_not_ready_addresses: Some(publish_all),
         selector: Some(selector(desired, target, route)),
         ports: Some(ports.map(|(name, port)| service_port(name, port)).collect()),
-        load_balancer_source_ranges: balanced.map(|external| external.source_ranges.clone()),
-        load_balancer_class: balanced.and_then(|external| external.load_balancer_class.clone()),
+        load_balancer_source_ranges: load_balanced.map(|external| external.source_ranges.clone()),
+        load_balancer_class: load_balanced.and_then(|external| external.load_balancer_class.clone()),
         ..Default::default()
     };
     Service { metadata: meta, spec: Some(spec), status: None }
@@ -198,10 +200,10 @@ fn annotations(
     desired: &Desired,
     external: &External,
     target: ServiceTarget,
-    is_balanced: bool,
+    is_load_balancer: bool,
 ) -> BTreeMap<String, String> {
     let mut all = external.service_annotations.clone();
-    if is_balanced {
+    if is_load_balancer {
         let name = external_name(&desired.key.name, target, &external.domain);
         all.extend(DNS_NAMES.map(|key| (key.to_owned(), name.clone())));
     }
@@ -251,9 +253,9 @@ pub fn observed_service(
 
 pub(super) fn service_kind(live: &Service) -> ServiceKind {
     let type_ = live.spec.as_ref().and_then(|spec| spec.type_.as_deref());
-    let outside = [ServiceKind::NodePort, ServiceKind::LoadBalancer];
+    let external_kinds = [ServiceKind::NodePort, ServiceKind::LoadBalancer];
 
-    outside.into_iter().find(|kind| type_ == Some(&kind.to_string())).unwrap_or(ServiceKind::ClusterIp)
+    external_kinds.into_iter().find(|kind| type_ == Some(&kind.to_string())).unwrap_or(ServiceKind::ClusterIp)
 }
 
 fn node_port(live: &Service) -> Option<u16> {
@@ -276,7 +278,7 @@ mod tests {
 
     const MEMBER: ServiceTarget = ServiceTarget::Member(Shard(1), 2);
 
-    fn balanced() -> Desired {
+    fn load_balanced() -> Desired {
         let mut desired = Desired::default();
         desired.key.name = "c".to_owned();
         desired.access.external = Some(External {
@@ -300,7 +302,7 @@ mod tests {
 
     #[test]
     fn port_is_reported_once_reachable() {
-        let desired = balanced();
+        let desired = load_balanced();
         let port =
             |live: &Service| observed_service(&desired, MEMBER, live, &KubernetesState::default()).port;
         let known = KnownAddress { node_port: Some(30001), ..KnownAddress::default() };
@@ -318,7 +320,7 @@ mod tests {
 
     #[test]
     fn route_round_trips_and_sets_selector() {
-        let desired = balanced();
+        let desired = load_balanced();
         let holder = Holder { node: NodeId::new("a"), pod_ip: "fd00::7".parse().unwrap() };
         let route = Route { to: (Shard(1), 0), holder: Some(holder) };
         let mut live = build_node_service(&desired, MEMBER, (ServiceKind::ClusterIp, Some(&route)), false);
@@ -334,13 +336,13 @@ mod tests {
 
     #[test]
     fn detects_removed_spec_fields() {
-        let live = build_node_service(&balanced(), MEMBER, (ServiceKind::LoadBalancer, None), false);
+        let live = build_node_service(&load_balanced(), MEMBER, (ServiceKind::LoadBalancer, None), false);
         assert_eq!(live.spec.as_ref().unwrap().load_balancer_class.as_deref(), Some("example.com/internal"));
         for key in ["external-dns.kubernetes.io/hostname", "external-dns.alpha.kubernetes.io/hostname"] {
             assert_eq!(live.metadata.annotations.as_ref().unwrap()[key], "valkey-c-1-2.example.com");
         }
         let is_current_after = |change: fn(&mut External)| {
-            let mut desired = balanced();
+            let mut desired = load_balanced();
             change(desired.access.external.as_mut().unwrap());
             observed_service(&desired, MEMBER, &live, &KubernetesState::default()).is_current
         };

@@ -163,12 +163,12 @@ fn sample_task(desired: &Desired, work: Work) -> Task {
 
 pub(crate) fn services(desired: &Desired) -> Vec<Service> {
     let access = &desired.access;
-    let outside = access.external.as_ref().and_then(|external| external.mode.service_kind());
-    let inside =
+    let external_kind = access.external.as_ref().and_then(|external| external.mode.service_kind());
+    let internal_kind =
         (access.has_stable_addresses() || access.has_node_services).then_some(ServiceKind::ClusterIp);
     let build = |target, kind| build_node_service(desired, target, (kind, None), false);
     let mut all = build_services(desired, false).to_vec();
-    if let Some(kind) = outside.or(inside) {
+    if let Some(kind) = external_kind.or(internal_kind) {
         all.extend(baseline_targets(desired, desired.shards(), kind).map(|target| build(target, kind)));
     }
     if access.has_primary_service {

@@ -40,27 +40,28 @@ pub fn with_sufficient_limit(
     let all = pods.values().filter_map(|p| Some((p, memory_of(&p.uid)?)));
     let lowered = all
         .map(|(p, m)| (p, m, lowest_sufficient_limit(&desired, m)))
-        .filter(|(p, _, least)| *least > limit && p.memory_limit.is_none_or(|has| has > limit));
-    let Some((pod, memory, least)) = lowered.max_by_key(|(_, _, least)| *least) else {
+        .filter(|(p, _, minimum)| *minimum > limit && p.memory_limit.is_none_or(|current| current > limit));
+    let Some((pod, memory, minimum)) = lowered.max_by_key(|(_, _, minimum)| *minimum) else {
         return (desired, None);
     };
     let target = pod_revision(&desired);
     if pods.values().any(|p| p.revision == target && !matches!(p.phase, Phase::Finished { .. })) {
         return (desired, None);
     }
-    let less = if memory.evicts { "lower spec.config.maxmemory first to evict keys" } else { "delete keys" };
-    let sentence = format!(
+    let alternative =
+        if memory.evicts { "lower spec.config.maxmemory first to evict keys" } else { "delete keys" };
+    let message = format!(
         "spec.resources.limits.memory is {} MiB, but shard {} holds {} MiB: all Pods keep their current \
-         limit; set at least {}Mi, or {less}",
+         limit; set at least {}Mi, or {alternative}",
         limit >> 20,
         pod.shard,
         memory.used >> 20,
-        least.div_ceil(1 << 20),
+        minimum.div_ceil(1 << 20),
     );
     // The Pod's limit may come from a LimitRange instead of the spec. Only the revision tells them
     // apart.
-    let without = Some(with_limit(&desired, None)).filter(|d| pod_revision(d) == pod.revision);
-    (without.unwrap_or_else(|| with_limit_of(&desired, pod)), Some(sentence))
+    let unlimited = Some(with_limit(&desired, None)).filter(|d| pod_revision(d) == pod.revision);
+    (unlimited.unwrap_or_else(|| with_limit_of(&desired, pod)), Some(message))
 }
 
 /// Returns the largest node size in bytes: the highest memory limit in the spec or on any Pod. A Pod
@@ -78,31 +79,31 @@ pub fn node_size(
 /// Returns the lowest limit, in bytes, that fits the data and still allows writes. Write headroom is
 /// ignored if the node evicts keys or the spec sets `maxmemory`.
 fn lowest_sufficient_limit(desired: &Desired, memory: Memory) -> u64 {
-    let held = memory.used + memory.used / 20 + SERVER_OVERHEAD;
+    let needed_for_data = memory.used + memory.used / 20 + SERVER_OVERHEAD;
     let skips_write_headroom = memory.evicts || desired.config.contains_key(MAXMEMORY);
-    let written = if skips_write_headroom { 0 } else { MemoryBudget::limit_for(memory.used) };
-    held.max(written)
+    let needed_for_writes = if skips_write_headroom { 0 } else { MemoryBudget::limit_for(memory.used) };
+    needed_for_data.max(needed_for_writes)
 }
 
 /// Returns the desired state with this Pod's memory limit. If the Pod's request equalled its limit, the
 /// request is restored too, because both are usually lowered together.
 fn with_limit_of(desired: &Desired, pod: &Pod) -> Desired {
     let limited = with_limit(desired, pod.memory_limit);
-    let mut both = limited.clone();
-    if let (Some(requests), Some(bytes)) = (&mut both.template.resources.requests, pod.memory_limit) {
+    let mut guaranteed = limited.clone();
+    if let (Some(requests), Some(bytes)) = (&mut guaranteed.template.resources.requests, pod.memory_limit) {
         requests.insert(MEMORY.to_owned(), Quantity(bytes.to_string()));
     }
-    if pod_revision(&both) == pod.revision { both } else { limited }
+    if pod_revision(&guaranteed) == pod.revision { guaranteed } else { limited }
 }
 
 fn with_limit(desired: &Desired, bytes: Option<u64>) -> Desired {
-    let mut kept = desired.clone();
-    let limits = kept.template.resources.limits.get_or_insert_default();
+    let mut adjusted = desired.clone();
+    let limits = adjusted.template.resources.limits.get_or_insert_default();
     match bytes {
         Some(bytes) => drop(limits.insert(MEMORY.to_owned(), Quantity(bytes.to_string()))),
         None => drop(limits.remove(MEMORY)),
     }
-    kept
+    adjusted
 }
 
 #[cfg(test)]
@@ -119,26 +120,26 @@ mod tests {
 
     /// Returns a single Pod, given the limit in the spec that it was created from and its effective
     /// limit.
-    fn member((made_with, in_force): (Option<u64>, Option<u64>)) -> BTreeMap<PodName, Pod> {
+    fn member((spec_limit, effective_limit): (Option<u64>, Option<u64>)) -> BTreeMap<PodName, Pod> {
         let name = PodName::new("valkey-c-0-0");
-        let made = pod_revision(&target(made_with));
+        let original = pod_revision(&target(spec_limit));
         let pod = Pod {
-            memory_limit: in_force,
+            memory_limit: effective_limit,
             phase: Phase::Running,
-            ..Pod::new(name.clone(), PodUid::new("u"), (Shard(0), 0), made)
+            ..Pod::new(name.clone(), PodUid::new("u"), (Shard(0), 0), original)
         };
         [(name, pod)].into()
     }
 
     fn apply_limit(
         desired: &Desired,
-        made: (Option<u64>, Option<u64>),
+        original: (Option<u64>, Option<u64>),
         used: u64,
     ) -> (Revision, Option<String>) {
-        let (kept, refused) = with_sufficient_limit(desired.clone(), &member(made), |_| {
+        let (adjusted, refused) = with_sufficient_limit(desired.clone(), &member(original), |_| {
             Some(Memory { used, ..Memory::default() })
         });
-        (pod_revision(&kept), refused)
+        (pod_revision(&adjusted), refused)
     }
 
     #[test]
@@ -157,7 +158,7 @@ mod tests {
 
     #[test]
     fn keeps_request_along_with_limit() {
-        let both = |bytes: u64| {
+        let guaranteed = |bytes: u64| {
             let mut desired = target(Some(bytes));
             let requests = desired.template.resources.requests.get_or_insert_default();
             requests.insert(MEMORY.to_owned(), Quantity(bytes.to_string()));
@@ -165,11 +166,11 @@ mod tests {
         };
         let mut pods = member((None, Some(1024 * MIB)));
         for pod in pods.values_mut() {
-            pod.revision = pod_revision(&both(1024 * MIB));
+            pod.revision = pod_revision(&guaranteed(1024 * MIB));
         }
         let full = |_: &PodUid| Some(Memory { used: 332 * MIB, ..Memory::default() });
-        let (kept, refused) = with_sufficient_limit(both(64 * MIB), &pods, full);
-        assert_eq!(pod_revision(&kept), pod_revision(&both(1024 * MIB)));
+        let (adjusted, refused) = with_sufficient_limit(guaranteed(64 * MIB), &pods, full);
+        assert_eq!(pod_revision(&adjusted), pod_revision(&guaranteed(1024 * MIB)));
         assert!(refused.is_some());
     }
 
@@ -194,8 +195,8 @@ mod tests {
     fn cache_needs_no_write_headroom() {
         let desired = target(Some(400 * MIB));
         let refused = |used| {
-            let holds = |_: &PodUid| Some(Memory { used, evicts: true, ..Memory::default() });
-            with_sufficient_limit(desired.clone(), &member((None, None)), holds).1
+            let usage = |_: &PodUid| Some(Memory { used, evicts: true, ..Memory::default() });
+            with_sufficient_limit(desired.clone(), &member((None, None)), usage).1
         };
         assert_eq!(refused(332 * MIB), None);
         assert!(refused(380 * MIB).unwrap().contains("lower spec.config.maxmemory first"));

@@ -43,9 +43,9 @@ pub const CERTIFICATES: &str = "certificates";
 /// Builds a member's Pod.
 pub fn build_pod(desired: &Desired, revision: &Revision, plan: &PodPlan) -> Pod {
     let (key, place) = (&desired.key, (plan.shard, plan.index));
-    let mut all = member_labels(&key.name, &key.uid, &desired.template.image, place);
+    let mut pod_labels = member_labels(&key.name, &key.uid, &desired.template.image, place);
     if desired.template.scheduling.is_strict() && !plan.constraints.uncounted {
-        all.insert(APART.to_owned(), "true".to_owned());
+        pod_labels.insert(APART.to_owned(), "true".to_owned());
     }
     let mut annotations = BTreeMap::from([
         (REVISION.to_owned(), revision.to_string()),
@@ -60,7 +60,7 @@ pub fn build_pod(desired: &Desired, revision: &Revision, plan: &PodPlan) -> Pod 
     let paths: Vec<&str> = desired.template.modules.iter().map(|module| module.path.as_str()).collect();
     annotations.extend((!paths.is_empty()).then(|| (MODULES.to_owned(), paths.join("\n"))));
     let mut meta = ObjectMeta {
-        labels: Some(all),
+        labels: Some(pod_labels),
         annotations: Some(annotations),
         owner_references: Some(owned_by(&desired.key)),
         ..object_metadata(desired, plan.name.to_string())
@@ -73,7 +73,7 @@ fn pod_spec(desired: &Desired, plan: &PodPlan) -> PodSpec {
     let template = &desired.template;
     let secrets = &template.image_pull_secrets;
     let scheduling = &template.scheduling;
-    let changed = template.containers.iter().find(|c| c.name == SERVER);
+    let overrides = template.containers.iter().find(|c| c.name == SERVER);
     let has_stable_names = desired.access.has_stable_addresses() && desired.host_names.is_some();
     let hostname =
         if has_stable_names { alternate_host_name(plan.shard, plan.index) } else { plan.name.to_string() };
@@ -82,7 +82,7 @@ fn pod_spec(desired: &Desired, plan: &PodPlan) -> PodSpec {
         // discovery can be enabled without replacing Pods.
         hostname: Some(hostname),
         subdomain: Some(nodes_name(&desired.key.name)),
-        containers: vec![sidecars::with_user_changes(server_container(desired), changed)],
+        containers: vec![sidecars::with_user_changes(server_container(desired), overrides)],
         init_containers: unless_empty(&sidecars::sidecar_containers(desired), Vec::is_empty),
         volumes: Some(pod_volumes(desired)),
         restart_policy: Some("Never".to_owned()),
@@ -115,7 +115,7 @@ fn unless_empty<T: Clone>(value: &T, is_empty: fn(&T) -> bool) -> Option<T> {
 /// Returns the server's command line. Modules are passed here because the kubelet may have a stale copy
 /// of the `ConfigMap`.
 fn server_command(desired: &Desired) -> Vec<String> {
-    let always = [
+    let base = [
         "valkey-server",
         &format!("{CONFIG_DIR}/{CONFIG_FILE}"),
         "--cluster-announce-ip",
@@ -125,7 +125,7 @@ fn server_command(desired: &Desired) -> Vec<String> {
     ];
     // Escape `$` as `$$`, because the kubelet expands `$(NAME)`.
     let modules = desired.template.modules.iter().map(|m| load_module_argument(m).replace('$', "$$"));
-    pre_stop::guarded_command(&always).into_iter().chain(modules).collect()
+    pre_stop::guarded_command(&base).into_iter().chain(modules).collect()
 }
 
 fn server_container(desired: &Desired) -> Container {
@@ -196,7 +196,7 @@ fn pod_volumes(desired: &Desired) -> Vec<Volume> {
         }),
         ..Default::default()
     });
-    let always = [
+    let base = [
         Volume {
             name: "config".to_owned(),
             config_map: Some(ConfigMapVolumeSource {
@@ -218,22 +218,22 @@ fn pod_volumes(desired: &Desired) -> Vec<Volume> {
             ..Default::default()
         },
     ];
-    always.into_iter().chain(certificates).collect()
+    base.into_iter().chain(certificates).collect()
 }
 
 /// Returns the Pod's security context. Fields that the spec omits default to the restricted Pod
 /// Security level.
-fn pod_security(given: &PodSecurityContext, ids: PodIds) -> PodSecurityContext {
+fn pod_security(configured: &PodSecurityContext, ids: PodIds) -> PodSecurityContext {
     PodSecurityContext {
-        run_as_non_root: given.run_as_non_root.or(Some(true)),
-        run_as_user: given.run_as_user.or(Some(ids.user)),
-        run_as_group: given.run_as_group.or(ids.group),
-        fs_group: given.fs_group.or(Some(ids.fs_group)),
-        seccomp_profile: given
+        run_as_non_root: configured.run_as_non_root.or(Some(true)),
+        run_as_user: configured.run_as_user.or(Some(ids.user)),
+        run_as_group: configured.run_as_group.or(ids.group),
+        fs_group: configured.fs_group.or(Some(ids.fs_group)),
+        seccomp_profile: configured
             .seccomp_profile
             .clone()
             .or_else(|| Some(SeccompProfile { type_: "RuntimeDefault".to_owned(), localhost_profile: None })),
-        ..given.clone()
+        ..configured.clone()
     }
 }
 

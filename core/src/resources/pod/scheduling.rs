@@ -29,16 +29,16 @@ pub const OS: &str = "kubernetes.io/os";
 pub const LINUX: &str = "linux";
 /// Affinity weight for the planner's chosen worker. It outweighs both anti-affinity terms combined,
 /// because the planner already keeps a shard's copies apart.
-const CHOSEN: i32 = 100;
+const CHOSEN_WORKER_WEIGHT: i32 = 100;
 /// Anti-affinity weight for keeping a shard's copies on separate workers, in case the Pod does not fit
 /// on the chosen worker.
-const OTHER_WORKER: i32 = 50;
+const WORKER_SPREAD_WEIGHT: i32 = 50;
 /// Anti-affinity weight for keeping a shard's copies in separate zones.
-const OTHER_ZONE: i32 = 25;
-/// Replaces [`OTHER_ZONE`] for a Pod with no preferred worker, for which Karpenter may provision one.
+const ZONE_SPREAD_WEIGHT: i32 = 25;
+/// Replaces [`ZONE_SPREAD_WEIGHT`] for a Pod with no preferred worker, for which Karpenter may provision one.
 /// Karpenter drops the heaviest term first (`removePreferredPodAntiAffinityTerm`), and with too few
 /// zones it must drop the zone term rather than the worker term.
-const OTHER_ZONE_DROPPED_FIRST: i32 = OTHER_WORKER + 1;
+const KARPENTER_ZONE_WEIGHT: i32 = WORKER_SPREAD_WEIGHT + 1;
 
 /// Returns the Pod's node selector.
 pub(crate) fn node_selector(desired: &Desired, plan: &PodPlan) -> BTreeMap<String, String> {
@@ -60,7 +60,7 @@ pub(crate) fn pod_affinity(desired: &Desired, plan: &PodPlan) -> Affinity {
         let nodes = all.node_affinity.get_or_insert_with(NodeAffinity::default);
         let preferred = nodes.preferred_during_scheduling_ignored_during_execution.get_or_insert_default();
         preferred.push(PreferredSchedulingTerm {
-            weight: CHOSEN,
+            weight: CHOSEN_WORKER_WEIGHT,
             preference: NodeSelectorTerm {
                 match_expressions: Some(vec![node_requirement(HOSTNAME, "In", vec![hostname.clone()])]),
                 match_fields: None,
@@ -81,7 +81,7 @@ fn node_requirement(key: &str, operator: &str, values: Vec<String>) -> NodeSelec
 
 /// Adds the requirement to every term: terms are alternatives, and all expressions within a term
 /// must match.
-fn add_required_term(nodes: &mut NodeAffinity, demand: &NodeSelectorRequirement) {
+fn add_required_term(nodes: &mut NodeAffinity, requirement: &NodeSelectorRequirement) {
     let required = nodes
         .required_during_scheduling_ignored_during_execution
         .get_or_insert_with(|| NodeSelector { node_selector_terms: Vec::new() });
@@ -89,7 +89,7 @@ fn add_required_term(nodes: &mut NodeAffinity, demand: &NodeSelectorRequirement)
         required.node_selector_terms.push(NodeSelectorTerm::default());
     }
     for term in &mut required.node_selector_terms {
-        term.match_expressions.get_or_insert_default().push(demand.clone());
+        term.match_expressions.get_or_insert_default().push(requirement.clone());
     }
 }
 
@@ -109,10 +109,10 @@ fn add_anti_affinity(desired: &Desired, plan: &PodPlan, all: &mut PodAntiAffinit
         });
     };
     if scheduling.node.shard == SpreadMode::Preferred {
-        prefer(OTHER_WORKER, HOSTNAME);
+        prefer(WORKER_SPREAD_WEIGHT, HOSTNAME);
     }
     if scheduling.zone.shard == SpreadMode::Preferred && scheduling.pinned.is_empty() {
-        prefer(if plan.worker_hostname.is_some() { OTHER_ZONE } else { OTHER_ZONE_DROPPED_FIRST }, ZONE);
+        prefer(if plan.worker_hostname.is_some() { ZONE_SPREAD_WEIGHT } else { KARPENTER_ZONE_WEIGHT }, ZONE);
     }
     if scheduling.node.shard == SpreadMode::Required {
         let terms = all.required_during_scheduling_ignored_during_execution.get_or_insert_default();
@@ -125,7 +125,7 @@ pub(crate) fn spread_constraints(desired: &Desired, plan: &PodPlan) -> Vec<Topol
     let Scheduling { node, zone, topology_spread_constraints, .. } = &desired.template.scheduling;
     let all_pods = || BTreeMap::from([(CLUSTER_UID.to_owned(), desired.key.uid.clone())]);
     let mut all = topology_spread_constraints.clone();
-    let mut even = |mode: SpreadMode, key: &str, labels: BTreeMap<String, String>| {
+    let mut spread_evenly = |mode: SpreadMode, key: &str, labels: BTreeMap<String, String>| {
         if mode == SpreadMode::Required {
             all.push(TopologySpreadConstraint {
                 max_skew: 1,
@@ -138,9 +138,9 @@ pub(crate) fn spread_constraints(desired: &Desired, plan: &PodPlan) -> Vec<Topol
             });
         }
     };
-    even(zone.shard, ZONE, counted_copy_labels(desired, plan));
-    even(node.pods, HOSTNAME, all_pods());
-    even(zone.pods, ZONE, all_pods());
+    spread_evenly(zone.shard, ZONE, counted_copy_labels(desired, plan));
+    spread_evenly(node.pods, HOSTNAME, all_pods());
+    spread_evenly(zone.pods, ZONE, all_pods());
     all
 }
 

@@ -42,14 +42,14 @@ pub fn with_own_exporter(mut desired: Desired, image: String) -> Desired {
 /// Returns the native sidecars of a Pod, in the order in which they start.
 pub(crate) fn sidecar_containers(desired: &Desired) -> Vec<Container> {
     let template = &desired.template;
-    let given = |name: &str| template.containers.iter().find(|c| c.name == name);
-    let ours = template
+    let overrides = |name: &str| template.containers.iter().find(|c| c.name == name);
+    let built_in = template
         .exporter
         .as_ref()
-        .map(|e| with_user_changes(exporter_container(desired, e), given(EXPORTER)));
+        .map(|e| with_user_changes(exporter_container(desired, e), overrides(EXPORTER)));
     let custom = template.containers.iter().filter(|c| ![SERVER, EXPORTER].contains(&c.name.as_str()));
-    let always = |c: Container| Container { restart_policy: Some("Always".to_owned()), ..c };
-    ours.into_iter().chain(custom.cloned()).map(always).collect()
+    let as_native_sidecar = |c: Container| Container { restart_policy: Some("Always".to_owned()), ..c };
+    built_in.into_iter().chain(custom.cloned()).map(as_native_sidecar).collect()
 }
 
 fn exporter_container(desired: &Desired, config: &Exporter) -> Container {
@@ -65,7 +65,7 @@ fn exporter_container(desired: &Desired, config: &Exporter) -> Container {
         // starting.
         optional: Some(true),
     };
-    let ours = SecurityContext {
+    let built_in = SecurityContext {
         allow_privilege_escalation: Some(false),
         read_only_root_filesystem: Some(true),
         capabilities: Some(Capabilities { drop: Some(vec!["ALL".to_owned()]), add: None }),
@@ -74,7 +74,7 @@ fn exporter_container(desired: &Desired, config: &Exporter) -> Container {
     let tls = desired.template.tls.is_some();
     let scheme = if tls { "rediss" } else { "redis" };
     // The exporter connects over loopback, which the certificate does not cover.
-    let trust = tls.then(|| value("REDIS_EXPORTER_SKIP_TLS_VERIFICATION", "true"));
+    let skip_verification = tls.then(|| value("REDIS_EXPORTER_SKIP_TLS_VERIFICATION", "true"));
     let env = vec![
         value("REDIS_ADDR", &format!("{scheme}://127.0.0.1:{CLIENT_PORT}")),
         value("REDIS_USER", EXPORTER_USER),
@@ -89,7 +89,7 @@ fn exporter_container(desired: &Desired, config: &Exporter) -> Container {
         image: Some(config.image.clone()),
         image_pull_policy: Some("IfNotPresent".to_owned()),
         args: (!config.args.is_empty()).then(|| config.args.clone()),
-        env: Some(env.into_iter().chain(trust).collect()),
+        env: Some(env.into_iter().chain(skip_verification).collect()),
         ports: Some(vec![ContainerPort {
             name: Some("metrics".to_owned()),
             container_port: METRICS_PORT,
@@ -97,41 +97,44 @@ fn exporter_container(desired: &Desired, config: &Exporter) -> Container {
             ..ContainerPort::default()
         }]),
         resources: Some(config.resources.clone()),
-        security_context: Some(merged_security_context(ours, config.security_context.as_ref())),
+        security_context: Some(merged_security_context(built_in, config.security_context.as_ref())),
         ..Container::default()
     }
 }
 
 /// Applies the user's overrides to a built-in container: environment variables, the pull policy and
 /// individual security context fields. Admission rejects other overrides.
-pub(crate) fn with_user_changes(ours: Container, given: Option<&Container>) -> Container {
-    let Some(given) = given else { return ours };
-    let mut env = ours.env.unwrap_or_default();
-    for more in given.env.iter().flatten() {
-        env.retain(|e| e.name != more.name);
-        env.push(more.clone());
+pub(crate) fn with_user_changes(built_in: Container, overrides: Option<&Container>) -> Container {
+    let Some(overrides) = overrides else { return built_in };
+    let mut env = built_in.env.unwrap_or_default();
+    for extra in overrides.env.iter().flatten() {
+        env.retain(|e| e.name != extra.name);
+        env.push(extra.clone());
     }
-    let mut env_from = ours.env_from.unwrap_or_default();
-    env_from.extend(given.env_from.iter().flatten().cloned());
+    let mut env_from = built_in.env_from.unwrap_or_default();
+    env_from.extend(overrides.env_from.iter().flatten().cloned());
     Container {
         env: (!env.is_empty()).then_some(env),
         env_from: (!env_from.is_empty()).then_some(env_from),
-        image_pull_policy: given.image_pull_policy.clone().or(ours.image_pull_policy),
+        image_pull_policy: overrides.image_pull_policy.clone().or(built_in.image_pull_policy),
         security_context: Some(merged_security_context(
-            ours.security_context.unwrap_or_default(),
-            given.security_context.as_ref(),
+            built_in.security_context.unwrap_or_default(),
+            overrides.security_context.as_ref(),
         )),
-        ..ours
+        ..built_in
     }
 }
 
 /// Overrides the operator's security context field by field.
-fn merged_security_context(ours: SecurityContext, given: Option<&SecurityContext>) -> SecurityContext {
-    let (Ok(Value::Object(mut all)), Some(Ok(Value::Object(more)))) =
-        (serde_json::to_value(&ours), given.map(serde_json::to_value))
+fn merged_security_context(
+    built_in: SecurityContext,
+    overrides: Option<&SecurityContext>,
+) -> SecurityContext {
+    let (Ok(Value::Object(mut all)), Some(Ok(Value::Object(extra)))) =
+        (serde_json::to_value(&built_in), overrides.map(serde_json::to_value))
     else {
-        return ours;
+        return built_in;
     };
-    all.extend(more.into_iter().filter(|(_, v)| !v.is_null()));
-    serde_json::from_value(Value::Object(all)).unwrap_or(ours)
+    all.extend(extra.into_iter().filter(|(_, v)| !v.is_null()));
+    serde_json::from_value(Value::Object(all)).unwrap_or(built_in)
 }

@@ -158,12 +158,12 @@ pub fn build_transfer_pod(
 /// the worker may be healthy and the only one that fits.
 fn avoid_unresponsive_workers(task: &Task) -> Option<PreferredSchedulingTerm> {
     // A field selector takes only one value.
-    let is_not = |worker: &WorkerName| NodeSelectorRequirement {
+    let exclude = |worker: &WorkerName| NodeSelectorRequirement {
         key: "metadata.name".to_owned(),
         operator: "NotIn".to_owned(),
         values: Some(vec![worker.to_string()]),
     };
-    let fields: Vec<_> = task.order.avoided_workers.iter().map(is_not).collect();
+    let fields: Vec<_> = task.order.avoided_workers.iter().map(exclude).collect();
     if fields.is_empty() {
         return None;
     }
@@ -198,11 +198,11 @@ fn colocation_affinity(task: &Task) -> Option<PodAffinity> {
 fn transfer_metadata(desired: &Desired, task: &Task, image: &str) -> ObjectMeta {
     let (key, kind) = (&desired.key, task.work.kind());
     let version = labels::image_version_label(image);
-    let mut all = labels::recommended_labels("valkey-transfer", &key.name, &version, kind.component());
-    all.insert(TRANSFER_OF.to_owned(), key.uid.clone());
+    let mut pod_labels = labels::recommended_labels("valkey-transfer", &key.name, &version, kind.component());
+    pod_labels.insert(TRANSFER_OF.to_owned(), key.uid.clone());
     let place = task.work.storage().map(|storage| &storage.place);
     if matches!(place, Some(Place::Azure(container)) if container.secret.is_none()) {
-        all.insert(AZURE_IDENTITY.to_owned(), "true".to_owned());
+        pod_labels.insert(AZURE_IDENTITY.to_owned(), "true".to_owned());
     }
     let import = desired.restore.as_ref().filter(|_| task.following.is_some());
     let follow = import.map_or(Follow::Off, |restore| restore.follow);
@@ -213,7 +213,7 @@ fn transfer_metadata(desired: &Desired, task: &Task, image: &str) -> ObjectMeta 
     let mut metadata = ObjectMeta {
         name: Some(labels::transfer_pod_name(&key.name, kind)),
         namespace: Some(key.namespace.clone()),
-        labels: Some(all),
+        labels: Some(pod_labels),
         annotations: Some(annotations),
         owner_references: Some(labels::owned_by(key)),
         ..ObjectMeta::default()

@@ -20,16 +20,16 @@ pub(super) const RESIZABLE: [&str; 2] = ["cpu", MEMORY];
 type Amounts = BTreeMap<String, String>;
 
 impl From<&ResourceRequirements> for Resources {
-    fn from(given: &ResourceRequirements) -> Self {
-        let [limits, requests] = [&given.limits, &given.requests]
+    fn from(source: &ResourceRequirements) -> Self {
+        let [limits, requests] = [&source.limits, &source.requests]
             .map(|all| all.iter().flatten().map(|(name, amount)| (name.clone(), amount.0.clone())).collect());
         Self { limits, requests }
     }
 }
 
 impl From<&Resources> for ResourceRequirements {
-    fn from(given: &Resources) -> Self {
-        let [limits, requests] = [&given.limits, &given.requests].map(|all| {
+    fn from(source: &Resources) -> Self {
+        let [limits, requests] = [&source.limits, &source.requests].map(|all| {
             Some(all.iter().map(|(name, amount)| (name.clone(), Quantity(amount.clone()))).collect())
         });
         Self { limits, requests, claims: None }
@@ -67,7 +67,7 @@ impl Resources {
         RESIZABLE
             .into_iter()
             .flat_map(|name| self.pairs(&target, name))
-            .all(|(has, wants)| wants.is_none() || has == wants)
+            .all(|(actual, expected)| expected.is_none() || actual == expected)
     }
 
     /// Whether `spec` lowers the memory request or limit. Adding a limit lowers it too.
@@ -107,7 +107,10 @@ pub fn resize_obstacle(before: &Resources, desired: &Desired) -> Option<&'static
     let after = Resources::from(&desired.template.resources).with_default_requests();
     let names = before.requests.keys().chain(after.requests.keys());
     let fixed = names.filter(|name| !RESIZABLE.contains(&name.as_str()));
-    if fixed.flat_map(|name| before.pairs(&after, name)).any(|(was, is)| was != is) {
+    if fixed
+        .flat_map(|name| before.pairs(&after, name))
+        .any(|(old_amount, new_amount)| old_amount != new_amount)
+    {
         Some("Kubernetes can only resize CPU and memory")
     } else if before.is_value_removed_by(&after) {
         Some("Kubernetes cannot remove a request or limit")

@@ -42,16 +42,16 @@ impl Cluster {
         }
     }
 
-    /// Returns the settings in the file after `spec.config` changes from `before` to `now`.
-    fn after(&self, before: &[(&str, &str)], now: &[(&str, &str)]) -> Vec<(String, String)> {
+    /// Returns the settings in the file after `spec.config` changes from `before` to `updated`.
+    fn file_after(&self, before: &[(&str, &str)], updated: &[(&str, &str)]) -> Vec<(String, String)> {
         let file = valkey_conf(&EffectiveSpec::unadjusted(desired_state(before)));
         let running = Running { pods: &self.pods, nodes: &self.nodes, applied: &self.applied };
-        let settled = with_start_settings(desired_state(now), Some(&file), running);
-        let at_start = settled.template.at_start.clone().unwrap();
+        let resolved = with_start_settings(desired_state(updated), Some(&file), running);
+        let at_start = resolved.template.at_start.clone().unwrap();
         // A restarted operator must derive the same settings from the new file.
         let again = super::with_start_settings(
-            desired_state(now),
-            Some(&valkey_conf(&EffectiveSpec::unadjusted(settled.clone()))),
+            desired_state(updated),
+            Some(&valkey_conf(&EffectiveSpec::unadjusted(resolved.clone()))),
             running,
         );
         assert_eq!(again.template.at_start, Some(at_start.clone()));
@@ -59,7 +59,7 @@ impl Cluster {
     }
 }
 
-fn of(settings: &[(&str, &str)]) -> Vec<(String, String)> {
+fn entries(settings: &[(&str, &str)]) -> Vec<(String, String)> {
     settings.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect()
 }
 
@@ -69,10 +69,10 @@ fn initial_file_has_known_startup_settings() {
     let running = Running { pods: &none.pods, nodes: &none.nodes, applied: &none.applied };
     let desired_state =
         desired_state(&[("databases", "4"), ("io-threads", "2"), ("tcp-backlog", "many"), ("timeout", "5")]);
-    let settled = with_start_settings(desired_state.clone(), None, running);
-    assert_eq!(settings(&settled), of(&[("databases", "4"), ("io-threads", "2")]));
-    let good = Desired { config: settings(&settled).into_iter().collect(), ..desired_state };
-    assert_eq!(pod_revision(&settled), pod_revision(&good), "the revision should match earlier releases");
+    let resolved = with_start_settings(desired_state.clone(), None, running);
+    assert_eq!(settings(&resolved), entries(&[("databases", "4"), ("io-threads", "2")]));
+    let good = Desired { config: settings(&resolved).into_iter().collect(), ..desired_state };
+    assert_eq!(pod_revision(&resolved), pod_revision(&good), "the revision should match earlier releases");
 }
 
 fn settings(desired: &Desired) -> Vec<(String, String)> {
@@ -83,31 +83,37 @@ fn settings(desired: &Desired) -> Vec<(String, String)> {
 fn changing_databases_replaces_no_pods() {
     for version in ["8.0.1", "9.1.2"] {
         let cluster = Cluster::new(version, &[("databases", "16")]);
-        assert_eq!(cluster.after(&[("databases", "4")], &[("databases", "8")]), of(&[("databases", "4")]));
-        assert_eq!(cluster.after(&[("databases", "4")], &[]), of(&[("databases", "4")]));
-        assert_eq!(cluster.after(&[], &[("databases", "8")]), of(&[]));
+        assert_eq!(
+            cluster.file_after(&[("databases", "4")], &[("databases", "8")]),
+            entries(&[("databases", "4")])
+        );
+        assert_eq!(cluster.file_after(&[("databases", "4")], &[]), entries(&[("databases", "4")]));
+        assert_eq!(cluster.file_after(&[], &[("databases", "8")]), entries(&[]));
     }
 }
 
 #[test]
 fn writes_io_threads_only_if_immutable() {
-    let (before, now) = ([("io-threads", "2")], [("io-threads", "4")]);
-    assert_eq!(Cluster::new("8.1.1", &before).after(&before, &now), of(&now));
-    assert_eq!(Cluster::new("9.1.2", &before).after(&before, &now), of(&before));
-    assert_eq!(Cluster::new("9.1.2", &before).after(&[], &now), of(&[]));
+    let (before, updated) = ([("io-threads", "2")], [("io-threads", "4")]);
+    assert_eq!(Cluster::new("8.1.1", &before).file_after(&before, &updated), entries(&updated));
+    assert_eq!(Cluster::new("9.1.2", &before).file_after(&before, &updated), entries(&before));
+    assert_eq!(Cluster::new("9.1.2", &before).file_after(&[], &updated), entries(&[]));
     // A value that would stop nodes from starting is ignored.
-    assert_eq!(Cluster::new("8.1.1", &before).after(&before, &[("io-threads", "abc")]), of(&before));
+    assert_eq!(
+        Cluster::new("8.1.1", &before).file_after(&before, &[("io-threads", "abc")]),
+        entries(&before)
+    );
     // The image is changing, so the Pods are being replaced anyway.
     let mut other = Cluster::new("9.1.2", &before);
     other.pods.values_mut().for_each(|p| p.image = "valkey:8".to_owned());
-    assert_eq!(other.after(&before, &now), of(&now));
+    assert_eq!(other.file_after(&before, &updated), entries(&updated));
 }
 
 #[test]
 fn keeps_unreported_settings() {
     let reads = [("io-threads-do-reads", "yes")];
     for version in ["8.1.1", "9.1.2"] {
-        assert_eq!(Cluster::new(version, &[]).after(&reads, &reads), of(&reads), "{version}");
+        assert_eq!(Cluster::new(version, &[]).file_after(&reads, &reads), entries(&reads), "{version}");
     }
 }
 
@@ -125,44 +131,62 @@ fn infers_missing_file_from_revision() {
 
 #[test]
 fn omits_unsupported_settings() {
-    let now = [("cluster-databases", "2")];
+    let updated = [("cluster-databases", "2")];
     let mut old = Cluster::new("8.0.1", &[]);
-    assert_eq!(old.after(&[], &now), of(&[]));
-    assert_eq!(old.after(&now, &now), of(&[]), "an unsupported setting should be removed from the file");
-    assert_eq!(Cluster::new("9.1.2", &[("cluster-databases", "1")]).after(&[], &now), of(&now));
+    assert_eq!(old.file_after(&[], &updated), entries(&[]));
+    assert_eq!(
+        old.file_after(&updated, &updated),
+        entries(&[]),
+        "an unsupported setting should be removed from the file"
+    );
+    assert_eq!(
+        Cluster::new("9.1.2", &[("cluster-databases", "1")]).file_after(&[], &updated),
+        entries(&updated)
+    );
     for report in old.nodes.values_mut() {
         *report = Observed::NotProbed;
     }
-    assert_eq!(old.after(&[], &now), of(&[]), "the setting should be omitted until a node responds");
+    assert_eq!(
+        old.file_after(&[], &updated),
+        entries(&[]),
+        "the setting should be omitted until a node responds"
+    );
     old.pods.values_mut().for_each(|p| p.image = "valkey:8".to_owned());
-    assert_eq!(old.after(&[], &now), of(&now), "the setting should be written for a new image");
+    assert_eq!(
+        old.file_after(&[], &updated),
+        entries(&updated),
+        "the setting should be written for a new image"
+    );
 }
 
 #[test]
 fn learns_immutable_settings_from_errors() {
     let mut cluster = Cluster::new("10.0.0", &[("new-thing", "1")]);
-    let now = [("new-thing", "2")];
-    assert_eq!(cluster.after(&[], &now), of(&[]));
+    let updated = [("new-thing", "2")];
+    assert_eq!(cluster.file_after(&[], &updated), entries(&[]));
     let words =
         "ERR CONFIG SET failed (possibly related to argument 'new-thing') - can't set immutable config";
     let answer = ("2".to_owned(), acl::encode_refusal(words));
     cluster.applied.insert((NodeId::new("a"), "new-thing".to_owned()), answer);
-    assert_eq!(cluster.after(&[], &now), of(&now));
+    assert_eq!(cluster.file_after(&[], &updated), entries(&updated));
 }
 
 #[test]
 fn keeps_databases_until_empty() {
-    let (before, now) = ([("cluster-databases", "16")], [("cluster-databases", "4")]);
+    let (before, updated) = ([("cluster-databases", "16")], [("cluster-databases", "4")]);
     let mut cluster = Cluster::new("9.1.2", &before);
-    assert_eq!(cluster.after(&before, &now), of(&now));
+    assert_eq!(cluster.file_after(&before, &updated), entries(&updated));
     let Some(Observed::Reported(node)) = cluster.nodes.get_mut(&PodUid::new("b")) else { panic!() };
     node.memory = Some(Memory { databases: 8, ..Memory::default() });
-    assert_eq!(cluster.after(&before, &now), of(&before));
+    assert_eq!(cluster.file_after(&before, &updated), entries(&before));
     assert_eq!(
-        cluster.after(&now, &now),
-        of(&before),
+        cluster.file_after(&updated, &updated),
+        entries(&before),
         "keys written during the rolling update should restore the database count"
     );
-    assert_eq!(cluster.after(&before, &[]), of(&before));
-    assert_eq!(cluster.after(&before, &[("cluster-databases", "8")]), of(&[("cluster-databases", "8")]));
+    assert_eq!(cluster.file_after(&before, &[]), entries(&before));
+    assert_eq!(
+        cluster.file_after(&before, &[("cluster-databases", "8")]),
+        entries(&[("cluster-databases", "8")])
+    );
 }

@@ -95,9 +95,10 @@ impl CertificateStore {
 
     /// Returns when the set stops being valid: when any certificate in the chain expires, or when all
     /// its CAs have expired.
-    pub fn earliest_expiry(&self, trust: &CertificateSet) -> Option<Moment> {
-        let chain = self.leaves.get(&trust.leaf)?.chain.iter().filter_map(|der| expiry_of(der));
-        let authorities = trust.authorities.iter().filter_map(|id| expiry_of(&self.authorities.get(id)?.der));
+    pub fn earliest_expiry(&self, cert_set: &CertificateSet) -> Option<Moment> {
+        let chain = self.leaves.get(&cert_set.leaf)?.chain.iter().filter_map(|der| expiry_of(der));
+        let authorities =
+            cert_set.authorities.iter().filter_map(|id| expiry_of(&self.authorities.get(id)?.der));
         chain.min().into_iter().chain(authorities.max()).min()
     }
 
@@ -144,9 +145,9 @@ pub fn read_desired_certificates(
     now: Moment,
 ) -> Result<(CertificateStore, CertificateSet), String> {
     let name = secret.metadata.name.as_deref().unwrap_or_default();
-    let read = read_and_check(secret, now).and_then(|(store, trust)| {
-        host_domain.map_or(Ok(()), |domain| check_names(&store, &trust.leaf, domain))?;
-        Ok((store, trust))
+    let read = read_and_check(secret, now).and_then(|(store, cert_set)| {
+        host_domain.map_or(Ok(()), |domain| check_names(&store, &cert_set.leaf, domain))?;
+        Ok((store, cert_set))
     });
     read.map_err(|why| format!("the Secret {name} cannot be used for TLS: {why}"))
 }
@@ -157,7 +158,7 @@ pub fn read_desired_certificates(
 /// # Errors
 /// Returns a user-facing message if the source cannot be parsed.
 pub fn add_client_authorities(
-    (store, trust): (&mut CertificateStore, &mut CertificateSet),
+    (store, cert_set): (&mut CertificateStore, &mut CertificateSet),
     source: &AuthoritySource,
     text: &str,
 ) -> Result<BTreeSet<Fingerprint>, String> {
@@ -166,8 +167,8 @@ pub fn add_client_authorities(
     let added = pem.and_then(|pem| store.add_authorities(&pem)).map_err(|why| {
         format!("{} in the {kind} {} cannot be used for clientAuth.ca: {why}", source.key, source.name)
     })?;
-    let new = added.difference(&trust.authorities).cloned().collect();
-    trust.authorities.extend(added);
+    let new = added.difference(&cert_set.authorities).cloned().collect();
+    cert_set.authorities.extend(added);
     Ok(new)
 }
 
@@ -190,9 +191,9 @@ fn read_and_check(secret: &Secret, now: Moment) -> Result<(CertificateStore, Cer
     let mut store = CertificateStore::default();
     let authorities = store.add_authorities(&ca).map_err(|why| format!("{CA}: {why}"))?;
     let leaf = store.add_leaf(&chain, &key).map_err(|why| format!("{CERTIFICATE} or {KEY}: {why}"))?;
-    let trust = CertificateSet { authorities, leaf };
-    check_certificates(&store, &trust, now)?;
-    Ok((store, trust))
+    let cert_set = CertificateSet { authorities, leaf };
+    check_certificates(&store, &cert_set, now)?;
+    Ok((store, cert_set))
 }
 
 fn secret_entry(secret: &Secret, key: &str) -> Result<String, String> {
@@ -207,15 +208,19 @@ fn secret_entry(secret: &Secret, key: &str) -> Result<String, String> {
 
 /// Checks that nodes with these certificates would accept each other, and that clients would accept
 /// them.
-fn check_certificates(store: &CertificateStore, trust: &CertificateSet, now: Moment) -> Result<(), String> {
-    let leaf = store.leaves.get(&trust.leaf).ok_or("tls.crt is missing")?;
+fn check_certificates(
+    store: &CertificateStore,
+    cert_set: &CertificateSet,
+    now: Moment,
+) -> Result<(), String> {
+    let leaf = store.leaves.get(&cert_set.leaf).ok_or("tls.crt is missing")?;
     let first = leaf.chain.first().ok_or("tls.crt has no certificate")?;
     let provider = Arc::new(ring::default_provider());
     check_kind(first)?;
     check_key(leaf, &provider)?;
     check_validity(first, now)?;
     let mut roots = RootCertStore::empty();
-    for authority in trust.authorities.iter().filter_map(|id| store.authorities.get(id)) {
+    for authority in cert_set.authorities.iter().filter_map(|id| store.authorities.get(id)) {
         if is_self_signed(&authority.der) && expiry_of(&authority.der).is_some_and(|end| end > now) {
             roots.add(authority.der.clone()).map_err(|_| unsupported_message(CA))?;
         }
@@ -227,7 +232,7 @@ fn check_certificates(store: &CertificateStore, trust: &CertificateSet, now: Mom
         ));
     }
     // Intermediate certificates may be in either `tls.crt` or `ca.crt`.
-    let listed = trust.authorities.iter().filter_map(|id| store.authorities.get(id)).map(|a| &a.der);
+    let listed = cert_set.authorities.iter().filter_map(|id| store.authorities.get(id)).map(|a| &a.der);
     let intermediates = leaf.chain.iter().skip(1).chain(listed.filter(|der| !is_self_signed(der)));
     let intermediates: Vec<CertificateDer<'static>> = intermediates.cloned().collect();
     let at = UnixTime::since_unix_epoch(Duration::from_millis(u64::try_from(now.0).unwrap_or_default()));

@@ -23,12 +23,12 @@ pub const DIR: &str = "/etc/valkey-certificates";
 pub const CONF: &str = "tls.conf";
 
 /// Returns the settings that point a node to these certificates.
-pub fn certificate_settings(trust: &CertificateSet) -> BTreeMap<String, String> {
+pub fn certificate_settings(cert_set: &CertificateSet) -> BTreeMap<String, String> {
     let path = |file: String| format!("{DIR}/{file}");
     BTreeMap::from([
-        (CA_FILE.to_owned(), path(ca_file(trust))),
-        (CERT_FILE.to_owned(), path(format!("{}.crt", trust.leaf))),
-        (KEY_FILE.to_owned(), path(format!("{}.key", trust.leaf))),
+        (CA_FILE.to_owned(), path(ca_file(cert_set))),
+        (CERT_FILE.to_owned(), path(format!("{}.crt", cert_set.leaf))),
+        (KEY_FILE.to_owned(), path(format!("{}.key", cert_set.leaf))),
     ])
 }
 
@@ -50,15 +50,16 @@ pub fn auth_clients_user(login: CertificateLogin) -> &'static str {
     }
 }
 
-fn ca_file(trust: &CertificateSet) -> String {
-    let list: Vec<&str> = trust.authorities.iter().map(Fingerprint::as_str).collect();
+fn ca_file(cert_set: &CertificateSet) -> String {
+    let list: Vec<&str> = cert_set.authorities.iter().map(Fingerprint::as_str).collect();
     let hash = to_hex(&Sha256::digest(list.concat().as_bytes()));
     format!("ca-{}.crt", hash.get(..24).unwrap_or_default())
 }
 
 /// Returns a short hash that identifies these certificates.
-pub fn short_fingerprint(trust: &CertificateSet) -> Fingerprint {
-    let list: Vec<&str> = trust.authorities.iter().chain([&trust.leaf]).map(Fingerprint::as_str).collect();
+pub fn short_fingerprint(cert_set: &CertificateSet) -> Fingerprint {
+    let list: Vec<&str> =
+        cert_set.authorities.iter().chain([&cert_set.leaf]).map(Fingerprint::as_str).collect();
     Fingerprint::new(to_hex(&Sha256::digest(list.concat().as_bytes())).get(..12).unwrap_or_default())
 }
 
@@ -70,11 +71,11 @@ pub fn build_certificate_secret(
     published: &PublishedCertificates,
 ) -> Option<Secret> {
     let mut data = BTreeMap::new();
-    for trust in published.previous.iter().chain([&published.current]) {
-        let (chain, key) = store.chain_and_key(&trust.leaf)?;
-        data.insert(ca_file(trust), store.bundle(&trust.authorities)?);
-        data.insert(format!("{}.crt", trust.leaf), chain.to_owned());
-        data.insert(format!("{}.key", trust.leaf), key.to_owned());
+    for cert_set in published.previous.iter().chain([&published.current]) {
+        let (chain, key) = store.chain_and_key(&cert_set.leaf)?;
+        data.insert(ca_file(cert_set), store.bundle(&cert_set.authorities)?);
+        data.insert(format!("{}.crt", cert_set.leaf), chain.to_owned());
+        data.insert(format!("{}.key", cert_set.leaf), key.to_owned());
     }
     let lines =
         certificate_settings(&published.current).into_iter().map(|(key, value)| format!("{key} {value}\n"));
@@ -111,9 +112,9 @@ fn parse_files(secret: &Secret) -> Result<(CertificateStore, PublishedCertificat
     let conf = file_text(data, CONF)?;
     let (ca, cert) = (file_named_by(&conf, CA_FILE)?, file_named_by(&conf, CERT_FILE)?);
     let mut store = CertificateStore::default();
-    let mut all = BTreeMap::new();
+    let mut ca_bundles = BTreeMap::new();
     for file in data.keys().filter(|f| f.starts_with("ca-")) {
-        all.insert(file.clone(), store.add_authorities(&file_text(data, file)?)?);
+        ca_bundles.insert(file.clone(), store.add_authorities(&file_text(data, file)?)?);
     }
     let mut leaves = BTreeMap::new();
     let leaf = |file: &&String| file.strip_suffix(".crt").is_some_and(|name| !name.starts_with("ca-"));
@@ -121,11 +122,11 @@ fn parse_files(secret: &Secret) -> Result<(CertificateStore, PublishedCertificat
         let key = file_text(data, &file.replace(".crt", ".key"))?;
         leaves.insert(file.clone(), store.add_leaf(&file_text(data, file)?, &key)?);
     }
-    let authorities = all.remove(&ca).ok_or_else(|| format!("{ca} is missing"))?;
+    let authorities = ca_bundles.remove(&ca).ok_or_else(|| format!("{ca} is missing"))?;
     let leaf = leaves.remove(&cert).ok_or_else(|| format!("{cert} is missing"))?;
     let now = CertificateSet { authorities, leaf };
     // At most one CA file and one certificate remain, and they belong to the previous set.
-    let (other_ca, other_leaf) = (all.into_values().next(), leaves.into_values().next());
+    let (other_ca, other_leaf) = (ca_bundles.into_values().next(), leaves.into_values().next());
     let before = (other_ca.is_some() || other_leaf.is_some()).then(|| CertificateSet {
         authorities: other_ca.unwrap_or_else(|| now.authorities.clone()),
         leaf: other_leaf.unwrap_or_else(|| now.leaf.clone()),
@@ -171,15 +172,15 @@ mod tests {
             )
         };
         let (mut store, before) = read(&old.pem, &first).unwrap();
-        let (more, target) = read(&new.pem, &second).unwrap();
-        store.extend(&more);
+        let (new_store, target) = read(&new.pem, &second).unwrap();
+        store.extend(&new_store);
         let mut published = PublishedCertificates { current: before, previous: None };
         let mut states = 0;
         loop {
             let secret = build_certificate_secret(&desired(), &store, &published).unwrap();
-            let (held, again) = super::read_published(&secret).unwrap();
-            assert_eq!(again, published);
-            assert!(held.leaves.contains_key(&published.current.leaf));
+            let (parsed_store, parsed) = super::read_published(&secret).unwrap();
+            assert_eq!(parsed, published);
+            assert!(parsed_store.leaves.contains_key(&published.current.leaf));
             states += 1;
             match published.next_state(&target) {
                 Some((next, _)) => published = next,
@@ -191,12 +192,12 @@ mod tests {
 
     #[test]
     fn rejects_incomplete_secret() {
-        let trust = CertificateSet { authorities: ["a".into()].into(), leaf: "l".into() };
+        let cert_set = CertificateSet { authorities: ["a".into()].into(), leaf: "l".into() };
         assert_eq!(
             build_certificate_secret(
                 &desired(),
                 &CertificateStore::default(),
-                &PublishedCertificates { current: trust, previous: None }
+                &PublishedCertificates { current: cert_set, previous: None }
             ),
             None
         );

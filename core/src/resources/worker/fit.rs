@@ -68,13 +68,13 @@ fn matches_selector(n: &Node, required: &NodeSelector) -> bool {
 
 /// Describes the terms for a message: `pool In cache, other or size Gt 7`.
 fn describe_selector(required: &NodeSelector) -> String {
-    let one = |r: &NodeSelectorRequirement| {
+    let requirement = |r: &NodeSelectorRequirement| {
         let values = r.values.iter().flatten().map(String::as_str).collect::<Vec<_>>().join(", ");
         format!("{} {} {values}", r.key, r.operator).trim_end().to_owned()
     };
     let term = |t: &NodeSelectorTerm| {
         let all = t.match_expressions.iter().flatten().chain(t.match_fields.iter().flatten());
-        let all: Vec<String> = all.map(one).collect();
+        let all: Vec<String> = all.map(requirement).collect();
         if all.is_empty() {
             "nothing (an empty term matches no worker)".to_owned()
         } else {
@@ -120,12 +120,12 @@ fn compare_numbers(value: Option<&str>, r: &NodeSelectorRequirement) -> Option<O
 
 /// Returns how many members of this size an empty worker could hold at most; `None` if it does not
 /// report its resources.
-pub(super) fn member_capacity(n: &Node, each: &ResourceRequirements) -> Option<usize> {
+pub(super) fn member_capacity(n: &Node, member_resources: &ResourceRequirements) -> Option<usize> {
     let allocatable = n.status.as_ref()?.allocatable.as_ref()?;
 
     let fits = |name: &str| {
         let available = quantity::parse_thousandths(&allocatable.get(name)?.0)?;
-        usize::try_from(available / requested_thousandths(each, name)?).ok()
+        usize::try_from(available / requested_thousandths(member_resources, name)?).ok()
     };
     let pods = allocatable
         .get("pods")
@@ -166,31 +166,44 @@ mod tests {
 
     #[test]
     fn evaluates_affinity_like_scheduler() {
-        let open = |terms: serde_json::Value| {
+        let is_allowed = |terms: serde_json::Value| {
             let affinity = json!({ "nodeAffinity": {
                 "requiredDuringSchedulingIgnoredDuringExecution": { "nodeSelectorTerms": terms } } });
             let affinity = Some(serde_json::from_value(affinity).unwrap());
             exclusion_reason(&node(), &Scheduling { affinity, ..Scheduling::default() }, &[]).is_none()
         };
-        let one = |key: &str, operator: &str, values: &[&str]| json!([{ "matchExpressions": [{ "key": key, "operator": operator, "values": values }] }]);
+        let requirement = |key: &str, operator: &str, values: &[&str]| json!([{ "matchExpressions": [{ "key": key, "operator": operator, "values": values }] }]);
         let none = Scheduling { affinity: Some(Affinity::default()), ..Scheduling::default() };
         assert_eq!(exclusion_reason(&node(), &none, &[]), None);
-        assert!(open(one("pool", "In", &["cache", "other"])) && !open(one("pool", "In", &["other"])));
-        assert!(open(one("zone", "NotIn", &["a"])) && !open(one("pool", "NotIn", &["cache"])));
-        assert!(open(one("size", "Gt", &["7"])) && !open(one("size", "Lt", &["8"])));
-        assert!(open(one("pool", "Exists", &[])) && !open(one("pool", "DoesNotExist", &[])));
+        assert!(
+            is_allowed(requirement("pool", "In", &["cache", "other"]))
+                && !is_allowed(requirement("pool", "In", &["other"]))
+        );
+        assert!(
+            is_allowed(requirement("zone", "NotIn", &["a"]))
+                && !is_allowed(requirement("pool", "NotIn", &["cache"]))
+        );
+        assert!(
+            is_allowed(requirement("size", "Gt", &["7"])) && !is_allowed(requirement("size", "Lt", &["8"]))
+        );
+        assert!(
+            is_allowed(requirement("pool", "Exists", &[]))
+                && !is_allowed(requirement("pool", "DoesNotExist", &[]))
+        );
         let by_name = |name: &str| {
-            open(json!([{ "matchFields": [{ "key": "metadata.name", "operator": "In", "values": [name] }] }]))
+            is_allowed(
+                json!([{ "matchFields": [{ "key": "metadata.name", "operator": "In", "values": [name] }] }]),
+            )
         };
         assert!(by_name("w1") && !by_name("w2"));
-        assert!(!open(json!([{}])), "an empty term should match nothing");
+        assert!(!is_allowed(json!([{}])), "an empty term should match nothing");
     }
 
     #[test]
     fn exclusion_reason_names_spec_field() {
         let reason_for = |scheduling: serde_json::Value| {
             let field = |name: &str| scheduling.get(name).cloned();
-            let of = Scheduling {
+            let parsed = Scheduling {
                 node_selector: field("nodeSelector")
                     .map(|v| serde_json::from_value(v).unwrap())
                     .unwrap_or_default(),
@@ -204,7 +217,7 @@ mod tests {
                 ..Taint::default()
             };
             let all = [taint("node.kubernetes.io/unschedulable", None), taint("dedicated", Some("db"))];
-            exclusion_reason(&node(), &of, &all.iter().collect::<Vec<_>>())
+            exclusion_reason(&node(), &parsed, &all.iter().collect::<Vec<_>>())
         };
         let terms = json!([{ "matchExpressions": [{ "key": "pool", "operator": "In", "values": ["a", "b"] },
             { "key": "gpu", "operator": "Exists" }] }, {}]);

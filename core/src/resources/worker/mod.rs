@@ -79,12 +79,14 @@ fn is_tolerated(taint: &Taint, tolerations: &[Toleration]) -> bool {
 /// Matches like the scheduler: an empty key matches all keys, an empty effect matches all effects, and
 /// `Exists` matches any value.
 fn tolerates_taint(toleration: &Toleration, taint: &Taint) -> bool {
-    let same = |given: &Option<String>, has: &str| given.as_deref().is_none_or(|g| g.is_empty() || g == has);
+    let field_matches = |pattern: &Option<String>, actual: &str| {
+        pattern.as_deref().is_none_or(|g| g.is_empty() || g == actual)
+    };
     let exists = toleration.operator.as_deref() == Some("Exists");
     let value = toleration.value.as_deref().unwrap_or_default() == taint.value.as_deref().unwrap_or_default();
-    let keyed = toleration.key.as_deref().is_some_and(|k| !k.is_empty());
-    (keyed || exists)
-        && same(&toleration.key, &taint.key)
-        && same(&toleration.effect, &taint.effect)
+    let has_key = toleration.key.as_deref().is_some_and(|k| !k.is_empty());
+    (has_key || exists)
+        && field_matches(&toleration.key, &taint.key)
+        && field_matches(&toleration.effect, &taint.effect)
         && (exists || value)
 }

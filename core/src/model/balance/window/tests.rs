@@ -30,9 +30,9 @@ fn traffic(seconds: u64, bytes: u64) -> LoadSample {
     sample
 }
 
-fn after(by: Measure, looks: impl IntoIterator<Item = LoadSample>) -> LoadWindow {
+fn window_after(by: Measure, samples: impl IntoIterator<Item = LoadSample>) -> LoadWindow {
     let mut window = LoadWindow::new(by);
-    for sample in looks {
+    for sample in samples {
         window.record(Some(sample));
     }
     window
@@ -44,8 +44,8 @@ fn first_shard_samples(window: &LoadWindow) -> Vec<u64> {
 
 #[test]
 fn weights_average_last_five_samples() {
-    assert_eq!(after(Measure::Traffic, [traffic(0, 900)]).load(), None);
-    let window = after(Measure::Traffic, (0..8).map(|i| traffic(i * 10, i * i * 1000)));
+    assert_eq!(window_after(Measure::Traffic, [traffic(0, 900)]).load(), None);
+    let window = window_after(Measure::Traffic, (0..8).map(|i| traffic(i * 10, i * i * 1000)));
     assert_eq!(first_shard_samples(&window), [500, 700, 900, 1100, 1300]);
     let load = window.load().unwrap();
     assert_eq!((load.weights.of(7), load.weights.sum(&Slots::all())), (900, 900));
@@ -61,7 +61,7 @@ fn splits_cpu_time_by_slot_counters() {
     reading(&mut busy, 0).slots[2].cpu_us = Some(10);
     // The second shard is busy, but none of its slots has run a command.
     reading(&mut busy, 1).busy_us = Some(81_920);
-    let load = after(Measure::Cpu, [idle(0), busy]).load().unwrap();
+    let load = window_after(Measure::Cpu, [idle(0), busy]).load().unwrap();
     assert_eq!([0, 1, 2, 9000].map(|slot| load.weights.of(slot)), [0, 600_000_000, 200_000_000, 1000]);
 }
 
@@ -74,7 +74,7 @@ fn splits_unattributed_script_time_by_traffic() {
         first.commands = CommandTime { all_us: 1000, scripts_us: 800 };
         first.slots[0].cpu_us = Some(counted_us);
         (first.slots[1].network_bytes, first.slots[2].network_bytes) = (Some(30), Some(10));
-        let load = after(Measure::Cpu, [idle(0), busy]).load().unwrap();
+        let load = window_after(Measure::Cpu, [idle(0), busy]).load().unwrap();
         [0, 1, 2].map(|slot| load.weights.of(slot))
     };
     assert_eq!(weights(200), [200_000, 600_000, 200_000]);
@@ -93,7 +93,7 @@ fn splits_data_by_key_count_and_size() {
     for stats in &mut first.slots {
         stats.keys = if stats.slot < 3 { 10 } else { 0 };
     }
-    let mut window = after(Measure::Memory, [idle(0)]);
+    let mut window = window_after(Measure::Memory, [idle(0)]);
     // The third slot was not sampled, so its keys are assumed to have the average size of 200 bytes.
     window.record_key_sizes([(0, 50), (1, 750)].into_iter().collect(), Moment(0));
     window.record(Some(sample));
@@ -104,18 +104,18 @@ fn splits_data_by_key_count_and_size() {
 
 #[test]
 fn measures_only_memory_without_slot_stats() {
-    let bare = |seconds| {
+    let without_stats = |seconds| {
         let mut sample = idle(seconds);
         for stats in &mut reading(&mut sample, 1).slots {
             (stats.cpu_us, stats.network_bytes) = (None, None);
         }
         sample
     };
-    let is_known = |by| after(by, [bare(0), bare(10)]).load().is_some();
+    let is_known = |by| window_after(by, [without_stats(0), without_stats(10)]).load().is_some();
     assert_eq!([Measure::Cpu, Measure::Traffic, Measure::Memory].map(is_known), [false, false, true]);
     let mut spinning = idle(10);
     reading(&mut spinning, 0).busy_us = None;
-    assert_eq!(after(Measure::Cpu, [idle(0), spinning]).load(), None);
+    assert_eq!(window_after(Measure::Cpu, [idle(0), spinning]).load(), None);
 }
 
 #[test]
@@ -133,7 +133,7 @@ fn incomparable_samples_restart_window() {
         }),
     ];
     for (name, change) in changes {
-        let mut window = after(Measure::Traffic, (0..3).map(|i| traffic(i * 10, i * 1000)));
+        let mut window = window_after(Measure::Traffic, (0..3).map(|i| traffic(i * 10, i * 1000)));
         let mut sample = traffic(30, 9000);
         change(&mut sample);
         window.record(Some(sample));
@@ -144,7 +144,7 @@ fn incomparable_samples_restart_window() {
 
 #[test]
 fn failed_sample_restarts_window() {
-    let mut window = after(Measure::Traffic, [traffic(0, 0), traffic(10, 1000)]);
+    let mut window = window_after(Measure::Traffic, [traffic(0, 0), traffic(10, 1000)]);
     window.record(None);
     window.record(Some(traffic(30, 5000)));
     assert!(first_shard_samples(&window).is_empty());
@@ -158,7 +158,7 @@ fn maximum_counters_do_not_overflow() {
     let mut sample = traffic(1, u64::MAX);
     reading(&mut sample, 0).data = u64::MAX;
     reading(&mut sample, 0).slots[7].keys = u64::MAX;
-    let load = after(Measure::Traffic, [idle(0), sample]).load().unwrap();
+    let load = window_after(Measure::Traffic, [idle(0), sample]).load().unwrap();
     assert_eq!((load.weights.of(7), load.bytes.of(7)), (u64::MAX, u64::MAX));
     assert_eq!(load.samples_above(Shard(0), 25), 1);
 }
@@ -167,14 +167,14 @@ fn maximum_counters_do_not_overflow() {
 fn initial_samples_use_shorter_interval() {
     let short = BalanceSettings { window_ms: 10_000, ..SETTINGS };
     let intervals = |window: LoadWindow| [SETTINGS, short].map(|settings| window.interval_ms(&settings));
-    assert_eq!(intervals(after(Measure::Traffic, [idle(0)])), [10_000, 2000]);
-    assert_eq!(intervals(after(Measure::Traffic, [idle(0), idle(10)])), [60_000, 2000]);
+    assert_eq!(intervals(window_after(Measure::Traffic, [idle(0)])), [10_000, 2000]);
+    assert_eq!(intervals(window_after(Measure::Traffic, [idle(0), idle(10)])), [60_000, 2000]);
 }
 
 #[test]
 fn samples_key_sizes_only_when_needed() {
     let next_sample_s = |by, bytes| {
-        let mut window = after(by, [idle(0), traffic(10, bytes)]);
+        let mut window = window_after(by, [idle(0), traffic(10, bytes)]);
         assert!(window.needs_key_sizes(&SETTINGS, Moment(0)));
         window.record_key_sizes(PerSlot::default(), Moment(0));
         (0..10_000).find(|seconds| window.needs_key_sizes(&SETTINGS, Moment(seconds * 1000)))

@@ -16,9 +16,9 @@ impl Catalog {
     /// # Errors
     /// Fails with a list of candidates if the user has to choose.
     pub fn latest(&self, cluster: &ClusterKey, may_be_foreign: bool) -> Result<Option<&Backup>, String> {
-        let mut candidates = self.open_ends();
+        let mut candidates = self.open_lineage_ends();
         if candidates.is_empty() {
-            candidates = self.ends();
+            candidates = self.lineage_ends();
         }
         let list = || self.describe_candidates(&candidates, cluster);
         let may_matter = |name: &str| candidates.first().is_none_or(|newest| may_be_better(name, newest));

@@ -85,7 +85,7 @@ impl Backup {
     }
 
     /// Whether the manifest records a lineage. Manifests from the earliest releases do not.
-    fn is_recorded(&self) -> bool {
+    fn has_recorded_lineage(&self) -> bool {
         self.lineage.sequence > 0
     }
 }
@@ -104,7 +104,7 @@ impl Catalog {
     /// Builds the catalog for a directory. `ledger` is the merged ledger from all manifests.
     pub fn new(backups: Vec<Backup>, ledger: Ledger, unreadable: BTreeMap<String, String>) -> Self {
         let mut catalog = Self { backups, ledger, unreadable };
-        catalog.number_backups_of_rollback();
+        catalog.number_post_rollback_backups();
         catalog.backups.sort_by_cached_key(Backup::position);
         for backup in &mut catalog.backups {
             if let Some(id) = catalog.ledger.assigned.get(&backup.name) {
@@ -139,22 +139,22 @@ impl Catalog {
     /// cluster's current lineage. The cluster's own backups stay held even if another cluster has
     /// continued their lineage.
     pub fn held(&self, cluster: &ClusterKey) -> Vec<HeldBackup> {
-        let present = self.newest_of(cluster);
-        let waits =
+        let current = self.newest_made_by(cluster);
+        let is_pending =
             |end: &&Backup| !self.is_released(end) && (end.is_made_by(cluster) || !self.is_continued(end));
-        let others = self.ends().into_iter().filter(waits).filter(|end| Some(*end) != present);
+        let others = self.lineage_ends().into_iter().filter(is_pending).filter(|end| Some(*end) != current);
         others
-            .map(|end| HeldBackup { backup: end.entry(cluster), reason: self.why_held(end, cluster) })
+            .map(|end| HeldBackup { backup: end.entry(cluster), reason: self.hold_reason(end, cluster) })
             .collect()
     }
 
-    fn why_held(&self, end: &Backup, cluster: &ClusterKey) -> HoldReason {
+    fn hold_reason(&self, end: &Backup, cluster: &ClusterKey) -> HoldReason {
         let is_before_end = |own: &Backup| {
             own.position() < end.position() || own.lineage.first_sequence < end.lineage.sequence
         };
-        let is_rival = !end.is_made_by(cluster)
+        let is_from_concurrent_cluster = !end.is_made_by(cluster)
             && self.backups.iter().find(|backup| backup.is_made_by(cluster)).is_some_and(is_before_end);
-        if is_rival || !end.has_name_of(cluster) {
+        if is_from_concurrent_cluster || !end.has_name_of(cluster) {
             return HoldReason::OtherCluster;
         }
         HoldReason::Before(self.cause_after(end).unwrap_or(LineageCause::Unknown))
@@ -163,31 +163,32 @@ impl Catalog {
     /// Returns the event that started the next lineage of a cluster with the same name, if any.
     fn cause_after(&self, end: &Backup) -> Option<LineageCause> {
         // A backup that was running during a data loss does not record that loss in its manifest.
-        let overlapped_loss =
-            |backup: &Backup| backup.is_recorded() && self.ledger.assigned.contains_key(&backup.name);
+        let overlapped_loss = |backup: &Backup| {
+            backup.has_recorded_lineage() && self.ledger.assigned.contains_key(&backup.name)
+        };
         let mut later = self.backups.iter().skip_while(|backup| backup.name != end.name).skip(1);
         let next = later.find(|next| next.has_name_of(&end.cluster) && !overlapped_loss(next))?;
         let last = self.newest_first().find(|last| last.lineage.id == next.lineage.id)?;
         Some(last.lineage.cause)
     }
 
-    fn newest_of(&self, cluster: &ClusterKey) -> Option<&Backup> {
+    fn newest_made_by(&self, cluster: &ClusterKey) -> Option<&Backup> {
         self.newest_first().find(|backup| backup.is_made_by(cluster))
     }
 
     /// Returns the last backup of each lineage, newest first.
-    fn ends(&self) -> Vec<&Backup> {
+    fn lineage_ends(&self) -> Vec<&Backup> {
         let mut seen = BTreeSet::new();
         self.newest_first().filter(|backup| seen.insert(&backup.lineage.id)).collect()
     }
 
     /// Returns the last backup of each open lineage, newest first. A rewind closes the preceding
     /// lineage, because the user has already chosen which data to keep.
-    fn open_ends(&self) -> Vec<&Backup> {
-        let mut ends = self.ends();
-        ends.retain(|end| !self.is_continued(end) && !self.is_released(end));
-        ends.retain(|end| self.cause_after(end) != Some(LineageCause::Rewound));
-        ends
+    fn open_lineage_ends(&self) -> Vec<&Backup> {
+        let mut lineage_ends = self.lineage_ends();
+        lineage_ends.retain(|end| !self.is_continued(end) && !self.is_released(end));
+        lineage_ends.retain(|end| self.cause_after(end) != Some(LineageCause::Rewound));
+        lineage_ends
     }
 
     /// Whether a restore has continued the lineage that ends with this backup. If the original cluster
@@ -197,7 +198,7 @@ impl Catalog {
             return false;
         };
         let has_later_backup =
-            self.newest_of(&end.cluster).is_some_and(|newest| newest.lineage.sequence > *by);
+            self.newest_made_by(&end.cluster).is_some_and(|newest| newest.lineage.sequence > *by);
         *from >= end.position() && !has_later_backup
     }
 

@@ -20,10 +20,10 @@ pub struct Clocks {
 impl Clocks {
     /// Whether all clocks agree that the backup is more than `days` days old.
     fn agree_on_age(self, backup: &Backup, days: u32) -> bool {
-        let (limit, present) = (i64::from(days) * DAY_MS, self.pod.min(self.operator));
+        let (limit, current) = (i64::from(days) * DAY_MS, self.pod.min(self.operator));
         // Ignore a start time in the future, which would keep the backup from expiring.
         let made_at = if backup.started_at > self.pod { backup.stored_at } else { backup.started_at };
-        self.storage.since(backup.stored_at) > limit && present.since(made_at) > limit
+        self.storage.since(backup.stored_at) > limit && current.since(made_at) > limit
     }
 }
 
@@ -34,14 +34,14 @@ impl Catalog {
     /// Extra backups requested by the journal are counted separately, so they never displace scheduled
     /// backups. They expire no later than the preceding scheduled backup.
     pub fn expired(&self, cluster: &ClusterKey, keep: &Retention, now: Clocks) -> Vec<String> {
-        let ends = self.ends();
-        let is_held = |backup: &Backup| ends.contains(&backup) && !self.is_released(backup);
+        let lineage_ends = self.lineage_ends();
+        let is_held = |backup: &Backup| lineage_ends.contains(&backup) && !self.is_released(backup);
         let (mut regular, mut extra, last) = (0, 0, keep.last.max(1));
         let mut expired = Vec::new();
         for backup in self.made_by(cluster) {
             let is_surplus = regular >= last || (backup.is_extra() && extra >= last);
-            let is_young = keep.days > 0 && !now.agree_on_age(backup, keep.days);
-            if is_surplus && !is_young && !is_held(backup) && !keep.pinned.contains(&backup.name) {
+            let is_recent = keep.days > 0 && !now.agree_on_age(backup, keep.days);
+            if is_surplus && !is_recent && !is_held(backup) && !keep.pinned.contains(&backup.name) {
                 expired.push(backup.name.clone());
             }
             extra += u32::from(backup.is_extra());

@@ -44,15 +44,17 @@ impl Contents {
 }
 
 /// Like [`Contents::has_lost_keys_of`], but compares only the total key counts of two backups.
-pub(super) fn is_vanishing(before: u64, after: u64) -> bool {
+pub(super) fn has_lost_most_keys(before: u64, after: u64) -> bool {
     before >= MIN_KEYS_FOR_LOSS_DETECTION && after < before / 10
 }
 
 impl Catalog {
     /// Returns the backup that the cluster's current data descends from with no known loss.
     pub fn predecessor(&self, cluster: &ClusterKey, origin: &Origin) -> Option<&Backup> {
-        match self.newest_of(cluster) {
-            Some(own) if own.is_recorded() => Some(own).filter(|own| own.lineage.origin == origin.mark),
+        match self.newest_made_by(cluster) {
+            Some(own) if own.has_recorded_lineage() => {
+                Some(own).filter(|own| own.lineage.origin == origin.mark)
+            }
             Some(own) => Some(own).filter(|own| self.is_after_loss(own, origin)),
             None if origin.cause == LineageCause::Restored => {
                 self.find(origin.source.as_ref()?).filter(|source| source.has_name_of(cluster))
@@ -76,7 +78,7 @@ impl Catalog {
         let sequence =
             self.newest_first().next().map_or(0, |newest| newest.lineage.sequence).saturating_add(1);
         let first_sequence =
-            self.newest_of(&backup.cluster).map_or(sequence, |own| own.lineage.first_sequence);
+            self.newest_made_by(&backup.cluster).map_or(sequence, |own| own.lineage.first_sequence);
         let mut lineage = Lineage {
             id: backup.name.clone(),
             cause: origin.cause,
@@ -105,8 +107,8 @@ impl Catalog {
     /// Moves backups that may already be affected by a newly recorded loss into their own lineage.
     /// These backups were either running during the loss or made by an earlier release.
     fn split_at_loss(&mut self, cluster: &ClusterKey, origin: &Origin) {
-        let Some(newest) = self.newest_of(cluster) else { return };
-        if newest.is_recorded() && newest.lineage.origin == origin.mark {
+        let Some(newest) = self.newest_made_by(cluster) else { return };
+        if newest.has_recorded_lineage() && newest.lineage.origin == origin.mark {
             return;
         }
         let members = || self.backups.iter().filter(|backup| backup.lineage.id == newest.lineage.id);

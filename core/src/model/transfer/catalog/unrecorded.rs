@@ -4,24 +4,24 @@
 //! Their names sort chronologically, and their key counts are the only evidence of data loss between
 //! them. The next manifest records the result, so that it stays the same when backups are deleted.
 
-use super::succession::is_vanishing;
+use super::succession::has_lost_most_keys;
 use super::{Backup, Catalog};
 
 impl Catalog {
     /// Assigns a sequence number to backups made by an earlier release after an operator rollback. Such
     /// backups are missing from the ledger even though they started after the newest numbered backup.
-    pub(super) fn number_backups_of_rollback(&mut self) {
+    pub(super) fn number_post_rollback_backups(&mut self) {
         let newest = self
             .backups
             .iter()
-            .filter(|backup| backup.is_recorded())
+            .filter(|backup| backup.has_recorded_lineage())
             .max_by_key(|backup| backup.lineage.sequence);
         let Some((sequence, started_at)) = newest.map(|newest| (newest.lineage.sequence, newest.started_at))
         else {
             return;
         };
         for backup in &mut self.backups {
-            if !backup.is_recorded()
+            if !backup.has_recorded_lineage()
                 && !self.ledger.assigned.contains_key(&backup.name)
                 && backup.started_at > started_at
             {
@@ -38,12 +38,14 @@ impl Catalog {
             };
             let own = earlier.iter().rev().find(|before| before.is_made_by(&backup.cluster));
             backup.lineage.id = match own {
-                Some(before) if !is_vanishing(before.keys, backup.keys) => before.lineage.id.clone(),
+                Some(before) if !has_lost_most_keys(before.keys, backup.keys) => before.lineage.id.clone(),
                 _ => backup.name.clone(),
             };
             self.ledger.assigned.insert(backup.name.clone(), backup.lineage.id.clone());
-            let namesake = earlier.iter().rev().find(|before| before.has_name_of(&backup.cluster));
-            if let Some(source) = namesake.filter(|source| own.is_none() && looks_restored(backup, source)) {
+            let same_name_backup = earlier.iter().rev().find(|before| before.has_name_of(&backup.cluster));
+            if let Some(source) =
+                same_name_backup.filter(|source| own.is_none() && looks_restored(backup, source))
+            {
                 self.ledger.mark_continued(&source.lineage.id, source.position(), backup.lineage.sequence);
             }
         }

@@ -11,9 +11,9 @@ use crate::model::slots::Slots;
 
 /// How many earlier streams a branch remembers, and thus how many failovers a stale replica can miss
 /// and still be recognized.
-const ANCESTORS: usize = 4;
+const MAX_ANCESTORS: usize = 4;
 /// How long a branch without slots is kept after its primary was last seen, in milliseconds.
-const WITHOUT_SLOTS_MS: i64 = 600_000;
+const SLOTLESS_RETENTION_MS: i64 = 600_000;
 
 /// The confirmed writes of one shard.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -103,8 +103,10 @@ impl ConfirmedWrites {
         for other in self.0.iter_mut().filter(|other| other.slots.overlaps(&new.slots)) {
             other.slots = other.slots.minus(&new.slots);
         }
-        self.0.retain(|other| !other.slots.is_empty() || new.seen_at.since(other.seen_at) < WITHOUT_SLOTS_MS);
-        new.ancestors.drain(..new.ancestors.len().saturating_sub(ANCESTORS));
+        self.0.retain(|other| {
+            !other.slots.is_empty() || new.seen_at.since(other.seen_at) < SLOTLESS_RETENTION_MS
+        });
+        new.ancestors.drain(..new.ancestors.len().saturating_sub(MAX_ANCESTORS));
         self.0.push(new);
     }
 

@@ -37,7 +37,7 @@ pub use routes::{Leg, Piece, Replay, Route, Routes, Snapshot};
 pub use segment::{Chunk, Claim, Header, Importer};
 pub use terms::{TERMS, Terms};
 pub use timeline::{Flush, Span, Timeline};
-pub use track::{Base, Emptiness, Track};
+pub use track::{Base, EmptyPoint, Track};
 
 /// The first Valkey version with `import-mode`, which keeps keys from expiring during a replay.
 pub const REPLAY_SINCE: Version = Version::new(8, 1, 0);

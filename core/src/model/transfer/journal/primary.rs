@@ -89,7 +89,7 @@ impl Replicas {
         if self.condition.lag_s > 0 && (responsive as u64) < self.condition.replicas {
             return false;
         }
-        self.awaited().all(|replica| is_responsive(&replica))
+        self.promotable().all(|replica| is_responsive(&replica))
     }
 
     /// Returns the highest offset that a Pod writing to `storage` may confirm, which is the lowest
@@ -104,10 +104,10 @@ impl Replicas {
         if !are_all_online {
             return 0;
         }
-        self.awaited().map(|replica| replica.offset).min().unwrap_or(u64::MAX)
+        self.promotable().map(|replica| replica.offset).min().unwrap_or(u64::MAX)
     }
 
-    fn awaited(&self) -> impl Iterator<Item = &Replica> {
+    fn promotable(&self) -> impl Iterator<Item = &Replica> {
         let terms = self.terms.as_ref();
         self.online
             .iter()

@@ -37,9 +37,9 @@ pub struct Recorder {
     /// The sequence number of the last observation round.
     round: u64,
     /// The last claim of each slot.
-    claimed: SlotMap<Holder>,
+    claimed: SlotMap<ClaimPosition>,
     /// The last claim of each slot that a replay from `base` reaches.
-    secured: SlotMap<Holder>,
+    replayable: SlotMap<ClaimPosition>,
     timeline: Timeline,
     confirmed: ConfirmedWrites,
     base: Option<Base>,
@@ -87,12 +87,12 @@ struct Observation {
     covered: u64,
     /// Whether a primary with a higher epoch claims some of the same slots, so this primary may have
     /// been replaced.
-    is_outranked: bool,
+    is_superseded: bool,
 }
 
 /// The stream position that a slot's claim refers to.
 #[derive(Clone, PartialEq, Eq, Debug)]
-struct Holder {
+struct ClaimPosition {
     /// The replication id of the owner.
     id: String,
     /// The claimed offset in the owner's stream.
@@ -121,7 +121,7 @@ impl Recorder {
         for Track { id, end, seen_at, slots, .. } in tracks {
             claimed.set(
                 slots,
-                Holder {
+                ClaimPosition {
                     id: id.clone(),
                     offset: *end,
                     round: 0,
@@ -184,7 +184,7 @@ impl Recorder {
 
     /// Whether this primary's stream is already in the journal, or descends from a stream that is.
     pub fn knows(&self, primary: &Primary) -> bool {
-        self.known_part_of(primary).is_some()
+        self.resumable_stream(primary).is_some()
     }
 
     /// Whether a new reader for this primary must wait for the next segment. Otherwise the stream would
@@ -200,7 +200,7 @@ impl Recorder {
     pub fn resume(&mut self, primary: &Primary, now: Moment) -> Option<u64> {
         let backlog_from = primary.backlog_from?;
         let known =
-            self.known_part_of(primary).filter(|known| known.read >= backlog_from.max(known.track.since));
+            self.resumable_stream(primary).filter(|known| known.read >= backlog_from.max(known.track.since));
         let stream = known.unwrap_or_else(|| {
             let mut track = Track::beginning_at(&primary.end, now);
             // It is unknown when these slots started migrating in, so the whole stream is relevant.
@@ -217,7 +217,7 @@ impl Recorder {
         Some(from)
     }
 
-    fn known_part_of(&self, primary: &Primary) -> Option<Stream> {
+    fn resumable_stream(&self, primary: &Primary) -> Option<Stream> {
         if let Some(same) = self.streams.get(&primary.end.id) {
             return Some(same.clone());
         }
@@ -251,12 +251,12 @@ impl Recorder {
 
     /// Whether a stream with a reader has writes that no closed segment claims.
     pub fn has_open_writes(&self) -> bool {
-        self.linked().any(|(stream, _)| stream.last_write > stream.track.end)
+        self.connected_streams().any(|(stream, _)| stream.last_write > stream.track.end)
     }
 
     /// Whether a stream has had writes since its primary was last observed.
     pub fn has_unobserved_writes(&self) -> bool {
-        self.linked().any(|(stream, primary)| stream.last_write > primary.end.offset)
+        self.connected_streams().any(|(stream, primary)| stream.last_write > primary.end.offset)
     }
 
     /// Whether this primary's stream has been read up to its observed end.
@@ -278,9 +278,9 @@ impl Recorder {
             }
         }
         let claims = self.release_claims(bookmark.at);
-        if self.secured.slots_where(|_| true).is_all() {
+        if self.replayable.slots_where(|_| true).is_all() {
             self.timeline.complete_until =
-                self.secured.within(&Slots::all()).map(|(_, holder)| holder.at).min();
+                self.replayable.within(&Slots::all()).map(|(_, latest)| latest.at).min();
         }
         let confirmations = self.confirm();
         let tracks = self.streams.values().map(|stream| stream.track.clone()).collect();
@@ -294,32 +294,32 @@ impl Recorder {
         self.streams.retain(|id, stream| {
             stream.primary.is_some()
                 || now.since(stream.needed_at) < REMEMBERED_MS
-                || !claimed.slots_where(|holder| holder.id == *id).is_empty()
+                || !claimed.slots_where(|latest| latest.id == *id).is_empty()
                 || pending.iter().any(|seen| seen.primary.end.id == *id)
         });
     }
 
-    fn is_reached(&self, id: &str) -> bool {
+    fn is_replayable(&self, id: &str) -> bool {
         let both = self.streams.get(id).zip(self.base.as_ref());
         both.is_some_and(|(stream, base)| stream.track.is_reached_from(base))
     }
 
-    fn linked(&self) -> impl Iterator<Item = (&Stream, &Primary)> {
+    fn connected_streams(&self) -> impl Iterator<Item = (&Stream, &Primary)> {
         self.streams.values().filter_map(|stream| Some((stream, stream.primary.as_ref()?)))
     }
 
     /// Returns the primaries that are being recorded and have been observed at least once.
     pub fn followed(&self) -> impl Iterator<Item = &NodeId> {
-        self.linked().map(|(_, primary)| &primary.node)
+        self.connected_streams().map(|(_, primary)| &primary.node)
     }
 
     /// Returns the primaries whose current data cannot be recovered by replaying from the newest
     /// snapshot.
     pub fn unrecoverable(&self) -> impl Iterator<Item = &NodeId> {
         let is_readable = self.base.as_ref().is_some_and(|base| self.can_decrypt(&base.start));
-        let primaries = self.linked().map(|(_, primary)| primary);
+        let primaries = self.connected_streams().map(|(_, primary)| primary);
         primaries
-            .filter(move |primary| !is_readable || !self.is_reached(&primary.end.id))
+            .filter(move |primary| !is_readable || !self.is_replayable(&primary.end.id))
             .map(|primary| &primary.node)
     }
 
@@ -340,13 +340,13 @@ impl Recorder {
 
     /// Returns the slots whose streams are being recorded.
     pub fn followed_slots(&self) -> Slots {
-        self.linked().fold(Slots::none(), |all, (_, primary)| all.or(&primary.slots))
+        self.connected_streams().fold(Slots::none(), |all, (_, primary)| all.or(&primary.slots))
     }
 
     /// Returns the tracks of the connected primaries that own or are importing slots.
     fn serving(&self) -> impl Iterator<Item = &Track> {
         let serves = |(_, primary): &(_, &Primary)| !primary.slots.is_empty() || !primary.incoming.is_empty();
-        self.linked().filter(serves).map(|(stream, _)| &stream.track)
+        self.connected_streams().filter(serves).map(|(stream, _)| &stream.track)
     }
 
     /// Whether all slots are being recorded and can be recovered by replaying from the newest snapshot.
@@ -354,14 +354,14 @@ impl Recorder {
         self.followed_slots().is_all()
             && self.base_problem().is_none()
             && self.stale_primaries().is_empty()
-            && self.serving().all(|track| self.is_reached(&track.id))
+            && self.serving().all(|track| self.is_replayable(&track.id))
     }
 
     /// Whether a new snapshot is needed to make some primary's writes restorable. A gap only counts
     /// once a closed segment records it.
     pub fn needs_snapshot(&self) -> bool {
         self.base_problem().is_some()
-            || self.serving().any(|track| track.is_settled && !self.is_reached(&track.id))
+            || self.serving().any(|track| track.is_settled && !self.is_replayable(&track.id))
     }
 
     /// Returns why a refill could not use the newest snapshot, regardless of its offsets.

@@ -74,10 +74,10 @@ impl Route {
         if !(self.start()..=self.end()).contains(&offset) {
             return None;
         }
-        let cut = |piece: &Piece| Piece { until: piece.until.min(offset), ..piece.clone() };
+        let truncate = |piece: &Piece| Piece { until: piece.until.min(offset), ..piece.clone() };
         Some(Self {
             shard: self.shard,
-            pieces: self.pieces.iter().filter(|p| p.from <= offset).map(cut).collect(),
+            pieces: self.pieces.iter().filter(|p| p.from <= offset).map(truncate).collect(),
         })
     }
 }
@@ -117,7 +117,7 @@ struct State {
 }
 
 /// Whether a replay can reach a claim.
-enum Reach {
+enum Reachability {
     Reached(State),
     /// The snapshot is newer than the claim.
     Outdated,
@@ -147,7 +147,9 @@ impl Routes {
     /// Starts planning from a backup's snapshots. The target is the state at `until`, or the latest
     /// state if it is `None`.
     pub fn new(snapshots: &[Snapshot], until: Option<Moment>) -> Self {
-        let route = |of: &Snapshot| Route::beginning_at(Some(of.shard), &of.position.id, of.position.offset);
+        let route = |source: &Snapshot| {
+            Route::beginning_at(Some(source.shard), &source.position.id, source.position.offset)
+        };
         let mut in_snapshot = SlotMap::default();
         for owner in snapshots {
             in_snapshot.set(&owner.slots, State { owner: route(owner), importer: None, claim: None });
@@ -158,7 +160,7 @@ impl Routes {
         }
         Self {
             until,
-            longest: snapshots.iter().map(|of| (of.position.id.clone(), route(of))).collect(),
+            longest: snapshots.iter().map(|source| (source.position.id.clone(), route(source))).collect(),
             states: in_snapshot.clone(),
             in_snapshot,
             behind: Slots::none(),
@@ -232,23 +234,25 @@ impl Routes {
             if state.owner.ends_in(&claim.owner.id) {
                 return state.owner.end() > claim.owner.offset;
             }
-            let Some((at, _)) = state.claim.as_ref().filter(|(_, of)| of != run) else { return false };
+            let Some((at, _)) = state.claim.as_ref().filter(|(_, source)| source != run) else {
+                return false;
+            };
             match &reach {
-                Reach::Reached(new) if new.owner.continues(&state.owner) => false,
-                Reach::Reached(new) if state.owner.continues(&new.owner) => true,
+                Reachability::Reached(new) if new.owner.continues(&state.owner) => false,
+                Reachability::Reached(new) if state.owner.continues(&new.owner) => true,
                 _ => *at > claim.at,
             }
         };
         let slots = claim.slots.minus(&self.abandoned).minus(&self.states.slots_where(is_further));
         match reach {
-            Reach::Reached(state) => self.states.set(&slots, state),
-            Reach::Outdated => {
+            Reachability::Reached(state) => self.states.set(&slots, state),
+            Reachability::Outdated => {
                 for (group, state) in self.in_snapshot.within(&slots) {
                     self.states.set(&group, state.clone());
                 }
                 self.behind = self.behind.minus(&claim.slots.minus(&self.abandoned));
             }
-            Reach::Unreachable => {
+            Reachability::Unreachable => {
                 self.behind = self.behind.or(&slots);
                 return;
             }
@@ -256,25 +260,25 @@ impl Routes {
         self.behind = self.behind.minus(&slots);
     }
 
-    fn reach(&self, claim: &Claim, run: &str) -> Reach {
+    fn reach(&self, claim: &Claim, run: &str) -> Reachability {
         let positions = [Some(&claim.owner), claim.importer.as_ref().map(|importer| &importer.end)];
         let is_in_snapshot = |position: &&StreamPosition| {
             let route = self.longest.get(&position.id);
             route.is_some_and(|route| route.shard.is_some() && position.offset < route.start())
         };
         if positions.iter().flatten().any(is_in_snapshot) {
-            return Reach::Outdated;
+            return Reachability::Outdated;
         }
         let route_to = |position: &StreamPosition| self.longest.get(&position.id)?.up_to(position.offset);
-        let Some(owner) = route_to(&claim.owner) else { return Reach::Unreachable };
+        let Some(owner) = route_to(&claim.owner) else { return Reachability::Unreachable };
         let importer = match &claim.importer {
             None => None,
             Some(importer) => match route_to(&importer.end) {
                 Some(route) => Some((route, importer.since)),
-                None => return Reach::Unreachable,
+                None => return Reachability::Unreachable,
             },
         };
-        Reach::Reached(State { owner, importer, claim: Some((claim.at, run.to_owned())) })
+        Reachability::Reached(State { owner, importer, claim: Some((claim.at, run.to_owned())) })
     }
 
     /// Returns the replay for these slots.

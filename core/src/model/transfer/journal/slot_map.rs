@@ -38,8 +38,8 @@ impl<T: PartialEq> SlotMap<T> {
     }
 
     /// Returns the slots whose values satisfy the predicate.
-    pub(super) fn slots_where(&self, holds: impl Fn(&T) -> bool) -> Slots {
-        let groups = self.0.iter().filter(|(_, value)| holds(value));
+    pub(super) fn slots_where(&self, predicate: impl Fn(&T) -> bool) -> Slots {
+        let groups = self.0.iter().filter(|(_, value)| predicate(value));
         groups.fold(Slots::none(), |all, (group, _)| all.or(group))
     }
 }

@@ -9,7 +9,7 @@ use crate::model::lost_writes::StreamPosition;
 use crate::model::slots::Slots;
 
 /// How many failovers a track remembers. Beyond that, the journal requests a new snapshot.
-const ANCESTORS: usize = 16;
+const MAX_ANCESTORS: usize = 16;
 
 /// Describes the recorded part of a replication stream.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -37,7 +37,7 @@ pub struct Track {
     /// The last point at which the node had no keys or slots. A replay can start there without a
     /// snapshot.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub empty: Option<Emptiness>,
+    pub empty: Option<EmptyPoint>,
     /// Groups of slots being imported key by key, each with an offset from before its first key
     /// arrived.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -56,7 +56,7 @@ pub struct Track {
 
 /// A moment at which a node had neither keys nor slots.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Emptiness {
+pub struct EmptyPoint {
     /// The replication offset.
     pub offset: u64,
     /// The time.
@@ -83,7 +83,7 @@ impl Track {
     pub(super) fn continued_as(&self, id: &str, branch: &StreamPosition) -> Self {
         let mut ancestors = self.ancestors.clone();
         ancestors.push(branch.clone());
-        ancestors.drain(..ancestors.len().saturating_sub(ANCESTORS));
+        ancestors.drain(..ancestors.len().saturating_sub(MAX_ANCESTORS));
         let empty = self.empty.filter(|empty| empty.offset <= branch.offset);
         let importing =
             self.importing.iter().map(|(group, since)| (group.clone(), branch.offset.min(*since))).collect();

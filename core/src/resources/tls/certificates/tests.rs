@@ -41,13 +41,13 @@ pub(crate) fn secret(ca: &str, certificate: &str, key: &str) -> Secret {
 fn accepts_cert_manager_secret() {
     let ca = Ca::new("ca").unwrap();
     let issued = issue(&ca, "valkey-c");
-    let (loaded, trust) =
+    let (loaded, cert_set) =
         read_desired_certificates(&secret(&ca.pem, &issued.pem, &issued.key), None, NOW).unwrap();
-    let leaf = loaded.leaves.get(&trust.leaf).unwrap();
+    let leaf = loaded.leaves.get(&cert_set.leaf).unwrap();
     assert_eq!(leaf.names, ["valkey-c.ns.svc", "*.valkey-c.ns.svc"]);
-    assert_eq!(trust.authorities.len(), 1);
+    assert_eq!(cert_set.authorities.len(), 1);
     // 2027-01-01, before the CA expires.
-    assert_eq!(loaded.earliest_expiry(&trust), Some(Moment(1_798_761_600_000)));
+    assert_eq!(loaded.earliest_expiry(&cert_set), Some(Moment(1_798_761_600_000)));
     assert!(!format!("{loaded:?}").contains("PRIVATE"), "the private key should not be printed");
 }
 
@@ -56,8 +56,8 @@ fn accepts_intermediates_in_either_file() {
     let root = Ca::new("root").unwrap();
     let intermediate = root.below("between").unwrap();
     let issued = issue(&intermediate, "valkey-c");
-    let whole = format!("{}{}", issued.pem, intermediate.pem);
-    read_desired_certificates(&secret(&root.pem, &whole, &issued.key), None, NOW).unwrap();
+    let full_chain = format!("{}{}", issued.pem, intermediate.pem);
+    read_desired_certificates(&secret(&root.pem, &full_chain, &issued.key), None, NOW).unwrap();
     read_desired_certificates(
         &secret(&format!("{}{}", intermediate.pem, root.pem), &issued.pem, &issued.key),
         None,
@@ -75,15 +75,15 @@ fn accepts_intermediates_in_either_file() {
 fn rejects_invalid_certificates_with_remedy() {
     let (ca, other) = (Ca::new("ca").unwrap(), Ca::new("other").unwrap());
     let good = issue(&ca, "valkey-c");
-    let with = |change: fn(&mut CertificateParams)| {
+    let issue_with = |change: fn(&mut CertificateParams)| {
         let mut params = params("valkey-c");
         change(&mut params);
         ca.issue(&params).unwrap()
     };
-    let expired = with(|p| p.not_after = date_time_ymd(2026, 2, 1));
-    let early = with(|p| p.not_before = date_time_ymd(2026, 12, 1));
-    let server = with(|p| p.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth]);
-    let client = with(|p| p.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth]);
+    let expired = issue_with(|p| p.not_after = date_time_ymd(2026, 2, 1));
+    let early = issue_with(|p| p.not_before = date_time_ymd(2026, 12, 1));
+    let server = issue_with(|p| p.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth]);
+    let client = issue_with(|p| p.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth]);
     let old = Ca::until("old", 2026).unwrap();
     let from_expired_ca = issue(&old, "valkey-c");
     let truncated: String = good.pem.chars().take(200).collect();
@@ -137,22 +137,23 @@ fn requires_wildcard_for_hostnames() {
 
 #[test]
 fn adds_client_cas() {
-    let (own, more) = (Ca::new("own").unwrap(), Ca::new("more").unwrap());
-    let issued = issue(&own, "valkey-c");
-    let held = || read_desired_certificates(&secret(&own.pem, &issued.pem, &issued.key), None, NOW).unwrap();
+    let (node_ca, client_ca) = (Ca::new("own").unwrap(), Ca::new("more").unwrap());
+    let issued = issue(&node_ca, "valkey-c");
+    let load =
+        || read_desired_certificates(&secret(&node_ca.pem, &issued.pem, &issued.key), None, NOW).unwrap();
     let source = AuthoritySource { name: "spire".into(), is_config_map: true, key: "bundle.spiffe".into() };
-    let base64: String = more.pem.lines().filter(|line| !line.starts_with("---")).collect();
+    let base64: String = client_ca.pem.lines().filter(|line| !line.starts_with("---")).collect();
     let bundle = serde_json::json!({"keys": [{"use": "jwt-svid"}, {"use": "x509-svid", "x5c": [base64]}]});
-    for text in [more.pem.clone(), bundle.to_string()] {
-        let (mut store, mut trust) = held();
-        let added = add_client_authorities((&mut store, &mut trust), &source, &text).unwrap();
-        assert_eq!((added.len(), trust.authorities.len()), (1, 2), "{text}");
-        let again = add_client_authorities((&mut store, &mut trust), &source, &own.pem).unwrap();
+    for text in [client_ca.pem.clone(), bundle.to_string()] {
+        let (mut store, mut cert_set) = load();
+        let added = add_client_authorities((&mut store, &mut cert_set), &source, &text).unwrap();
+        assert_eq!((added.len(), cert_set.authorities.len()), (1, 2), "{text}");
+        let again = add_client_authorities((&mut store, &mut cert_set), &source, &node_ca.pem).unwrap();
         assert!(again.is_empty(), "the nodes' CA should already be trusted");
     }
     for text in ["", "{}", "{"] {
-        let (mut store, mut trust) = held();
-        let why = add_client_authorities((&mut store, &mut trust), &source, text).unwrap_err();
+        let (mut store, mut cert_set) = load();
+        let why = add_client_authorities((&mut store, &mut cert_set), &source, text).unwrap_err();
         assert!(why.starts_with("bundle.spiffe in the ConfigMap spire cannot be used"), "{why}");
     }
 }

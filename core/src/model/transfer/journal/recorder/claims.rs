@@ -4,14 +4,14 @@
 
 use std::collections::BTreeMap;
 
-use super::{Holder, Observation, Recorder, Stream};
+use super::{ClaimPosition, Observation, Recorder, Stream};
 use crate::model::ids::Moment;
 use crate::model::lost_writes::StreamPosition;
 use crate::model::slots::Slots;
 use crate::model::transfer::journal::primary::Primary;
 use crate::model::transfer::journal::segment::{Claim, Importer};
 use crate::model::transfer::journal::timeline::{Flush, Span};
-use crate::model::transfer::journal::track::Emptiness;
+use crate::model::transfer::journal::track::EmptyPoint;
 
 /// The maximum number of observations queued while the storage is slow. Beyond that, writes are
 /// recorded without timestamps.
@@ -25,8 +25,10 @@ impl Recorder {
     /// than every observation.
     pub fn observe(&mut self, primaries: &[Primary], importers: &[Primary], at: Moment) {
         self.round += 1;
-        let earlier: BTreeMap<String, u64> =
-            self.linked().map(|(_, primary)| (primary.end.id.clone(), primary.end.offset)).collect();
+        let earlier: BTreeMap<String, u64> = self
+            .connected_streams()
+            .map(|(_, primary)| (primary.end.id.clone(), primary.end.offset))
+            .collect();
         for primary in primaries.iter().chain(importers) {
             let Some(stream) = self.streams.get_mut(&primary.end.id) else { continue };
             let before = stream.primary.as_ref().map_or(stream.track.end, |before| before.end.offset);
@@ -48,7 +50,8 @@ impl Recorder {
     }
 
     fn observation_of(&self, primary: &Primary, importers: &[Primary], at: Moment) -> Observation {
-        let higher = self.linked().map(|(_, other)| other).filter(|other| other.epoch > primary.epoch);
+        let higher =
+            self.connected_streams().map(|(_, other)| other).filter(|other| other.epoch > primary.epoch);
         let owned = higher.fold(primary.slots.clone(), |left, other| left.minus(&other.slots));
         let claim = |slots, importer| Claim {
             at,
@@ -58,8 +61,8 @@ impl Recorder {
             starts_over: false,
             is_stale: false,
         };
-        let whole = primary.outgoing.values().fold(owned.clone(), |left, open| left.minus(open));
-        let mut claims = vec![claim(whole, None)];
+        let not_migrating = primary.outgoing.values().fold(owned.clone(), |left, open| left.minus(open));
+        let mut claims = vec![claim(not_migrating, None)];
         for target in importers {
             let (Some(open), Some(stream)) =
                 (primary.outgoing.get(&target.node), self.streams.get(&target.end.id))
@@ -72,14 +75,14 @@ impl Recorder {
             }
         }
         claims.retain(|claim| !claim.slots.is_empty());
-        let is_outranked = owned != primary.slots;
+        let is_superseded = owned != primary.slots;
         Observation {
             round: self.round,
             at,
             primary: primary.clone(),
             claims,
             covered: primary.end.offset,
-            is_outranked,
+            is_superseded,
         }
     }
 
@@ -90,8 +93,8 @@ impl Recorder {
             let mut importers = seen.claims.iter().filter_map(|claim| claim.importer.as_ref());
             if self.is_closed(&seen.primary.end) && importers.all(|importer| self.is_closed(&importer.end)) {
                 self.advance_track(&seen, closed_at);
-                self.settle(&seen);
-                self.apply_waiver(&seen.primary);
+                self.record_initial_gap(&seen);
+                self.drop_accepted_loss(&seen.primary);
                 let is_stale = self.is_stale(&seen.primary);
                 for claim in &seen.claims {
                     let claim = &Claim { is_stale, ..claim.clone() };
@@ -116,12 +119,12 @@ impl Recorder {
     /// Whether an observation's stream data can still arrive. It cannot if the reader disconnected
     /// before reading that far.
     fn may_be_released(&self, seen: &Observation) -> bool {
-        let may_come = |position: &StreamPosition| {
+        let may_arrive = |position: &StreamPosition| {
             let stream = self.streams.get(&position.id);
             stream.is_some_and(|stream| stream.primary.is_some() || stream.read >= position.offset)
         };
         let mut importers = seen.claims.iter().filter_map(|claim| claim.importer.as_ref());
-        may_come(&seen.primary.end) && importers.all(|importer| may_come(&importer.end))
+        may_arrive(&seen.primary.end) && importers.all(|importer| may_arrive(&importer.end))
     }
 
     /// Advances a track to the observed offset.
@@ -144,7 +147,7 @@ impl Recorder {
             self.timeline.add_flush(Flush { before: track.seen_at, command: command.to_owned() });
         }
         if seen.primary.is_empty {
-            (track.empty, track.is_settled) = (Some(Emptiness { offset, at: seen.at }), true);
+            (track.empty, track.is_settled) = (Some(EmptyPoint { offset, at: seen.at }), true);
         }
         if !seen.primary.slots.is_empty() {
             track.note_maxmemory(seen.primary.maxmemory, closed_at);
@@ -163,20 +166,20 @@ impl Recorder {
     /// Records a claim for the slots that have no later claim. Returns it unless it repeats the
     /// previous claim.
     fn release(&mut self, mut claim: Claim, round: u64) -> Option<Claim> {
-        claim.slots = claim.slots.minus(&self.claimed.slots_where(|holder| holder.round > round));
+        claim.slots = claim.slots.minus(&self.claimed.slots_where(|latest| latest.round > round));
         if claim.slots.is_empty() {
             return None;
         }
         let (id, has_importer) = (claim.owner.id.clone(), claim.importer.is_some());
         let last_write = self.last_write(&id);
-        let unchanged = self.claimed.slots_where(|holder| {
-            let is_same_kind = !holder.has_importer && holder.is_stale == claim.is_stale;
-            holder.round > 0 && holder.id == id && holder.offset >= last_write && is_same_kind
+        let unchanged = self.claimed.slots_where(|latest| {
+            let is_same_kind = !latest.has_importer && latest.is_stale == claim.is_stale;
+            latest.round > 0 && latest.id == id && latest.offset >= last_write && is_same_kind
         });
         let is_new = has_importer || !claim.slots.is_subset(&unchanged);
-        let is_reached = self.is_reached(&id)
-            && claim.importer.as_ref().is_none_or(|importer| self.is_reached(&importer.end.id));
-        let holder = Holder {
+        let is_replayable = self.is_replayable(&id)
+            && claim.importer.as_ref().is_none_or(|importer| self.is_replayable(&importer.end.id));
+        let latest = ClaimPosition {
             id,
             offset: claim.owner.offset,
             round,
@@ -184,10 +187,10 @@ impl Recorder {
             has_importer,
             is_stale: claim.is_stale,
         };
-        if is_reached {
-            self.secured.set(&claim.slots.minus(&self.started_over()), holder.clone());
+        if is_replayable {
+            self.replayable.set(&claim.slots.minus(&self.started_over()), latest.clone());
         }
-        self.claimed.set(&claim.slots, holder);
+        self.claimed.set(&claim.slots, latest);
         is_new.then_some(claim)
     }
 
@@ -196,10 +199,10 @@ impl Recorder {
     /// have lost their keys.
     fn start_over(&mut self, claim: &Claim, round: u64, closed_at: Moment) -> Claim {
         let owner = self.streams.get(&claim.owner.id).map(|stream| &stream.track);
-        let has_vanished = |holder: &Holder| {
-            let Some(former) = self.streams.get(&holder.id) else { return false };
-            let mut present = self.linked().map(|(stream, _)| &stream.track).chain(owner);
-            let is_old = holder.round < round && claim.at.since(holder.at) > UNOBSERVED_MS;
+        let has_vanished = |latest: &ClaimPosition| {
+            let Some(former) = self.streams.get(&latest.id) else { return false };
+            let mut present = self.connected_streams().map(|(stream, _)| &stream.track).chain(owner);
+            let is_old = latest.round < round && claim.at.since(latest.at) > UNOBSERVED_MS;
             is_old && !present.any(|track| track.is_related_to(&former.track))
         };
         let slots = claim.slots.and(&self.claimed.slots_where(has_vanished));
@@ -222,7 +225,7 @@ impl Recorder {
 
     /// Records the gap before a stream with no known predecessor, when its primary is first seen owning
     /// or importing slots.
-    fn settle(&mut self, seen: &Observation) {
+    fn record_initial_gap(&mut self, seen: &Observation) {
         let slots = seen.primary.slots.or(&seen.primary.incoming);
         let Some(Stream { track, .. }) = self.streams.get_mut(&seen.primary.end.id) else { return };
         if track.is_settled || self.is_taking_over || slots.is_empty() {
@@ -235,6 +238,6 @@ impl Recorder {
     }
 
     fn last_safe_time(&self, slots: &Slots) -> Option<Moment> {
-        self.secured.within(slots).map(|(_, holder)| holder.at).min().or(self.timeline.complete_until)
+        self.replayable.within(slots).map(|(_, latest)| latest.at).min().or(self.timeline.complete_until)
     }
 }

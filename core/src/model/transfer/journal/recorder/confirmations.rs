@@ -29,7 +29,7 @@ impl Recorder {
     fn is_recoverable(&self, id: &str) -> bool {
         let (Some(base), Some(stream)) = (&self.base, self.streams.get(id)) else { return false };
         let Some(seen) = &stream.last else { return false };
-        if seen.is_outranked || self.is_stale(&seen.primary) {
+        if seen.is_superseded || self.is_stale(&seen.primary) {
             return false;
         }
         if !self.can_decrypt(&base.start)
@@ -40,7 +40,7 @@ impl Recorder {
         }
         // A write is durable once its slot is, regardless of who owns the slot now. A primary therefore
         // also waits for claims on the slots that it has migrated away or is importing.
-        let safe = self.secured.slots_where(|holder| holder.round >= seen.round && !holder.is_stale);
+        let safe = self.replayable.slots_where(|latest| latest.round >= seen.round && !latest.is_stale);
         stream.track.written_to.is_subset(&safe)
     }
 
@@ -95,14 +95,15 @@ impl Recorder {
     /// Returns the slot owners that are missing confirmed writes, each with the branch that contains
     /// those writes.
     pub fn stale_primaries(&self) -> BTreeMap<NodeId, ConfirmedBranch> {
-        let owners = self.linked().map(|(_, primary)| primary).filter(|primary| !primary.slots.is_empty());
+        let owners =
+            self.connected_streams().map(|(_, primary)| primary).filter(|primary| !primary.slots.is_empty());
         owners
             .filter_map(|primary| Some((primary.node.clone(), self.missing_from(primary)?.clone())))
             .collect()
     }
 
     /// Drops the confirmed writes that the operator allows this primary to lack.
-    pub(super) fn apply_waiver(&mut self, primary: &Primary) {
+    pub(super) fn drop_accepted_loss(&mut self, primary: &Primary) {
         let Some(id) = primary.waived.as_ref().filter(|_| self.is_stale(primary)) else { return };
         self.confirmed.forget(id);
         if let Some(stream) = self.streams.get_mut(id) {
