@@ -39,7 +39,7 @@ type Peers = Vec<NetworkPolicyPeer>;
 pub struct Flags {
     /// Comma-separated namespaces to watch. Defaults to all namespaces, which requires a
     /// ClusterRole.
-    #[arg(long, env = "VALKEY_OPERATOR_NAMESPACES", default_value = "", value_parser = watched_namespaces, hide_default_value = true)]
+    #[arg(long, env = "VALKEY_OPERATOR_NAMESPACES", default_value = "", value_parser = parse_watched_namespaces, hide_default_value = true)]
     pub namespaces: Namespaces,
 
     /// Allowed clients for clusters without `spec.networking.allowedClients`, as a JSON list of
@@ -266,7 +266,7 @@ impl Flags {
 }
 
 /// Parses the list of watched namespaces; an empty list means all of them.
-fn watched_namespaces(text: &str) -> Result<Namespaces, String> {
+fn parse_watched_namespaces(text: &str) -> Result<Namespaces, String> {
     parse_namespaces(text)
         .map(|names| if names.is_empty() { Namespaces::All } else { Namespaces::Only(names) })
 }

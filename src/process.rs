@@ -86,7 +86,7 @@ fn build_runtime(name: &str, threads: usize) -> anyhow::Result<Runtime> {
     tokio::runtime::Builder::new_multi_thread()
         .thread_name(name)
         .worker_threads(threads)
-        .thread_stack_size(valkey::STACK)
+        .thread_stack_size(valkey::THREAD_STACK_BYTES)
         .enable_all()
         .build()
         .context("failed to start the asynchronous runtime")
@@ -113,12 +113,12 @@ fn run_until_signal<T>(
         .context("failed to start the asynchronous runtime")?
         .block_on(async {
             let (mut signals, stop) = (Signals::listen()?, CancellationToken::new());
-            let mut served = pin!(program(stop.clone()));
+            let mut running_task = pin!(program(stop.clone()));
             tokio::select! {
-                ended = &mut served => ended,
+                ended = &mut running_task => ended,
                 () = signals.next() => {
                     stop.cancel();
-                    served.await
+                    running_task.await
                 }
             }
         })
@@ -134,19 +134,19 @@ async fn run_operator(flags: &Flags, runtimes: Runtimes) -> anyhow::Result<ExitC
     let stop_serving = CancellationToken::new();
     let (listener, node_pages) = (http::bind_flag_address(flags.listen).await?, DeferredPages::default());
     let (served_metrics, pages) = (metrics.clone(), node_pages.clone());
-    let served =
+    let running_task =
         tokio::spawn(http::serve_with(listener, served_metrics, ready.clone(), pages, stop_serving.clone()));
 
     let config = client::infer_config().await?;
     let operator_namespace = config.default_namespace.clone();
     let lease_namespace = flags.lease_namespace.clone().unwrap_or_else(|| operator_namespace.clone());
     let clients = client::create_clients(config, flags.api_qps, Timeouts::default())?;
-    let (stores, triggers, drive) = watch::start_watches(&clients.watch, &flags.namespaces, &metrics);
-    let watching = tokio::spawn(drive);
-    let filled = stores.clone();
+    let (stores, triggers, watch_driver) = watch::start_watches(&clients.watch, &flags.namespaces, &metrics);
+    let watch_task = tokio::spawn(watch_driver);
+    let syncing_stores = stores.clone();
     let readiness = ready.clone();
     tokio::spawn(async move {
-        filled.filled().await;
+        syncing_stores.filled().await;
         readiness.set_ready();
         tracing::info!("caches synced");
     });
@@ -160,11 +160,11 @@ async fn run_operator(flags: &Flags, runtimes: Runtimes) -> anyhow::Result<ExitC
     let ctx = Arc::new(Ctx { runtimes, network_defaults, ..ctx });
     let inventory = OperatorInventory { ctx: Arc::clone(&ctx), ready };
     node_pages.set(Arc::new(NodePages::new(inventory, flags.node_metrics.detail())));
-    let code = supervise_controllers(flags, Arc::clone(&ctx), election, watching, &mut signals).await;
+    let code = supervise_controllers(flags, Arc::clone(&ctx), election, watch_task, &mut signals).await;
     last_pass::reset_fences(&ctx).await;
     stop_serving.cancel();
     // The server enforces its own shutdown timeout.
-    let _ = served.await;
+    let _ = running_task.await;
     tracing::info!("stopped");
     code
 }
@@ -197,18 +197,18 @@ async fn supervise_controllers(
     flags: &Flags,
     ctx: Arc<Ctx>,
     election: Option<ElectionTask>,
-    mut watching: JoinHandle<()>,
+    mut watch_task: JoinHandle<()>,
     signals: &mut Signals,
 ) -> anyhow::Result<ExitCode> {
     let stop = CancellationToken::new();
     let mut controllers = tokio::spawn(run_controllers(Arc::clone(&ctx), flags.concurrency, stop.clone()));
-    let (mut lost, release_lease) = match election {
+    let (mut election_task, release_lease) = match election {
         Some(running) => (running.task, Some(running.stop)),
         None => (tokio::spawn(std::future::pending()), None),
     };
     tokio::select! {
         () = signals.next() => tracing::info!("shutting down, waiting for running reconciles"),
-        ended = &mut lost => {
+        ended = &mut election_task => {
             // Another process is already the leader, so abort in-progress passes instead of draining
             // them.
             controllers.abort();
@@ -222,7 +222,7 @@ async fn supervise_controllers(
             return Ok(ExitCode::from(3));
         }
         ended = &mut controllers => anyhow::bail!("the controllers stopped unexpectedly: {ended:?}"),
-        ended = &mut watching => anyhow::bail!("the watches stopped unexpectedly: {ended:?}"),
+        ended = &mut watch_task => anyhow::bail!("the watches stopped unexpectedly: {ended:?}"),
     }
     stop.cancel();
     tokio::select! {
@@ -239,7 +239,7 @@ async fn supervise_controllers(
     if let Some(release_lease) = release_lease {
         // Release the lease last, once the controllers and fork guards have stopped.
         release_lease.cancel();
-        let _ = lost.await;
+        let _ = election_task.await;
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -260,7 +260,7 @@ async fn run_controllers(ctx: Arc<Ctx>, concurrency: std::num::NonZeroU16, stop:
         () = stop.cancelled() => return,
     }
     let passes = controller::run(Arc::clone(&ctx), concurrency, reconcile::reconcile, stop.clone());
-    let leading = async {
+    let leader_tasks = async {
         let mut leadership = ctx.leadership.clone();
         tokio::select! {
             () = leadership.acquired() => {}
@@ -272,7 +272,7 @@ async fn run_controllers(ctx: Arc<Ctx>, concurrency: std::num::NonZeroU16, stop:
             stop.run_until_cancelled(own_pods::keep_apart(&ctx))
         );
     };
-    tokio::join!(passes, leading);
+    tokio::join!(passes, leader_tasks);
 }
 
 /// SIGTERM (from Kubernetes) and SIGINT (from a terminal).

@@ -44,15 +44,15 @@ const CHECK_INTERVAL: Duration = Duration::from_mins(10);
 
 /// Runs the cleanup controller until `stop` is cancelled.
 pub async fn run(ctx: Arc<Ctx>, stop: CancellationToken) {
-    let woken = ctx.triggers.triggered_secrets();
-    let everything = stream::iter(ctx.stores.secrets.state_filter(labels::is_managed));
-    Controller::for_shared_stream(everything, ctx.stores.secrets.clone())
+    let triggered_objects = ctx.triggers.triggered_secrets();
+    let initial_objects = stream::iter(ctx.stores.secrets.state_filter(labels::is_managed));
+    Controller::for_shared_stream(initial_objects, ctx.stores.secrets.clone())
         .with_config(controller::Config::default().concurrency(CONCURRENCY))
-        .reconcile_on(woken)
+        .reconcile_on(triggered_objects)
         .graceful_shutdown_on(stop.cancelled_owned())
         .run(
             |secret, ctx| async move { reconcile_secret(&secret, &ctx).await }.boxed(),
-            |secret, error, ctx| after_failure(&secret, error, &ctx),
+            |secret, error, ctx| requeue_after_failure(&secret, error, &ctx),
             Arc::clone(&ctx),
         )
         .for_each(|result| async {
@@ -69,7 +69,7 @@ async fn reconcile_secret(secret: &SecretMeta, ctx: &Arc<Ctx>) -> Result<Action>
     // A managed Secret without the cluster label and UID annotation does not hold the passwords.
     let Some(cluster) = cluster_of(secret) else { return Ok(Action::await_change()) };
     let waiting_pods = pods_of_deleted_cluster(&cluster, ctx);
-    if ctx.knows(&cluster) && waiting_pods.is_empty() {
+    if ctx.is_cluster_cached(&cluster) && waiting_pods.is_empty() {
         return Ok(Action::requeue(CHECK_INTERVAL));
     }
     if !ctx.leadership.holds_lease() {
@@ -111,13 +111,13 @@ fn pods_of_deleted_cluster(cluster: &ClusterKey, ctx: &Ctx) -> Vec<Arc<Pod>> {
             && p.metadata.deletion_timestamp.is_some()
             && p.labels().get(labels::CLUSTER) == Some(&cluster.name)
     };
-    let known = |p: &Pod| {
+    let has_active_owner = |p: &Pod| {
         let uid = p.labels().get(labels::CLUSTER_UID).cloned().unwrap_or_default();
         ctx.can_reconcile_until_deleted(&ClusterKey { uid, ..cluster.clone() })
     };
     ctx.stores.pods.state_filter(|p| {
         is_terminating_member(p)
-            && !known(p)
+            && !has_active_owner(p)
             && observe::kubernetes::observed_pod(p).is_some_and(|m| m.phase == Phase::Running)
     })
 }
@@ -184,12 +184,12 @@ async fn release_pods(pods: &[Arc<Pod>], credentials: &Credentials, tls: Option<
 }
 
 async fn release_pod(
-    at: SocketAddr,
+    addr: SocketAddr,
     pod: &model::Pod,
     access: &ConnectOptions,
     ctx: &Ctx,
 ) -> Result<(), ValkeyError> {
-    let node = ctx.connector.connect(at, access).await?;
+    let node = ctx.connector.connect(addr, access).await?;
     commands::config_set(node.as_ref(), &commands::release_setting(&pod.uid)).await
 }
 
@@ -219,11 +219,11 @@ async fn delete_secret(secret: &SecretMeta, cluster: &ClusterKey, ctx: &Ctx) -> 
     }
 }
 
-fn after_failure(secret: &SecretMeta, error: &Error, ctx: &Ctx) -> Action {
+fn requeue_after_failure(secret: &SecretMeta, error: &Error, ctx: &Ctx) -> Action {
     if matches!(error, Error::NotLeading) {
         return Action::requeue(NOT_LEADING_DELAY);
     }
-    let delay = cluster_of(secret).map_or(Backoff::LONGEST, |cluster| ctx.backoff.failed(&cluster));
+    let delay = cluster_of(secret).map_or(Backoff::MAX_DELAY, |cluster| ctx.backoff.record_failure(&cluster));
     tracing::warn!(
         namespace = secret.namespace().unwrap_or_default(), secret = secret.name_any(),
         reason = error.reason(), %error, again_in = ?delay, "cleanup of deleted clusters failed"

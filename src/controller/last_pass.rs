@@ -28,13 +28,13 @@ const TIMEOUT: Duration = Duration::from_secs(4);
 pub async fn reset_fences(ctx: &Ctx) {
     let clusters = stream::iter(ctx.stores.clusters.state());
     let resets =
-        clusters.for_each_concurrent(CONCURRENCY, async |cluster| reset_fences_of(ctx, &cluster).await);
+        clusters.for_each_concurrent(CONCURRENCY, async |cluster| reset_cluster_fences(ctx, &cluster).await);
     if tokio::time::timeout(TIMEOUT, resets).await.is_err() {
         tracing::warn!(timeout = ?TIMEOUT, "not all fences were checked before exiting");
     }
 }
 
-async fn reset_fences_of(ctx: &Ctx, cluster: &ValkeyCluster) {
+async fn reset_cluster_fences(ctx: &Ctx, cluster: &ValkeyCluster) {
     let memory = &mut *ctx.memory.lock_cluster(&cluster.uid().unwrap_or_default()).await;
     // Disarm first, so that no fence trips after the observation.
     memory.connections.fences = Fences::default();

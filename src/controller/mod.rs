@@ -54,14 +54,15 @@ where
     F: Future<Output = Result<Action>> + Send + 'static,
 {
     // Subscribe before reading the store, so that a change in between is seen twice rather than missed.
-    let woken = ctx.triggers.triggered_clusters();
-    let mut gone = ctx.triggers.deleted_clusters();
-    let everything = stream::iter(ctx.stores.clusters.state());
-    let [regular, for_urgent] = [concurrency; 2].map(|permits| Semaphore::new(permits.get().into()));
-    let permits = Arc::new(PassLimiter { regular, for_urgent, stop: stop.clone() });
+    let triggered_objects = ctx.triggers.triggered_clusters();
+    let mut deleted_clusters = ctx.triggers.deleted_clusters();
+    let initial_objects = stream::iter(ctx.stores.clusters.state());
+    let [regular_permits, urgent_permits] =
+        [concurrency; 2].map(|permits| Semaphore::new(permits.get().into()));
+    let permits = Arc::new(PassLimiter { regular_permits, urgent_permits, stop: stop.clone() });
     let reconcile = Arc::new(reconcile);
-    let passes = Controller::for_shared_stream(everything, ctx.stores.clusters.clone())
-        .reconcile_on(woken)
+    let passes = Controller::for_shared_stream(initial_objects, ctx.stores.clusters.clone())
+        .reconcile_on(triggered_objects)
         .graceful_shutdown_on(stop.cancelled_owned())
         .run(
             move |cluster, ctx| {
@@ -81,7 +82,7 @@ where
             }
         });
     let forget = async {
-        while let Some(key) = gone.next().await {
+        while let Some(key) = deleted_clusters.next().await {
             ctx.forget(&key);
         }
     };
@@ -98,10 +99,10 @@ where
 
 /// Limits the number of concurrent passes. kube's built-in limit does not support priorities.
 struct PassLimiter {
-    regular: Semaphore,
+    regular_permits: Semaphore,
     /// Extra permits for urgent passes. These are limited too: an overloaded operator loses its
     /// connections to all clusters, and more passes would add to the load.
-    for_urgent: Semaphore,
+    urgent_permits: Semaphore,
     stop: CancellationToken,
 }
 
@@ -121,8 +122,8 @@ impl PassLimiter {
         let _permit = tokio::select! {
             biased;
             () = self.stop.cancelled() => return Ok(Action::await_change()),
-            permit = urgent.raised().then(|()| self.for_urgent.acquire()) => permit.ok(),
-            permit = self.regular.acquire() => permit.ok(),
+            permit = urgent.raised().then(|()| self.urgent_permits.acquire()) => permit.ok(),
+            permit = self.regular_permits.acquire() => permit.ok(),
         };
         ctx.urgency.begin_pass(&key.uid);
         // The object may have changed during the wait. A recreated object with the same name gets its
@@ -158,7 +159,7 @@ fn run_instrumented_pass(
             ctx.backoff.clear(&key);
         }
         // If the cluster was deleted during the pass, drop the state that the pass recreated.
-        if !ctx.knows(&key) {
+        if !ctx.is_cluster_cached(&key) {
             ctx.forget(&key);
         }
         result
@@ -174,8 +175,8 @@ fn retry_after_failure(cluster: Arc<ValkeyCluster>, error: &Error, ctx: Arc<Ctx>
         tracing::debug!(namespace, cluster = name, "not leading");
         return Action::requeue(NOT_LEADING_DELAY);
     }
-    let delay =
-        key_of(&cluster).map_or(crate::state::context::Backoff::LONGEST, |key| ctx.backoff.failed(&key));
+    let delay = key_of(&cluster)
+        .map_or(crate::state::context::Backoff::MAX_DELAY, |key| ctx.backoff.record_failure(&key));
     tracing::warn!(namespace, cluster = name, reason = error.reason(), %error, again_in = ?delay, "reconcile failed");
     Action::requeue(delay)
 }

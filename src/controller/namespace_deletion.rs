@@ -60,10 +60,10 @@ async fn delete_pod(api: &Api<Pod>, pod: &Pod) -> kube::Result<()> {
     let params =
         DeleteParams { grace_period_seconds: short_grace_period(grace_period), ..DeleteParams::default() }
             .preconditions(same_uid);
-    let gone =
+    let is_already_gone =
         |error: &kube::Error| matches!(error, kube::Error::Api(s) if s.is_not_found() || s.is_conflict());
     api.delete(&pod.name_any(), &params)
         .map_ok(drop)
-        .or_else(async |error| if gone(&error) { Ok(()) } else { Err(error) })
+        .or_else(async |error| if is_already_gone(&error) { Ok(()) } else { Err(error) })
         .await
 }

@@ -35,10 +35,14 @@ pub(super) async fn publish(
     }
     let (namespace, name) = (cr.namespace().unwrap_or_default(), cr.name_any());
     let tripped = report.gauges.tripped_fences;
-    ctx.metrics.show_fences(&namespace, &name, (tripped > 0 || publishes_metrics(ctx)).then_some(tripped));
+    ctx.metrics.set_tripped_fences(
+        &namespace,
+        &name,
+        (tripped > 0 || publishes_metrics(ctx)).then_some(tripped),
+    );
     if publishes_metrics(ctx) {
         ctx.metrics.show_cluster(&namespace, &name, &cluster_gauges(plan, &report));
-        ctx.metrics.show_conditions(&namespace, &name, &report.status.conditions);
+        ctx.metrics.set_conditions(&namespace, &name, &report.status.conditions);
     }
     ctx.memory.share_load(&cr.uid().unwrap_or_default(), report.load);
     if !ctx.leadership.holds_lease() {
@@ -116,7 +120,7 @@ pub async fn publish_invalid_spec(
 ) -> Result<()> {
     let desired = invalid_spec_status(cr, message, ctx.clock.now());
     if publishes_metrics(ctx) {
-        ctx.metrics.show_conditions(&cr.namespace().unwrap_or_default(), &cr.name_any(), &desired.conditions);
+        ctx.metrics.set_conditions(&cr.namespace().unwrap_or_default(), &cr.name_any(), &desired.conditions);
     }
     if cr.status.as_ref() != Some(&desired) && ctx.leadership.holds_lease() {
         status::write_status_now(ctx, cr, &desired, memory).await?;

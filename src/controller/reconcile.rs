@@ -54,7 +54,7 @@ pub async fn reconcile(cluster: Arc<ValkeyCluster>, ctx: Arc<Ctx>) -> Result<Act
     };
 
     // Observe: read Kubernetes and all Valkey nodes into one snapshot. Large futures are boxed.
-    let mut timer = ctx.metrics.part_timer();
+    let mut timer = ctx.metrics.phase_timer();
     let snapshot = Box::pin(observe(ctx, cluster, spec, memory)).await?;
     if memory.history.observations.primary_missing_since.is_some() {
         ctx.urgency.raise(&uid);

@@ -140,8 +140,8 @@ fn delay_for_plan(
     repeats: u32,
     clusters: usize,
 ) -> Duration {
-    let only_kubelets = results.is_empty() && is_forming_and_responsive(snapshot);
-    let soonest_poll = plan.waiting.iter().map(|wait| poll_interval(wait.stage, only_kubelets)).min();
+    let awaits_only_kubelets = results.is_empty() && is_forming_and_responsive(snapshot);
+    let soonest_poll = plan.waiting.iter().map(|wait| poll_interval(wait.stage, awaits_only_kubelets)).min();
     if plan.balance_record.is_some() || results.iter().any(may_enable_next_step) {
         AFTER_STEP
     } else if repeats == 0 && plan.waiting.iter().any(|wait| may_end_quickly(wait.stage)) {
@@ -181,9 +181,9 @@ fn may_end_by_itself(blocked: &Blocked) -> bool {
 }
 
 /// Returns the polling interval for a stage. Valkey's progress is only visible by polling, whereas Pod
-/// changes trigger passes. `only_kubelets` means that the cluster is only waiting for kubelets to start
-/// Pods.
-fn poll_interval(stage: Stage, only_kubelets: bool) -> Duration {
+/// changes trigger passes. `awaits_only_kubelets` means that the cluster is only waiting for kubelets
+/// to start Pods.
+fn poll_interval(stage: Stage, awaits_only_kubelets: bool) -> Duration {
     Duration::from_millis(match stage {
         Stage::Electing => 30,
         Stage::HandingOver | Stage::DroppingKeys => 50,
@@ -195,7 +195,7 @@ fn poll_interval(stage: Stage, only_kubelets: bool) -> Duration {
         | Stage::SwitchingEndpoints => 100,
         Stage::Syncing | Stage::RemovingPods | Stage::Redirecting => 200,
         // Poll only to enforce the startup timeouts, which are measured in seconds.
-        Stage::AddingPods if only_kubelets => 1000,
+        Stage::AddingPods if awaits_only_kubelets => 1000,
         Stage::AddingPods => 250,
         Stage::LoadingCertificates | Stage::ResizingPods => 500,
         Stage::Restoring => 1000,
@@ -204,19 +204,19 @@ fn poll_interval(stage: Stage, only_kubelets: bool) -> Duration {
 
 /// Whether the cluster is still forming and every running Pod's node is responsive.
 fn is_forming_and_responsive(snapshot: &Snapshot) -> bool {
-    let replies =
+    let is_responsive =
         |pod: &Pod| snapshot.valkey.nodes.get(&pod.uid).is_some_and(|node| node.reported().is_some());
     !snapshot.recorded.formation_complete
-        && snapshot.kubernetes.pods.values().filter(|p| p.phase == Phase::Running).all(replies)
+        && snapshot.kubernetes.pods.values().filter(|p| p.phase == Phase::Running).all(is_responsive)
 }
 
 /// Returns the periodic resync delay for a settled cluster. It is jittered per cluster and per pass to
 /// spread the load.
 fn settled_delay(snapshot: &Snapshot, clusters: usize) -> Duration {
-    let shortest = (clusters as u64 * SETTLED_MS_PER_CLUSTER).clamp(*SETTLED_MS.start(), *SETTLED_MS.end());
+    let base_ms = (clusters as u64 * SETTLED_MS_PER_CLUSTER).clamp(*SETTLED_MS.start(), *SETTLED_MS.end());
     let mut hasher = DefaultHasher::new();
     (&snapshot.desired.key.uid, snapshot.now.0).hash(&mut hasher);
-    Duration::from_millis(shortest + hasher.finish() % shortest)
+    Duration::from_millis(base_ms + hasher.finish() % base_ms)
 }
 
 #[cfg(test)]
@@ -239,7 +239,7 @@ mod tests {
 
     #[test]
     fn requeues_sooner_after_success_than_failure() {
-        let after = |outcome| {
+        let delay_after = |outcome| {
             let proposal = Proposal::new(ApiStep::MarkFormed, Reason::Form, "");
             delay_ms(
                 &Snapshot::default(),
@@ -248,24 +248,26 @@ mod tests {
                 &ClusterMemory::default(),
             )
         };
-        assert_eq!([Outcome::Done, Outcome::Failed(String::new())].map(after), [20, 500]);
+        assert_eq!([Outcome::Done, Outcome::Failed(String::new())].map(delay_after), [20, 500]);
     }
 
     #[test]
     fn long_waits_back_off() {
-        let after = |stage, repeats| {
+        let delay_after = |stage, repeats| {
             let mut memory = ClusterMemory::default();
             memory.published.repeats = repeats;
             delay_ms(&Snapshot::default(), &waiting_for(stage), &[], &memory)
         };
-        assert_eq!([0, 49, 50, 100, u32::MAX].map(|n| after(Stage::Electing, n)), [30, 30, 60, 120, 2000]);
-        assert_eq!([0, 1, 50].map(|n| after(Stage::Syncing, n)), [40, 200, 400]);
+        assert_eq!(
+            [0, 49, 50, 100, u32::MAX].map(|n| delay_after(Stage::Electing, n)),
+            [30, 30, 60, 120, 2000]
+        );
+        assert_eq!([0, 1, 50].map(|n| delay_after(Stage::Syncing, n)), [40, 200, 400]);
     }
 
     #[test]
     fn settled_delay_is_jittered_and_scales() {
-        for (clusters, shortest) in
-            [(0, 20_000), (100, 20_000), (150, 30_000), (200, 40_000), (5_000, 40_000)]
+        for (clusters, base_ms) in [(0, 20_000), (100, 20_000), (150, 30_000), (200, 40_000), (5_000, 40_000)]
         {
             let delay_for_uid = |uid: u32| {
                 let mut snapshot = Snapshot::default();
@@ -275,7 +277,7 @@ mod tests {
             };
             let delays: BTreeSet<u128> = (0..100).map(delay_for_uid).collect();
             assert!(delays.len() > 90, "{delays:?}");
-            assert!(delays.iter().all(|ms| (shortest..2 * shortest).contains(ms)), "{clusters}: {delays:?}");
+            assert!(delays.iter().all(|ms| (base_ms..2 * base_ms).contains(ms)), "{clusters}: {delays:?}");
         }
     }
 

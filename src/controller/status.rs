@@ -28,7 +28,7 @@ use crate::util::mutex::lock;
 
 /// Maximum attempts to write the status. After a conflict, the retry uses the object's latest
 /// resourceVersion.
-const STATUS_TRIES: usize = 3;
+const MAX_WRITE_ATTEMPTS: usize = 3;
 
 /// Part of the API server's error for a field that the installed CRD lacks.
 const NOT_DECLARED: &str = "field not declared in schema";
@@ -90,11 +90,11 @@ async fn write_queued(ctx: Arc<Ctx>, queue: Arc<StatusQueue>) {
             ctx.metrics.count_error(error.reason());
             tracing::warn!(reason = error.reason(), %error, "failed to write the status");
         }
-        if !key_of(&cr).is_some_and(|key| ctx.knows(&key)) || !queue.put_back((cr, status)) {
+        if !key_of(&cr).is_some_and(|key| ctx.is_cluster_cached(&key)) || !queue.put_back((cr, status)) {
             return;
         }
         drop(guard);
-        tokio::time::sleep(doubled_delay(Backoff::FIRST, failures, MAX_BACKOFF)).await;
+        tokio::time::sleep(doubled_delay(Backoff::INITIAL_DELAY, failures, MAX_BACKOFF)).await;
     }
 }
 
@@ -143,7 +143,7 @@ async fn write_status(
         lock(&ctx.crd_outdated).filter(|(refused_at, _)| now.since(*refused_at) < FULL_STATUS_RETRY_MS);
     let mut crd = recent.map_or(InstalledCrd::Current, |(_, crd)| crd);
     loop {
-        match (apply_status(ctx, cr, &crd.declared(desired), queue).await, crd.earlier()) {
+        match (apply_status(ctx, cr, &crd.prune_status(desired), queue).await, crd.previous_version()) {
             (Err(Error::Kube(error)), Some(earlier)) if is_not_declared(&error) => {
                 crd = earlier;
                 if lock(&ctx.crd_outdated).replace((now, crd)).is_none() {
@@ -194,7 +194,7 @@ async fn apply_status(
                 return Ok(true);
             }
             Err(kube::Error::Api(s)) if s.is_not_found() => return Ok(false),
-            Err(kube::Error::Api(s)) if s.is_conflict() && attempt < STATUS_TRIES => {
+            Err(kube::Error::Api(s)) if s.is_conflict() && attempt < MAX_WRITE_ATTEMPTS => {
                 let live = read_untyped(ctx, cr).await?;
                 match live.filter(|l| l.uid() == cr.uid()) {
                     // Do not overwrite a newer spec's status with results for an older spec.

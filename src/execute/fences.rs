@@ -15,7 +15,7 @@ use crate::state::context::Ctx;
 use crate::valkey::fence::{Permit, Renewal};
 
 /// Arms, disarms or stops renewing each of the cluster's fences, according to the plan.
-pub(super) fn keep_fences(ctx: &Ctx, snapshot: &Snapshot, plan: &Plan, memory: &mut ClusterMemory) {
+pub(super) fn update_fences(ctx: &Ctx, snapshot: &Snapshot, plan: &Plan, memory: &mut ClusterMemory) {
     let Some(access) = memory.access() else { return };
     let permit = permit(ctx, snapshot);
     let mut orders = BTreeMap::new();
@@ -33,7 +33,7 @@ pub(super) fn keep_fences(ctx: &Ctx, snapshot: &Snapshot, plan: &Plan, memory: &
         orders.insert(pod.uid.clone(), renewal);
     }
     let _runtime = ctx.runtimes.fences.enter();
-    memory.connections.fences.keep(orders);
+    memory.connections.fences.update(orders);
 }
 
 /// Returns the permit to renew fences. It expires if the Lease is not renewed, or if another worker
@@ -45,7 +45,7 @@ pub(super) fn keep_fences(ctx: &Ctx, snapshot: &Snapshot, plan: &Plan, memory: &
 fn permit(ctx: &Ctx, snapshot: &Snapshot) -> Permit {
     let leadership = ctx.leadership.clone();
     let has_lost_host =
-        ctx.monitors.unacknowledged_beyond(&snapshot.desired.key, &snapshot.history.unacknowledged);
+        ctx.monitors.interrupt_on_new_host_loss(&snapshot.desired.key, &snapshot.history.unacknowledged);
     let hold = Duration::from_millis(HOLD_MS.unsigned_abs());
     if !may_hold_fences(snapshot) {
         let planned_at = Instant::now();

@@ -29,9 +29,9 @@ where
     for p in steps {
         lanes.entry(p.step.lane()).or_default().push(p);
     }
-    let (mut done, api_steps) = (Vec::with_capacity(steps.len()), AtomicUsize::new(0));
+    let (mut results, api_steps) = (Vec::with_capacity(steps.len()), AtomicUsize::new(0));
     if let Some(urgent) = lanes.remove(&ExecutionLane::Urgent) {
-        done.extend(run_lane(urgent, &effect, &api_steps).await);
+        results.extend(run_lane(urgent, &effect, &api_steps).await);
     }
     if let Some(first) = lanes.remove(&ExecutionLane::First) {
         let first = run_lane(first, &effect, &api_steps).await;
@@ -40,14 +40,14 @@ where
                 steps.retain(|later| !failed.proposal.step.is_needed_by(&later.step));
             }
         }
-        done.extend(first);
+        results.extend(first);
     }
     let mut runs: Vec<BoxFuture<'_, Vec<StepResult>>> = Vec::with_capacity(lanes.len());
     for steps in lanes.into_values() {
         runs.push(run_lane(steps, &effect, &api_steps).boxed());
     }
-    done.extend(parallel::join_limited(runs, PARALLEL).await.into_iter().flatten());
-    done
+    results.extend(parallel::join_limited(runs, PARALLEL).await.into_iter().flatten());
+    results
 }
 
 async fn run_lane<'a, F, O>(steps: Vec<&'a Proposal>, effect: &F, api_steps: &AtomicUsize) -> Vec<StepResult>
@@ -55,19 +55,19 @@ where
     F: Fn(&'a Step) -> O + Sync,
     O: Future<Output = Outcome> + Send,
 {
-    let mut done = Vec::with_capacity(steps.len());
+    let mut results = Vec::with_capacity(steps.len());
     for p in steps {
         if matches!(p.step, Step::Api(_)) && api_steps.fetch_add(1, Ordering::Relaxed) >= API_STEPS {
             break;
         }
         let outcome = effect(&p.step).await;
         let should_continue = outcome == Outcome::Done || p.step.may_fail_alone();
-        done.push(StepResult { proposal: p.clone(), outcome });
+        results.push(StepResult { proposal: p.clone(), outcome });
         if !should_continue {
             break;
         }
     }
-    done
+    results
 }
 
 #[cfg(test)]
@@ -91,24 +91,24 @@ mod tests {
     async fn first_lane_failure_skips_only_dependents() {
         let (service, mark) = (Step::Api(ApiStep::Apply(Object::Service)), Step::Api(ApiStep::MarkFormed));
         let steps = proposals(vec![delete(0), service.clone(), mark.clone()]);
-        for (failing, reached) in [(&service, 3), (&mark, 2)] {
-            let done = run_in_lanes(&steps, |step| async move {
+        for (failing, expected_steps) in [(&service, 3), (&mark, 2)] {
+            let results = run_in_lanes(&steps, |step| async move {
                 if step == failing { Outcome::Failed("no".into()) } else { Outcome::Done }
             })
             .await;
-            assert_eq!((&done[0].proposal.step, done.len()), (&service, reached));
+            assert_eq!((&results[0].proposal.step, results.len()), (&service, expected_steps));
         }
     }
 
     #[tokio::test]
     async fn shard_failure_does_not_block_others() {
         let steps = proposals(vec![delete(0), delete(1), Step::Api(ApiStep::MarkFormed)]);
-        let done = run_in_lanes(&steps, |s| {
+        let results = run_in_lanes(&steps, |s| {
             let fails = *s == delete(0);
             async move { if fails { Outcome::Failed("no".into()) } else { Outcome::Done } }
         })
         .await;
-        assert_eq!(done.len(), 3);
-        assert_eq!(done.iter().filter(|d| d.outcome == Outcome::Done).count(), 2);
+        assert_eq!(results.len(), 3);
+        assert_eq!(results.iter().filter(|d| d.outcome == Outcome::Done).count(), 2);
     }
 }

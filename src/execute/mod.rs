@@ -31,7 +31,7 @@ pub async fn execute(
     plan: &Plan,
     memory: &mut ClusterMemory,
 ) -> Vec<StepResult> {
-    fences::keep_fences(ctx, snapshot, plan, memory);
+    fences::update_fences(ctx, snapshot, plan, memory);
     if !plan.steps.iter().any(|p| p.step.kind() == StepKind::MigrateSlotsByKey) {
         memory.connections.migration.retain(&BTreeSet::new());
     }
@@ -60,7 +60,7 @@ fn valkey_executor(ctx: &Ctx, snapshot: &Snapshot, memory: &ClusterMemory) -> Op
         applied: Arc::clone(&memory.applied),
         replication_password: Some(memory.credentials.system_users.as_ref()?.replication.clone()),
         migration_pool: memory.connections.migration.clone(),
-        interrupt: ctx.monitors.lost_since(&snapshot.desired.key),
+        interrupt: ctx.monitors.interrupt_on_loss(&snapshot.desired.key),
         large_key_limit: Duration::from_millis(snapshot.desired.large_key_ms().into()),
     };
     let executor = ValkeyExecutor::new(options)
@@ -100,7 +100,7 @@ impl Executor<'_> {
             (Step::Node(step), Some(nodes)) => {
                 if let NodeStep::HandOver { on, from } = step
                     && self.snapshot.desired.access.has_standalone_clients
-                    && let Err(error) = Box::pin(self.turn_clients_away(nodes, on, from)).await
+                    && let Err(error) = Box::pin(self.lock_out_clients(nodes, on, from)).await
                 {
                     return error.into();
                 }

@@ -24,7 +24,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Executor<'_> {
     /// Disconnects the clients of the primary `from`, provided that `on` can take over.
-    pub(super) async fn turn_clients_away(&self, nodes: &ValkeyExecutor, on: &Target, from: &Target) -> Done {
+    pub(super) async fn lock_out_clients(&self, nodes: &ValkeyExecutor, on: &Target, from: &Target) -> Done {
         nodes.check_hand_over(on, from).await?;
         self.withdraw_primary_service().await;
         if !self.ctx.leadership.holds_lease() {

@@ -59,12 +59,12 @@ pub struct Timeouts {
     /// Connect timeout.
     pub connect: Duration,
     /// Read timeout, which applies to the start of the response and to each later read.
-    pub answer: Duration,
+    pub response: Duration,
 }
 
 impl Default for Timeouts {
     fn default() -> Self {
-        Self { connect: CONNECT_TIMEOUT, answer: RESPONSE_TIMEOUT }
+        Self { connect: CONNECT_TIMEOUT, response: RESPONSE_TIMEOUT }
     }
 }
 
@@ -80,9 +80,9 @@ pub async fn infer_config() -> anyhow::Result<Config> {
             config.proxy_url = proxy_for(&config.cluster_url, proxy.as_deref(), variable)?;
             config
         }
-        Err(no_file) => Config::incluster().map_err(|no_pod| {
+        Err(kubeconfig_error) => Config::incluster().map_err(|in_cluster_error| {
             anyhow::anyhow!(
-                "no API server is configured: in-cluster: ({no_pod}), kubeconfig: ({no_file}); set KUBECONFIG, or run in a Pod with a service account"
+                "no API server is configured: in-cluster: ({in_cluster_error}), kubeconfig: ({kubeconfig_error}); set KUBECONFIG, or run in a Pod with a service account"
             )
         })?,
     };
@@ -114,19 +114,19 @@ pub fn create_clients(config: Config, qps: NonZeroU32, timeouts: Timeouts) -> an
     watch.connect_timeout = Some(timeouts.connect);
     watch.read_timeout = Some(WATCH_TIMEOUT + WATCH_GRACE);
     watch.reset_reader_on_write = true;
-    let mut calls = config;
-    calls.default_retry = false;
-    calls.connect_timeout = Some(timeouts.connect);
-    calls.read_timeout = Some(timeouts.answer);
-    calls.reset_reader_on_write = true;
+    let mut request_config = config;
+    request_config.default_retry = false;
+    request_config.connect_timeout = Some(timeouts.connect);
+    request_config.read_timeout = Some(timeouts.response);
+    request_config.reset_reader_on_write = true;
     Ok(Clients {
         watch: Client::try_from(watch)?,
-        api: ClientBuilder::try_from(calls.clone())?
+        api: ClientBuilder::try_from(request_config.clone())?
             .with_layer(&BufferLayer::new(QUEUE_CAPACITY))
             .with_layer(&layer_fn(|inner| rate_limited(inner, qps)))
             .with_layer(&RetryLayer::new(RetryAfterPolicy { budget: RETRY_BUDGET }))
             .build(),
-        lease: Client::try_from(calls)?,
+        lease: Client::try_from(request_config)?,
     })
 }
 
@@ -146,20 +146,20 @@ pub fn rate_limited<S>(inner: S, qps: NonZeroU32) -> BoxCloneService<Request<Bod
 where
     S: Service<Request<Body>, Future: Send> + Clone + Send + 'static,
 {
-    let turns = ServiceBuilder::new()
+    let limiter = ServiceBuilder::new()
         .buffer(QUEUE_CAPACITY)
         .rate_limit(u64::from(qps.get()), Duration::from_secs(1))
         .service_fn(|()| std::future::ready(Ok::<(), Infallible>(())));
     // This future runs in the caller's task, so it sees the task-local urgency signal of the caller's
     // pass.
     BoxCloneService::new(service_fn(move |request| {
-        let (turn, inner) = (turns.clone().oneshot(()), inner.clone());
+        let (permit, inner) = (limiter.clone().oneshot(()), inner.clone());
         async move {
             tokio::select! {
                 biased;
                 () = current_pass_is_urgent() => {}
                 // This only fails when the runtime shuts down.
-                _ = turn => {}
+                _ = permit => {}
             }
             inner.oneshot(request).await
         }
@@ -219,8 +219,8 @@ mod tests {
 
     use super::*;
 
-    const QUICK: Timeouts =
-        Timeouts { connect: Duration::from_millis(300), answer: Duration::from_millis(300) };
+    const SHORT_TIMEOUTS: Timeouts =
+        Timeouts { connect: Duration::from_millis(300), response: Duration::from_millis(300) };
 
     const BUSY_FOR_A_SECOND: &str =
         "HTTP/1.1 429 Too Many Requests\r\nRetry-After: 1\r\nContent-Length: 0\r\n\r\n";
@@ -228,28 +228,29 @@ mod tests {
     /// Starts a server that counts requests and sends these responses in order, repeating the last.
     /// With an empty list, it never responds.
     async fn server(
-        answers: &'static [&'static str],
+        responses: &'static [&'static str],
     ) -> (Clients, Arc<AtomicUsize>, Arc<std::sync::Mutex<String>>) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap()).parse().unwrap();
         let (count, head) = (Arc::new(AtomicUsize::new(0)), Arc::new(std::sync::Mutex::new(String::new())));
-        let (counted, seen) = (Arc::clone(&count), Arc::clone(&head));
+        let (counted, last_request) = (Arc::clone(&count), Arc::clone(&head));
         tokio::spawn(async move {
             while let Ok((mut stream, _)) = listener.accept().await {
-                let (counted, seen) = (Arc::clone(&counted), Arc::clone(&seen));
+                let (counted, last_request) = (Arc::clone(&counted), Arc::clone(&last_request));
                 tokio::spawn(async move {
                     let mut buffer = vec![0; 4096];
                     while let Ok(read @ 1..) = stream.read(&mut buffer).await {
                         let before = counted.fetch_add(1, Ordering::SeqCst);
-                        *seen.lock().unwrap() = String::from_utf8_lossy(&buffer[..read]).to_lowercase();
-                        let Some(answer) = answers.get(before).or(answers.last()) else { continue };
-                        stream.write_all(answer.as_bytes()).await.unwrap();
+                        *last_request.lock().unwrap() =
+                            String::from_utf8_lossy(&buffer[..read]).to_lowercase();
+                        let Some(response) = responses.get(before).or(responses.last()) else { continue };
+                        stream.write_all(response.as_bytes()).await.unwrap();
                     }
                 });
             }
         });
         let _ = rustls::crypto::ring::default_provider().install_default();
-        let clients = create_clients(Config::new(url), NonZeroU32::new(50).unwrap(), QUICK).unwrap();
+        let clients = create_clients(Config::new(url), NonZeroU32::new(50).unwrap(), SHORT_TIMEOUTS).unwrap();
         (clients, count, head)
     }
 
@@ -296,9 +297,9 @@ mod tests {
         for client in [clients.api, clients.lease] {
             let pods: Api<Pod> = Api::namespaced(client, "ns");
             let began = Instant::now();
-            let got = tokio::time::timeout(Duration::from_secs(10), pods.get("p")).await;
-            assert!(got.expect("the request should time out within 10 s").is_err());
-            assert!(began.elapsed() >= QUICK.answer);
+            let outcome = tokio::time::timeout(Duration::from_secs(10), pods.get("p")).await;
+            assert!(outcome.expect("the request should time out within 10 s").is_err());
+            assert!(began.elapsed() >= SHORT_TIMEOUTS.response);
         }
     }
 

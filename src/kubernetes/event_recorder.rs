@@ -31,7 +31,7 @@ pub const MAX_NOTE_BYTES: usize = 1024;
 const DEDUP_WINDOW: SignedDuration = SignedDuration::from_mins(6);
 /// Maximum number of distinct events per object and reason within that window. Changing a large cluster
 /// produces one message per member, and excess messages increment the last event's count.
-const MAX_KEPT: usize = 50;
+const MAX_DISTINCT_EVENTS: usize = 50;
 
 /// Maximum number of concurrent event writes.
 const LANES: u64 = 8;
@@ -43,7 +43,7 @@ pub const MAX_QUEUED: usize = 2000;
 pub struct Recorder {
     client: Client,
     instance: String,
-    written: Arc<Mutex<RecentEvents>>,
+    recent: Arc<Mutex<RecentEvents>>,
     /// Each lane writes one event at a time. An event always hashes to the same lane, so it is created
     /// before its count is updated.
     lanes: Mutex<BTreeMap<u64, Arc<Semaphore>>>,
@@ -53,7 +53,7 @@ pub struct Recorder {
 impl Recorder {
     /// Creates a recorder. `instance` identifies this operator replica.
     pub fn new(client: Client, instance: String) -> Self {
-        Self { client, instance, written: Arc::default(), lanes: Mutex::default(), queue: TaskTracker::new() }
+        Self { client, instance, recent: Arc::default(), lanes: Mutex::default(), queue: TaskTracker::new() }
     }
 
     /// Waits until no event is queued.
@@ -82,16 +82,16 @@ impl Recorder {
             metadata: ObjectMeta { namespace: regarding.namespace.clone(), ..ObjectMeta::default() },
             ..Event::default()
         };
-        let event = lock(&self.written).deduplicate(event, Timestamp::now());
+        let event = lock(&self.recent).deduplicate(event, Timestamp::now());
         let namespace = regarding.namespace.as_deref().unwrap_or("default");
         let api: Api<Event> = Api::namespaced(self.client.clone(), namespace);
-        let (lane, written) = (self.lane_of(&event), Arc::clone(&self.written));
+        let (lane, recent) = (self.lane_of(&event), Arc::clone(&self.recent));
         self.queue.spawn(async move {
-            let _turn = lane.acquire().await;
+            let _permit = lane.acquire().await;
             // Box the request future, so that queued events do not each reserve memory for it.
             if let Err(error) = Box::pin(write_event(&api, &event)).await {
                 tracing::debug!(%error, reason = event.reason, "failed to write an event");
-                lock(&written).forget(&event.name_any());
+                lock(&recent).forget(&event.name_any());
             }
         });
     }
@@ -105,8 +105,8 @@ impl Recorder {
 /// Creates the event, or updates its count.
 async fn write_event(api: &Api<Event>, event: &Event) -> kube::Result<Event> {
     if let Some(series) = &event.series {
-        let more = json!({ "series": series });
-        match api.patch(&event.name_any(), &PatchParams::default(), &Patch::Merge(&more)).await {
+        let series_patch = json!({ "series": series });
+        match api.patch(&event.name_any(), &PatchParams::default(), &Patch::Merge(&series_patch)).await {
             // The event has been deleted or was never created.
             Err(kube::Error::Api(s)) if s.is_not_found() => {}
             done => return done,
@@ -132,9 +132,12 @@ impl RecentEvents {
         });
         let uid = event.regarding.as_ref().and_then(|r| r.uid.clone()).unwrap_or_default();
         let all = self.events.entry((uid, event.reason.clone().unwrap_or_default())).or_default();
-        let equal = |e: &Event| e.note == event.note && e.type_ == event.type_ && e.related == event.related;
-        let at =
-            all.iter().position(equal).or_else(|| all.len().checked_sub(1).filter(|_| all.len() >= MAX_KEPT));
+        let is_duplicate =
+            |e: &Event| e.note == event.note && e.type_ == event.type_ && e.related == event.related;
+        let at = all
+            .iter()
+            .position(is_duplicate)
+            .or_else(|| all.len().checked_sub(1).filter(|_| all.len() >= MAX_DISTINCT_EVENTS));
         if let Some(earlier) = at.and_then(|at| all.get_mut(at)) {
             let count = earlier.series.as_ref().map_or(1, |s| s.count) + 1;
             earlier.series = Some(EventSeries { count, last_observed_time: MicroTime(now) });
@@ -188,27 +191,28 @@ mod tests {
 
     #[test]
     fn deduplicates_events_by_message() {
-        let (mut written, now) = (RecentEvents::default(), Timestamp::UNIX_EPOCH);
-        let first = written.deduplicate(event("u", "shard 0"), now);
-        let second = written.deduplicate(event("u", "shard 1"), now);
+        let (mut recent, now) = (RecentEvents::default(), Timestamp::UNIX_EPOCH);
+        let first = recent.deduplicate(event("u", "shard 0"), now);
+        let second = recent.deduplicate(event("u", "shard 1"), now);
         assert_ne!(first.metadata.name, second.metadata.name, "simultaneous events should have unique names");
         assert_eq!((count(&first), count(&second)), (1, 1));
-        let again = written.deduplicate(event("u", "shard 0"), now + SignedDuration::from_mins(5));
-        assert_eq!((&again.metadata.name, count(&again)), (&first.metadata.name, 2));
-        let other = written.deduplicate(event("v", "shard 0"), now);
+        let duplicate = recent.deduplicate(event("u", "shard 0"), now + SignedDuration::from_mins(5));
+        assert_eq!((&duplicate.metadata.name, count(&duplicate)), (&first.metadata.name, 2));
+        let other = recent.deduplicate(event("v", "shard 0"), now);
         assert_eq!(count(&other), 1, "another object should get its own event");
-        let late = written.deduplicate(event("u", "shard 1"), now + SignedDuration::from_mins(7));
+        let late = recent.deduplicate(event("u", "shard 1"), now + SignedDuration::from_mins(7));
         assert_eq!(count(&late), 1, "a late duplicate should be a new event");
-        written.forget(&late.name_any());
-        assert_eq!(count(&written.deduplicate(event("u", "shard 1"), now + SignedDuration::from_mins(7))), 1);
+        recent.forget(&late.name_any());
+        assert_eq!(count(&recent.deduplicate(event("u", "shard 1"), now + SignedDuration::from_mins(7))), 1);
     }
 
     #[test]
     fn caps_distinct_events_per_reason() {
-        let (mut written, now) = (RecentEvents::default(), Timestamp::UNIX_EPOCH);
-        let all: Vec<Event> =
-            (0..3 * MAX_KEPT).map(|n| written.deduplicate(event("u", &format!("shard {n}")), now)).collect();
-        assert_eq!(all.iter().filter(|e| e.series.is_none()).count(), MAX_KEPT);
-        assert_eq!(all.last().map(count), i32::try_from(2 * MAX_KEPT + 1).ok());
+        let (mut recent, now) = (RecentEvents::default(), Timestamp::UNIX_EPOCH);
+        let all: Vec<Event> = (0..3 * MAX_DISTINCT_EVENTS)
+            .map(|n| recent.deduplicate(event("u", &format!("shard {n}")), now))
+            .collect();
+        assert_eq!(all.iter().filter(|e| e.series.is_none()).count(), MAX_DISTINCT_EVENTS);
+        assert_eq!(all.last().map(count), i32::try_from(2 * MAX_DISTINCT_EVENTS + 1).ok());
     }
 }

@@ -167,14 +167,14 @@ pub struct Election {
     metrics: Metrics,
     validity: watch::Sender<Validity>,
     contact: Arc<ApiContact>,
-    seen: ObservedLease,
+    observed: ObservedLease,
 }
 
 /// The Lease's last observed holder and renew time, and when they changed on the local monotonic clock.
 #[derive(Default)]
 struct ObservedLease {
     record: Option<(Option<String>, Option<MicroTime>)>,
-    at: Option<Instant>,
+    changed_at: Option<Instant>,
 }
 
 impl Election {
@@ -183,7 +183,7 @@ impl Election {
         let (validity, receiver) = watch::channel(Validity::Standby);
         let contact = Arc::<ApiContact>::default();
         let leadership = Leadership { validity: receiver, contact: Arc::clone(&contact) };
-        (Self { api, settings, metrics, validity, contact, seen: ObservedLease::default() }, leadership)
+        (Self { api, settings, metrics, validity, contact, observed: ObservedLease::default() }, leadership)
     }
 
     /// Runs the election until `stop` is cancelled, the Lease is lost, or the credentials are
@@ -202,7 +202,7 @@ impl Election {
                 return Ended::Unauthorized;
             }
             match attempt {
-                Ok(Ok(Attempt::Held)) => self.held(began),
+                Ok(Ok(Attempt::Held)) => self.record_renewal(began),
                 Ok(Ok(Attempt::HeldBy(holder))) => {
                     if self.was_held() {
                         self.metrics.set_leader(false);
@@ -216,8 +216,8 @@ impl Election {
                     }
                 }
                 Ok(Ok(Attempt::Raced)) => {}
-                Ok(Err(error)) => self.failed(&error.to_string()),
-                Err(_) => self.failed("the API server did not respond in time"),
+                Ok(Err(error)) => self.record_failure(&error.to_string()),
+                Err(_) => self.record_failure("the API server did not respond in time"),
             }
             let early_retry = async {
                 tokio::time::sleep_until(began + EARLY_RETRY).await;
@@ -237,7 +237,7 @@ impl Election {
         !matches!(*self.validity.borrow(), Validity::Standby)
     }
 
-    fn held(&self, began: Instant) {
+    fn record_renewal(&self, began: Instant) {
         if !self.was_held() {
             tracing::info!(lease = %self.settings.name, identity = %self.settings.identity, "became leader");
         }
@@ -247,7 +247,7 @@ impl Election {
         self.metrics.set_leader(true);
     }
 
-    fn failed(&self, error: &str) {
+    fn record_failure(&self, error: &str) {
         let valid = match *self.validity.borrow() {
             Validity::Until(deadline) => Instant::now() < deadline,
             Validity::Standby | Validity::Always => false,
@@ -266,10 +266,10 @@ impl Election {
             return self.create().await;
         };
         let mut spec = lease.spec.take().unwrap_or_default();
-        self.seen.observe(&spec);
+        self.observed.observe(&spec);
         let is_holder = spec.holder_identity.as_deref() == Some(self.settings.identity.as_str());
         if let Some(holder) = spec.holder_identity.as_ref().filter(|h| !is_holder && !h.is_empty())
-            && !self.seen.expired(&spec, self.settings.duration)
+            && !self.observed.expired(&spec, self.settings.duration)
         {
             return Ok(Attempt::HeldBy(holder.clone()));
         }
@@ -285,7 +285,7 @@ impl Election {
         // The object contains the resourceVersion that was read: this is the compare-and-swap.
         match self.api.replace(&self.settings.name, &PostParams::default(), &lease).await {
             Ok(written) => {
-                self.seen.observe(&written.spec.unwrap_or_default());
+                self.observed.observe(&written.spec.unwrap_or_default());
                 Ok(Attempt::Held)
             }
             Err(kube::Error::Api(status)) if status.is_conflict() || status.is_not_found() => {
@@ -353,16 +353,17 @@ impl ObservedLease {
         let record = (spec.holder_identity.clone(), spec.renew_time.clone());
         if self.record.as_ref() != Some(&record) {
             self.record = Some(record);
-            self.at = Some(Instant::now());
+            self.changed_at = Some(Instant::now());
         }
     }
 
     /// Returns whether the Lease has been unchanged for its full duration, or for `default_duration` if
     /// it specifies none.
     fn expired(&self, spec: &LeaseSpec, default_duration: Duration) -> bool {
-        let stated = spec.lease_duration_seconds.and_then(|s| u64::try_from(s).ok()).filter(|s| *s > 0);
-        let duration = stated.map_or(default_duration, Duration::from_secs);
-        self.at.is_some_and(|at| at.elapsed() > duration)
+        let lease_seconds =
+            spec.lease_duration_seconds.and_then(|s| u64::try_from(s).ok()).filter(|s| *s > 0);
+        let duration = lease_seconds.map_or(default_duration, Duration::from_secs);
+        self.changed_at.is_some_and(|changed_at| changed_at.elapsed() > duration)
     }
 }
 

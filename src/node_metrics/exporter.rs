@@ -27,7 +27,7 @@ use valkey_cluster_core::resources::tls::any_certificate::config_accepting_any_c
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum reply size in bytes. On Valkey 9.1.2, `INFO everything` is 10 KB, plus about 100 bytes for
 /// each distinct command that has been called.
-const LARGEST_REPLY: usize = 4 << 20;
+const MAX_REPLY_BYTES: usize = 4 << 20;
 
 /// Serves the node's metrics until `stop` is cancelled.
 ///
@@ -99,10 +99,10 @@ impl NodePage {
         // The certificate is not verified, so the password must not leave this Pod.
         ensure!(stream.peer_addr()?.ip().is_loopback(), "the node is not in this Pod");
         match &self.tls {
-            None => Ok(Socket::new(stream, LARGEST_REPLY)),
+            None => Ok(Socket::new(stream, MAX_REPLY_BYTES)),
             Some(tls) => {
                 let name = ServerName::try_from("localhost")?;
-                Socket::with_tls(stream, tls, name, LARGEST_REPLY).await.context("TLS failed")
+                Socket::with_tls(stream, tls, name, MAX_REPLY_BYTES).await.context("TLS failed")
             }
         }
     }

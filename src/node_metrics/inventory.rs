@@ -25,7 +25,7 @@ pub trait Inventory: Send + Sync {
     /// Whether the caches have synced.
     fn is_ready(&self) -> bool;
     /// Whether this process is the leader.
-    fn leads(&self) -> bool;
+    fn is_leader(&self) -> bool;
     /// Returns the names of all clusters, sorted.
     fn names(&self) -> Vec<Name>;
     /// Returns a cluster's nodes, or `None` until its credentials are known.
@@ -49,7 +49,7 @@ impl Inventory for OperatorInventory {
         self.ready.is_ready()
     }
 
-    fn leads(&self) -> bool {
+    fn is_leader(&self) -> bool {
         self.ctx.leadership.state() != LeadershipState::Standby
     }
 
@@ -66,7 +66,7 @@ impl Inventory for OperatorInventory {
         let key = key_of(&cluster)?;
         let shared = self.ctx.memory.shared_access(&key.uid)?;
         let nodes = self.ctx.pods_of(&key.uid).iter().map(|pod| self.node(&key, pod)).collect();
-        Some(Cluster { nodes, access: shared.options, kept: shared.connections })
+        Some(Cluster { nodes, access: shared.options, pool: shared.connections })
     }
 
     fn load(&self, (namespace, name): &Name) -> Option<Arc<LoadFacts>> {

@@ -47,7 +47,7 @@ impl<I: Inventory> NodePages<I> {
         Self { inventory, detail, permits }
     }
 
-    async fn answer(&self, path: &str, host: &str) -> Option<Page> {
+    async fn route(&self, path: &str, host: &str) -> Option<Page> {
         let path = path.strip_prefix("/metrics/").filter(|rest| rest.len() <= MAX_PATH_BYTES)?;
         let path: Vec<&str> = path.split('/').collect();
         if let ["load", namespace, name] = path.as_slice() {
@@ -56,7 +56,7 @@ impl<I: Inventory> NodePages<I> {
         let is_known = matches!(path.as_slice(), ["nodes" | "targets"] | ["nodes", _, _]);
         let detail = match self.detail {
             _ if !is_known => return None,
-            None => return Some(error_page(StatusCode::NOT_FOUND, OFF)),
+            None => return Some(error_page(StatusCode::NOT_FOUND, DISABLED_MESSAGE)),
             Some(_) if !self.inventory.is_ready() => {
                 return Some(error_page(StatusCode::SERVICE_UNAVAILABLE, "the caches are not synced yet"));
             }
@@ -67,7 +67,7 @@ impl<I: Inventory> NodePages<I> {
             ["nodes", namespace, name] => {
                 self.cluster_page(((*namespace).to_owned(), (*name).to_owned()), detail).await
             }
-            _ if !self.inventory.leads() => Page::metrics(STANDBY),
+            _ if !self.inventory.is_leader() => Page::metrics(STANDBY_BODY),
             _ => {
                 let names = self.inventory.names();
                 let clusters = names.iter().filter_map(|name| self.inventory.cluster(name)).collect();
@@ -80,21 +80,21 @@ impl<I: Inventory> NodePages<I> {
     fn load_page(&self, name: &Name) -> Page {
         match self.inventory.load(name).and_then(|facts| serde_json::to_vec(&*facts).ok()) {
             Some(body) => Page { status: StatusCode::OK, media_type: "application/json", body: body.into() },
-            None => error_page(StatusCode::NOT_FOUND, NO_LOAD),
+            None => error_page(StatusCode::NOT_FOUND, NO_LOAD_MESSAGE),
         }
     }
 
     async fn cluster_page(&self, requested: Name, detail: Detail) -> Page {
         let names = self.inventory.names();
-        let shown = format!("{}/{}", requested.0, requested.1);
+        let qualified_name = format!("{}/{}", requested.0, requested.1);
         if !names.contains(&requested) {
-            return error_page(StatusCode::NOT_FOUND, &unknown_cluster_message(&shown, &names));
+            return error_page(StatusCode::NOT_FOUND, &unknown_cluster_message(&qualified_name, &names));
         }
         match self.inventory.cluster(&requested) {
             Some(cluster) => self.metrics(vec![cluster], detail).await,
             None => error_page(
                 StatusCode::SERVICE_UNAVAILABLE,
-                &format!("the nodes of {shown} are not accessible yet; try again in a few seconds"),
+                &format!("the nodes of {qualified_name} are not accessible yet; try again in a few seconds"),
             ),
         }
     }
@@ -114,14 +114,15 @@ impl<I: Inventory> NodePages<I> {
 
 impl<I: Inventory> Pages for NodePages<I> {
     fn page<'a>(&'a self, path: &'a str, host: &'a str) -> BoxFuture<'a, Option<Page>> {
-        Box::pin(self.answer(path, host))
+        Box::pin(self.route(path, host))
     }
 }
 
-const OFF: &str = "node metrics are disabled; start the operator with --node-metrics=basic";
-const NO_LOAD: &str = "no load data for this cluster; only the leader measures load, if spec.balance is set";
+const DISABLED_MESSAGE: &str = "node metrics are disabled; start the operator with --node-metrics=basic";
+const NO_LOAD_MESSAGE: &str =
+    "no load data for this cluster; only the leader measures load, if spec.balance is set";
 /// The standby's response, which has no series but still counts as a successful scrape.
-const STANDBY: &str = "# This operator replica is on standby. The leader serves the node metrics.\n";
+const STANDBY_BODY: &str = "# This operator replica is on standby. The leader serves the node metrics.\n";
 
 /// Returns the maximum number of nodes across all in-flight responses.
 fn max_nodes(detail: Detail) -> u32 {

@@ -41,10 +41,10 @@ pub struct Cluster {
     /// Credentials and encryption.
     pub access: ConnectOptions,
     /// The connection pool shared with this cluster's reconciliation.
-    pub kept: ConnectionPool,
+    pub pool: ConnectionPool,
 }
 
-enum Answer {
+enum ScrapeResult {
     /// `INFO` and `CLUSTER INFO`.
     Replies(String, String),
     Unresponsive,
@@ -65,14 +65,16 @@ pub async fn scrape_nodes(clusters: &[Cluster], connector: &dyn Connector, detai
     for (cluster, node) in nodes {
         let page = &page;
         let add = async move {
-            let answer = cluster.query(node, connector, detail, deadline).await;
+            let result = cluster.query(node, connector, detail, deadline).await;
             // Render each reply as it arrives, to avoid buffering them all.
-            match &answer {
-                Answer::Replies(info, cluster) => lock(page).add_node(Some(&node.member), info, cluster),
-                Answer::Unresponsive => lock(page).add_unresponsive(Some(&node.member)),
-                Answer::Unknown => {}
+            match &result {
+                ScrapeResult::Replies(info, cluster) => {
+                    lock(page).add_node(Some(&node.member), info, cluster)
+                }
+                ScrapeResult::Unresponsive => lock(page).add_unresponsive(Some(&node.member)),
+                ScrapeResult::Unknown => {}
             }
-            matches!(answer, Answer::Unknown)
+            matches!(result, ScrapeResult::Unknown)
         };
         queries.push(add.boxed());
     }
@@ -91,13 +93,16 @@ impl Cluster {
         connector: &dyn Connector,
         detail: Detail,
         deadline: Instant,
-    ) -> Answer {
-        let Some(address) = node.address else { return Answer::Unresponsive };
-        let left = deadline.saturating_duration_since(Instant::now()).min(NODE_TIMEOUT);
-        let too_late =
-            if node.connected && left < NODE_TIMEOUT { Answer::Unknown } else { Answer::Unresponsive };
-        if left.is_zero() {
-            return too_late;
+    ) -> ScrapeResult {
+        let Some(address) = node.address else { return ScrapeResult::Unresponsive };
+        let time_left = deadline.saturating_duration_since(Instant::now()).min(NODE_TIMEOUT);
+        let timeout_result = if node.connected && time_left < NODE_TIMEOUT {
+            ScrapeResult::Unknown
+        } else {
+            ScrapeResult::Unresponsive
+        };
+        if time_left.is_zero() {
+            return timeout_result;
         }
         let replies = async {
             match self.replies(address, connector, detail).await {
@@ -107,13 +112,13 @@ impl Cluster {
                 replies => replies,
             }
         };
-        match timeout(left, replies).await {
-            Ok(Ok((info, cluster))) => Answer::Replies(info, cluster),
+        match timeout(time_left, replies).await {
+            Ok(Ok((info, cluster))) => ScrapeResult::Replies(info, cluster),
             Ok(Err(why)) => {
                 tracing::debug!(%address, %why, "failed to scrape a node");
-                Answer::Unresponsive
+                ScrapeResult::Unresponsive
             }
-            Err(_) => too_late,
+            Err(_) => timeout_result,
         }
     }
 
@@ -126,10 +131,10 @@ impl Cluster {
         // Use the same timeouts as observation, because a pooled connection is only reused if its
         // timeouts match.
         let access = ConnectOptions { limits: CommandTimeouts::brief(), ..self.access.clone() };
-        let node = self.kept.connector(connector).connect(address, &access).await?;
+        let node = self.pool.connector(connector).connect(address, &access).await?;
         let pipeline = [[&["INFO"], detail.sections()].concat(), vec!["CLUSTER", "INFO"]];
-        let mut answers = node.call_many(&pipeline).await.into_iter();
-        let mut next = || answers.next().unwrap_or(Err(ValkeyError::Reset));
+        let mut results = node.call_many(&pipeline).await.into_iter();
+        let mut next = || results.next().unwrap_or(Err(ValkeyError::Reset));
         let text = |reply: &Reply| reply.lossy_text().map(std::borrow::Cow::into_owned);
         Ok((text(&next()?)?, text(&next()?)?))
     }

@@ -43,7 +43,7 @@ pub(crate) fn transport_exceptions(
     let tls_ips: BTreeSet<IpAddr> = running().filter(|p| p.has_certificates).filter_map(|p| p.ip).collect();
     let plain_ips =
         running().filter(|p| !p.has_certificates).filter_map(|p| p.ip).filter(|ip| !tls_ips.contains(ip));
-    let first = |p: &Pod| match on_separate_port.get(&p.uid) {
+    let prefers_separate_port = |p: &Pod| match on_separate_port.get(&p.uid) {
         // Skip the separate TLS port if the node replied on the standard port and no TLS switch is in
         // progress.
         Some(false) if !is_switching => None,
@@ -53,7 +53,7 @@ pub(crate) fn transport_exceptions(
         plain_text: plain_ips.collect(),
         separate_port_first: running()
             .filter(|p| p.has_certificates)
-            .filter_map(|p| Some((p.ip?, first(p)?)))
+            .filter_map(|p| Some((p.ip?, prefers_separate_port(p)?)))
             .collect(),
     }
 }
@@ -84,7 +84,7 @@ pub async fn ensure_transport(
     if !involves_tls(desired, pods) {
         let tls_state = &mut memory.credentials.certificates;
         (tls_state.transport, tls_state.exceptions) = (NodeTransport::Plain, TransportExceptions::default());
-        tls_state.unread = None;
+        tls_state.read_error = None;
         return;
     }
     if !matches!(memory.credentials.certificates.transport, NodeTransport::Tls(_)) {
@@ -110,7 +110,7 @@ pub async fn refresh_certificates(
     let name = labels::certificates_name(&desired.key.name);
     let cached_version = ctx.secret_meta(&desired.key.namespace, &name).and_then(|s| s.resource_version());
     let known = &memory.credentials.certificates;
-    if cached_version.as_deref() != known.version() || known.unread.is_some() {
+    if cached_version.as_deref() != known.version() || known.read_error.is_some() {
         read_node_secret(ctx, desired, memory).await;
     }
     read_source(ctx, desired, now, memory).await;
@@ -137,7 +137,7 @@ async fn read_node_secret(ctx: &Ctx, desired: &Desired, memory: &mut ClusterMemo
     let name = labels::certificates_name(&desired.key.name);
     let live = api.get_opt(&name).await;
     let known = &mut memory.credentials.certificates;
-    known.unread = None;
+    known.read_error = None;
     match live {
         Ok(Some(secret)) => known.store_node_secret(&secret, &desired.key),
         // The Secret is gone, but the nodes still have its certificates loaded.
@@ -150,7 +150,7 @@ async fn read_node_secret(ctx: &Ctx, desired: &Desired, memory: &mut ClusterMemo
             tracing::warn!(%error, "failed to read the published certificates");
             let read = failed_read(ctx, &format!("Secret {name}"), error);
             if known.node_secret.is_none() {
-                known.unread = Some(FailedRead { is_essential: true, ..read });
+                known.read_error = Some(FailedRead { is_essential: true, ..read });
             }
         }
     }
@@ -164,7 +164,7 @@ async fn read_source(ctx: &Ctx, desired: &Desired, now: Moment, memory: &mut Clu
     if let Err(error) = try_read_source(ctx, desired, name, now, memory).await {
         tracing::warn!(%error, "failed to read the certificates of the spec");
         let read = failed_read(ctx, "a certificate in spec.networking.tls", error);
-        memory.credentials.certificates.source.get_or_insert_with(|| Source::unread(read.message));
+        memory.credentials.certificates.source.get_or_insert_with(|| Source::unreadable(read.message));
     }
 }
 
@@ -181,11 +181,11 @@ async fn try_read_source(
     let authorities = &desired.template.client_certificates.authorities;
     let clients = (authorities.clone(), authorities.iter().map(|ca| cached_version(&ca.name)).collect());
     let host_domain = labels::host_domain(desired);
-    let fresh = |s: &Source| {
+    let is_fresh = |s: &Source| {
         let same = s.name == name && s.version == cached_version(&name) && s.clients == clients;
         same && s.host_domain == host_domain && now.since(s.at) < REVALIDATE_INTERVAL_MS
     };
-    if memory.credentials.certificates.source.as_ref().is_some_and(fresh) {
+    if memory.credentials.certificates.source.as_ref().is_some_and(is_fresh) {
         return Ok(());
     }
     let api: Api<Secret> = Api::namespaced(ctx.clients.api.clone(), &desired.key.namespace);
@@ -200,7 +200,7 @@ async fn try_read_source(
              fix spec.networking.tls"
         )),
     };
-    let mut only_clients = BTreeSet::new();
+    let mut client_only_cas = BTreeSet::new();
     for source in authorities {
         let text = read_client_authorities(ctx, desired, source).await?;
         let added = contents
@@ -208,12 +208,12 @@ async fn try_read_source(
             .map_err(|why| why.clone())
             .and_then(|(store, trust)| certificates::add_client_authorities((store, trust), source, &text?));
         match added {
-            Ok(added) => only_clients.extend(added),
+            Ok(added) => client_only_cas.extend(added),
             Err(why) => contents = Err(why),
         }
     }
     memory.credentials.certificates.source =
-        Some(Source { at: now, name, version, host_domain, contents, clients, only_clients });
+        Some(Source { at: now, name, version, host_domain, contents, clients, client_only_cas });
     Ok(())
 }
 

@@ -15,31 +15,32 @@ use crate::model::{Moment, Phase};
 const SIGKILL: i32 = 137;
 
 /// Returns the phase of a Pod whose server has exited.
-pub(super) fn phase_after_exit(status: &PodStatus, end: Option<&ContainerStateTerminated>) -> Phase {
-    let known = |t: Option<&Time>| t.map(moment_of);
-    let at = known(end.and_then(|e| e.finished_at.as_ref())).unwrap_or_else(|| last_change(status));
-    let from = match known(end.and_then(|e| e.started_at.as_ref())) {
+pub(super) fn phase_after_exit(status: &PodStatus, termination: Option<&ContainerStateTerminated>) -> Phase {
+    let optional_moment = |t: Option<&Time>| t.map(to_moment);
+    let at = optional_moment(termination.and_then(|e| e.finished_at.as_ref()))
+        .unwrap_or_else(|| last_change(status));
+    let start = match optional_moment(termination.and_then(|e| e.started_at.as_ref())) {
         Some(Moment(..=0)) => at,
-        Some(from) => from,
-        None => known(status.start_time.as_ref()).unwrap_or(at),
+        Some(start) => start,
+        None => optional_moment(status.start_time.as_ref()).unwrap_or(at),
     };
-    Phase::Finished { at, ran_ms: at.since(from).max(0) }
+    Phase::Finished { at, ran_ms: at.since(start).max(0) }
 }
 
 /// Whether the server was OOM-killed or the kubelet evicted its Pod.
-pub(super) fn was_killed(status: &PodStatus, end: Option<&ContainerStateTerminated>) -> bool {
+pub(super) fn was_killed(status: &PodStatus, termination: Option<&ContainerStateTerminated>) -> bool {
     let by_signal =
         |e: &ContainerStateTerminated| e.exit_code == SIGKILL || e.reason.as_deref() == Some("OOMKilled");
-    end.is_some_and(by_signal) || status.reason.as_deref() == Some("Evicted")
+    termination.is_some_and(by_signal) || status.reason.as_deref() == Some("Evicted")
 }
 
 /// Returns the latest timestamp in the status.
 fn last_change(status: &PodStatus) -> Moment {
     let changes = status.conditions.iter().flatten().filter_map(|c| c.last_transition_time.as_ref());
-    changes.chain(&status.start_time).map(moment_of).max().unwrap_or_default()
+    changes.chain(&status.start_time).map(to_moment).max().unwrap_or_default()
 }
 
-fn moment_of(t: &Time) -> Moment {
+fn to_moment(t: &Time) -> Moment {
     Moment(t.0.as_millisecond())
 }
 
@@ -52,22 +53,22 @@ mod tests {
     /// Returns the server's exit time in seconds after 03:04:00, its run time in seconds, and whether
     /// it was killed.
     #[allow(clippy::needless_pass_by_value)] // `json!` returns values
-    fn read(end: serde_json::Value, status: serde_json::Value) -> (i64, i64, bool) {
+    fn read(termination: serde_json::Value, status: serde_json::Value) -> (i64, i64, bool) {
         let status: PodStatus = serde_json::from_value(status).unwrap();
-        let end: Option<ContainerStateTerminated> = serde_json::from_value(end).unwrap();
+        let termination: Option<ContainerStateTerminated> = serde_json::from_value(termination).unwrap();
         let zero: Time = serde_json::from_value(json!("2026-01-02T03:04:00Z")).unwrap();
-        let Phase::Finished { at, ran_ms } = phase_after_exit(&status, end.as_ref()) else {
+        let Phase::Finished { at, ran_ms } = phase_after_exit(&status, termination.as_ref()) else {
             panic!("the phase should be Finished")
         };
-        (at.since(moment_of(&zero)) / 1000, ran_ms / 1000, was_killed(&status, end.as_ref()))
+        (at.since(to_moment(&zero)) / 1000, ran_ms / 1000, was_killed(&status, termination.as_ref()))
     }
 
     #[test]
     fn start_error_has_zero_run_time() {
-        let end = json!({ "exitCode": 128, "reason": "StartError",
+        let termination = json!({ "exitCode": 128, "reason": "StartError",
             "startedAt": "1970-01-01T00:00:00Z", "finishedAt": "2026-01-02T03:04:07Z" });
         assert_eq!(
-            read(end, json!({ "phase": "Failed", "startTime": "2026-01-02T03:04:05Z" })),
+            read(termination, json!({ "phase": "Failed", "startTime": "2026-01-02T03:04:05Z" })),
             (7, 0, false)
         );
     }
@@ -75,9 +76,9 @@ mod tests {
     #[test]
     fn detects_sigkill_regardless_of_reason() {
         for reason in ["OOMKilled", "Error", "ContainerStatusUnknown"] {
-            let end = json!({ "exitCode": 137, "reason": reason,
+            let termination = json!({ "exitCode": 137, "reason": reason,
                 "startedAt": "2026-01-02T03:04:05Z", "finishedAt": "2026-01-02T03:04:25Z" });
-            assert_eq!(read(end, json!({ "phase": "Failed" })), (25, 20, true), "{reason}");
+            assert_eq!(read(termination, json!({ "phase": "Failed" })), (25, 20, true), "{reason}");
         }
     }
 

@@ -45,12 +45,12 @@ pub async fn observe_libraries(
     agreed: Libraries,
     now: Moment,
     options: &OwnerAccess<'_>,
-    watched: &mut LibraryWatch,
+    cache: &mut LibraryWatch,
 ) -> Functions {
     let unchanged = Functions { agreed, ..Functions::default() };
     let has_libraries = |n: &NodeReport| n.memory.is_some_and(|m| m.libraries > 0);
     if unchanged.agreed.is_empty() && !owners.iter().any(|(_, n)| has_libraries(n)) {
-        *watched = LibraryWatch::default();
+        *cache = LibraryWatch::default();
         return unchanged;
     }
     let all = Slots::from_ranges(owners.iter().flat_map(|(_, n)| n.slots().ranges().iter().copied()));
@@ -58,44 +58,41 @@ pub async fn observe_libraries(
         let line = n.users.as_ref().and_then(|users| users.get(OPERATOR_USER));
         line.is_some_and(|line| line.split(' ').any(|word| word == REQUIRED_PERMISSION))
     };
-    let early = watched.read_at.is_some_and(|at| now.since(at) < INTERVAL_MS);
-    if early || !all.is_all() || !owners.iter().all(|(_, n)| has_permission(n)) {
+    let is_too_soon = cache.read_at.is_some_and(|at| now.since(at) < INTERVAL_MS);
+    if is_too_soon || !all.is_all() || !owners.iter().all(|(_, n)| has_permission(n)) {
         return unchanged;
     }
-    watched.read_at = Some(now);
+    cache.read_at = Some(now);
     let access = with_probe_timeouts(options.access, &ProbeLimits::default());
     let mut reads: Vec<BoxFuture<'_, Result<(LibraryCounters, NodeLibraries), ValkeyError>>> =
         Vec::with_capacity(owners.len());
     for (ip, node) in owners {
         let addr = SocketAddr::new(*ip, options.port);
-        let (known, access) = (watched.read.get(&node.id), &access);
+        let (known, access) = (cache.read.get(&node.id), &access);
         reads.push(
             async move { read_libraries(options.connector.connect(addr, access).await?.as_ref(), known).await }.boxed(),
         );
     }
-    let answers = parallel::join_limited(reads, ProbeLimits::default().parallel).await;
-    let is_complete = answers.iter().all(Result::is_ok);
-    let read: BTreeMap<NodeId, (LibraryCounters, NodeLibraries)> = owners
-        .iter()
-        .zip(answers)
-        .filter_map(|((_, n), answer)| Some((n.id.clone(), answer.ok()?)))
-        .collect();
-    if read.iter().any(|(id, found)| watched.read.get(id) != Some(found)) {
-        watched.since = now;
+    let replies = parallel::join_limited(reads, ProbeLimits::default().parallel).await;
+    let is_complete = replies.iter().all(Result::is_ok);
+    let read: BTreeMap<NodeId, (LibraryCounters, NodeLibraries)> =
+        owners.iter().zip(replies).filter_map(|((_, n), reply)| Some((n.id.clone(), reply.ok()?))).collect();
+    if read.iter().any(|(id, found)| cache.read.get(id) != Some(found)) {
+        cache.since = now;
     }
     if !is_complete {
         // Cache the partial results to avoid fetching them again.
-        watched.read.extend(read);
+        cache.read.extend(read);
         return unchanged;
     }
-    if read.len() != watched.read.len() {
-        watched.since = now;
+    if read.len() != cache.read.len() {
+        cache.since = now;
     }
-    watched.read = read;
-    let per_node = watched.read.iter().map(|(id, (_, cached))| (id.clone(), cached.clone())).collect();
-    let settled = now.since(watched.since) >= SETTLED_MS;
+    cache.read = read;
+    let per_node = cache.read.iter().map(|(id, (_, cached))| (id.clone(), cached.clone())).collect();
+    let settled = now.since(cache.since) >= SETTLED_MS;
     let functions = Functions { by_node: per_node, settled, ..unchanged };
-    watched.is_repairable = functions.differing().any(|(_, newest)| newest != Newest::Unclear);
+    cache.is_repairable = functions.differing().any(|(_, newest)| newest != Newest::Unclear);
     functions
 }
 

@@ -74,13 +74,13 @@ pub fn observed_pod(p: &KubePod) -> Option<Pod> {
         memory_limit: spec.and_then(|s| pod_resources::memory_limit(s, &status)),
         resources: pod_resources::pod_resources(p),
         mislabelled: !pod_identity::altered_labels(p).is_empty(),
-        created: p.metadata.creation_timestamp.as_ref().map_or_else(Moment::default, |t| moment_of(t.0)),
+        created: p.metadata.creation_timestamp.as_ref().map_or_else(Moment::default, |t| to_moment(t.0)),
         problem: pod_problem(&status),
         killed: container_exit::was_killed(&status, server_termination(&status)),
     })
 }
 
-fn moment_of(t: Timestamp) -> Moment {
+fn to_moment(t: Timestamp) -> Moment {
     Moment(t.as_millisecond())
 }
 
@@ -122,8 +122,8 @@ fn readiness_gate(status: &PodStatus) -> Option<bool> {
 
 /// Returns the original values of changed settings, keyed by name.
 fn original_config(annotations: &BTreeMap<String, String>) -> BTreeMap<String, String> {
-    let ours = annotations.iter().filter_map(|(k, v)| Some((k.strip_prefix(labels::BEFORE)?, v)));
-    ours.map(|(k, v)| (k.to_owned(), v.clone())).collect()
+    let saved = annotations.iter().filter_map(|(k, v)| Some((k.strip_prefix(labels::BEFORE)?, v)));
+    saved.map(|(k, v)| (k.to_owned(), v.clone())).collect()
 }
 
 /// Returns why the Pod is not running, as reported by Kubernetes.
@@ -196,10 +196,10 @@ pub fn mark_pods_on_stopping_workers<'a>(
     pods: &mut BTreeMap<PodName, Pod>,
     workers: impl Iterator<Item = &'a Node>,
 ) {
-    let ending: BTreeSet<WorkerName> =
+    let stopping_workers: BTreeSet<WorkerName> =
         workers.filter(|n| is_shutting_down(n)).map(|n| WorkerName::new(n.name_any())).collect();
     for pod in pods.values_mut() {
-        pod.disrupted |= pod.worker.as_ref().is_some_and(|w| ending.contains(w));
+        pod.disrupted |= pod.worker.as_ref().is_some_and(|w| stopping_workers.contains(w));
     }
 }
 
@@ -212,7 +212,7 @@ mod tests {
     use crate::resources::worker::OUT_OF_SERVICE;
 
     #[allow(clippy::needless_pass_by_value)] // `json!` returns values
-    fn read(status: serde_json::Value) -> Pod {
+    fn pod_with_status(status: serde_json::Value) -> Pod {
         let object = json!({
             "metadata": {
                 "name": "valkey-a-1-0", "uid": "u1", "creationTimestamp": "2026-01-02T03:04:05Z",
@@ -227,7 +227,7 @@ mod tests {
 
     #[test]
     fn converts_running_pod() {
-        let p = read(json!({
+        let p = pod_with_status(json!({
             "podIP": "10.0.0.7", "phase": "Running",
             "conditions": [{ "type": labels::READINESS_GATE, "status": "False" }],
             "containerStatuses": [{ "name": "server", "image": "", "imageID": "", "ready": true, "restartCount": 0,
@@ -286,7 +286,7 @@ mod tests {
 
     #[test]
     fn reports_termination_details() {
-        let p = read(json!({ "phase": "Failed", "containerStatuses": [{
+        let p = pod_with_status(json!({ "phase": "Failed", "containerStatuses": [{
             "name": "server", "image": "", "imageID": "", "ready": false, "restartCount": 0,
             "state": { "terminated": { "exitCode": 1, "reason": "Error", "message": "Bad directive\n",
                 "startedAt": "2026-01-02T03:04:05Z", "finishedAt": "2026-01-02T03:04:07Z" } } }] }));
@@ -298,28 +298,28 @@ mod tests {
     fn exited_server_keeps_address() {
         let ended = json!([{ "name": "server", "image": "", "imageID": "", "ready": false, "restartCount": 0,
             "state": { "terminated": { "exitCode": 137, "reason": "Unknown" } } }]);
-        let with = |message: &str| {
-            read(json!({ "phase": "Failed", "containerStatuses": ended, "conditions": [
+        let observe_with = |message: &str| {
+            pod_with_status(json!({ "phase": "Failed", "containerStatuses": ended, "conditions": [
                 { "type": labels::READINESS_GATE, "status": "True", "message": message }] }))
         };
         let address: IpAddr = "10.0.0.7".parse().unwrap();
-        assert_eq!(with(&labels::gate_message(address)).ip, Some(address));
-        assert_eq!(with("").ip, None);
-        let running = read(json!({ "phase": "Pending", "conditions": [
+        assert_eq!(observe_with(&labels::gate_message(address)).ip, Some(address));
+        assert_eq!(observe_with("").ip, None);
+        let running = pod_with_status(json!({ "phase": "Pending", "conditions": [
             { "type": labels::READINESS_GATE, "status": "True", "message": labels::gate_message(address) }] }));
         assert_eq!(running.ip, None);
     }
 
     #[test]
     fn reports_pull_and_scheduling_errors() {
-        let p = read(json!({ "phase": "Pending", "containerStatuses": [{
+        let p = pod_with_status(json!({ "phase": "Pending", "containerStatuses": [{
             "name": "server", "image": "", "imageID": "", "ready": false, "restartCount": 0,
             "state": { "waiting": { "reason": "ErrImagePull", "message": "not found" } } }] }));
         assert_eq!(p.problem.unwrap().reason, "ErrImagePull");
-        let p = read(json!({ "phase": "Pending", "conditions": [
+        let p = pod_with_status(json!({ "phase": "Pending", "conditions": [
             { "type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": "0/3 nodes" }] }));
         assert_eq!(p.problem.unwrap().reason, "Unschedulable");
-        let p = read(json!({ "phase": "Pending", "containerStatuses": [{
+        let p = pod_with_status(json!({ "phase": "Pending", "containerStatuses": [{
             "name": "server", "image": "", "imageID": "", "ready": false, "restartCount": 0,
             "state": { "waiting": { "reason": "ContainerCreating" } } }] }));
         assert_eq!(p.problem, None);
@@ -327,8 +327,8 @@ mod tests {
 
     #[test]
     fn disruption_target_marks_pod_disrupted() {
-        let with = |status: &str| {
-            read(json!({ "phase": "Running",
+        let observe_with = |status: &str| {
+            pod_with_status(json!({ "phase": "Running",
                 "conditions": [
                     { "type": labels::READINESS_GATE, "status": "True" },
                     { "type": "DisruptionTarget", "status": status, "reason": "TerminationByKubelet" }],
@@ -336,7 +336,7 @@ mod tests {
                     "state": { "running": {} } }] }))
         };
         let state = |status: &str| {
-            let p = with(status);
+            let p = observe_with(status);
             (p.terminating, p.disrupted)
         };
         assert_eq!(state("True"), (false, true));
@@ -353,7 +353,7 @@ mod tests {
 
     #[test]
     fn only_removal_taints_mean_draining() {
-        let with = |key: &str, effect: &str| {
+        let observe_with = |key: &str, effect: &str| {
             let w = build_worker(json!({ "taints": [{ "key": key, "effect": effect }] }), "True");
             (w.draining, w.schedulable, w.avoid)
         };
@@ -364,15 +364,22 @@ mod tests {
             "node.kubernetes.io/out-of-service",
         ] {
             for effect in ["NoSchedule", "NoExecute"] {
-                assert_eq!(with(key, effect), (true, false, false), "{key} {effect}");
+                assert_eq!(observe_with(key, effect), (true, false, false), "{key} {effect}");
             }
         }
         // With a soft taint such as the cluster autoscaler's, the worker is only used if there is no
         // better choice.
-        assert_eq!(with("DeletionCandidateOfClusterAutoscaler", "PreferNoSchedule"), (false, true, true));
-        assert_eq!(with("anything", "PreferNoSchedule"), (false, true, true), "soft taint");
-        assert_eq!(with("anything", "NoSchedule"), (false, false, false), "unschedulable but not draining");
-        assert_eq!(with("node.kubernetes.io/not-ready", "NoExecute"), (false, false, false));
+        assert_eq!(
+            observe_with("DeletionCandidateOfClusterAutoscaler", "PreferNoSchedule"),
+            (false, true, true)
+        );
+        assert_eq!(observe_with("anything", "PreferNoSchedule"), (false, true, true), "soft taint");
+        assert_eq!(
+            observe_with("anything", "NoSchedule"),
+            (false, false, false),
+            "unschedulable but not draining"
+        );
+        assert_eq!(observe_with("node.kubernetes.io/not-ready", "NoExecute"), (false, false, false));
         let plain = build_worker(json!({}), "True");
         assert!(!plain.draining && !plain.avoid && !plain.out_of_service);
     }
@@ -407,7 +414,7 @@ mod tests {
             serde_json::from_value(n).unwrap()
         };
         let disrupted = |workers: &[Node]| {
-            let p = read(json!({ "phase": "Running" }));
+            let p = pod_with_status(json!({ "phase": "Running" }));
             let mut pods = BTreeMap::from([(p.name.clone(), p)]);
             mark_pods_on_stopping_workers(&mut pods, workers.iter());
             pods.values().all(|p| p.disrupted)

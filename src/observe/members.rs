@@ -69,7 +69,7 @@ pub(super) fn kubernetes_state(
         workers: ctx.converted_workers.for_template(&ctx.workers(), &desired.template),
         ..KubernetesState::default()
     };
-    state.failed_reads.extend(memory.credentials.certificates.unread.clone());
+    state.failed_reads.extend(memory.credentials.certificates.read_error.clone());
     state.services = addresses::services::observe_services(services, desired, &state);
     state
 }

@@ -81,7 +81,7 @@ pub async fn observe(
     {
         ctx.leadership.refresh_lease_now();
     }
-    nodes::keep_connections(ctx, &snapshot, memory);
+    nodes::update_monitors(ctx, &snapshot, memory);
     Ok(snapshot)
 }
 
@@ -108,7 +108,7 @@ async fn observe_members(
     certificates::ensure_transport(ctx, &spec, &cached.pods, now, memory).await;
 
     // Probe the nodes.
-    memory.take_over_pod_names(cluster.status.as_ref(), now);
+    memory.seed_pod_names(cluster.status.as_ref(), now);
     let history = history_with_monitors(ctx, &spec, memory);
     let mut recorded = records::last_recorded_state(cluster, &mut memory.published);
     let nodes = nodes::probe_members(ctx, &spec, &cached.pods, &recorded, now, memory).await;

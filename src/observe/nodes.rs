@@ -112,7 +112,7 @@ pub(super) async fn add_functions(ctx: &Ctx, s: &mut Snapshot, memory: &mut Clus
 
 /// Monitors every running node, so that a lost connection triggers a pass immediately. Also shares the
 /// observation connection pool with the node metrics scraper.
-pub(super) fn keep_connections(ctx: &Ctx, s: &Snapshot, memory: &ClusterMemory) {
+pub(super) fn update_monitors(ctx: &Ctx, s: &Snapshot, memory: &ClusterMemory) {
     ctx.memory.share_access(&s.desired.key.uid, memory);
     let Some(access) = memory.access() else { return };
     let running = s.kubernetes.pods.values().filter(|p| p.phase == Phase::Running);

@@ -74,7 +74,7 @@ mod tests {
     }
 
     /// Returns a new Pod for Valkey 9.1.2 with these labels from the spec.
-    fn built(labels: &[(&str, &str)]) -> Pod {
+    fn pod_with_labels(labels: &[(&str, &str)]) -> Pod {
         let mut desired = Desired::default();
         desired.template.image = "valkey:9.1.2".to_owned();
         desired.template.metadata.labels = labels.iter().map(|(k, v)| ((*k).into(), (*v).into())).collect();
@@ -84,7 +84,7 @@ mod tests {
 
     #[test]
     fn ignores_image_rewritten_by_webhook() {
-        let mut pod = built(&[]);
+        let mut pod = pod_with_labels(&[]);
         pod.spec.as_mut().unwrap().containers[0].image = Some("mirror.example/valkey@sha256:0123".into());
         assert_eq!(requested_image(&pod), Some("valkey:9.1.2"));
         assert_eq!(altered_labels(&pod), BTreeMap::new());
@@ -94,7 +94,7 @@ mod tests {
     #[test]
     fn spec_version_label_overrides_image_version() {
         let version = |value: &str| BTreeMap::from([(VERSION.to_owned(), value.to_owned())]);
-        let mut pod = built(&[(VERSION, "1.2.3")]);
+        let mut pod = pod_with_labels(&[(VERSION, "1.2.3")]);
         assert_eq!((pod.labels()[VERSION].as_str(), altered_labels(&pod)), ("1.2.3", BTreeMap::new()));
         pod.labels_mut().remove(VERSION);
         assert_eq!(altered_labels(&pod), version("1.2.3"));

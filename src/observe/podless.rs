@@ -37,18 +37,19 @@ async fn probe_podless_nodes(
     for (id, ip) in history::returned_nodes(&view).chain(listed) {
         // If a member at this address was just unreachable, reuse that result rather than wait for
         // another timeout.
-        let asked = view.members_at(ip).iter().find(|m| matches!(m.observed, Observed::Unreachable(_)));
-        match asked {
+        let unreachable_member =
+            view.members_at(ip).iter().find(|m| matches!(m.observed, Observed::Unreachable(_)));
+        match unreachable_member {
             Some(m) => drop(known.insert(id.clone(), m.observed.clone())),
             None => drop(addresses.insert(id.clone(), SocketAddr::new(ip, ctx.ports.client))),
         }
     }
-    let mut seen =
+    let mut observation =
         valkey::observe_podless_nodes(&addresses, access, ctx.connector.as_ref(), &ProbeLimits::default())
             .await;
-    s.pod_addresses().locate_in_reports(&mut seen);
-    seen.extend(known);
-    seen
+    s.pod_addresses().locate_in_reports(&mut observation);
+    observation.extend(known);
+    observation
 }
 
 /// Adds members whose Pods are missing from the cache, for example because a user removed the label
@@ -57,9 +58,9 @@ async fn probe_podless_nodes(
 /// Skipped during an `urgent` failover if a podless node is unresponsive, to avoid waiting for the API
 /// server.
 async fn add_unwatched_members(ctx: &Ctx, s: &mut Snapshot, access: &ConnectOptions, urgent: bool) {
-    let (answering, silent): (Vec<_>, Vec<_>) =
+    let (responsive, silent): (Vec<_>, Vec<_>) =
         s.valkey.podless_nodes.iter().partition(|(_, node)| node.reported().is_some());
-    if answering.is_empty() || (urgent && !silent.is_empty()) {
+    if responsive.is_empty() || (urgent && !silent.is_empty()) {
         return;
     }
     let view = ClusterView::new(s);
@@ -67,28 +68,32 @@ async fn add_unwatched_members(ctx: &Ctx, s: &mut Snapshot, access: &ConnectOpti
         let addr = SocketAddr::new(view.peer_lists().address(id)?, ctx.ports.client);
         Some(Probe { uid: PodUid::new(id.as_str()), addr, silent: false })
     };
-    let probes: Vec<Probe> = answering.into_iter().filter_map(|(id, _)| probe(id)).collect();
-    let asked = valkey_config::settings_to_read(&s.desired, s.kubernetes.pods.values());
+    let probes: Vec<Probe> = responsive.into_iter().filter_map(|(id, _)| probe(id)).collect();
+    let setting_names = valkey_config::settings_to_read(&s.desired, s.kubernetes.pods.values());
     let connector = ctx.connector.as_ref();
-    let mut seen = valkey::observe_nodes(&probes, &asked, access, connector, &ProbeLimits::default()).await;
-    s.pod_addresses().locate_in_reports(&mut seen);
+    let mut observation =
+        valkey::observe_nodes(&probes, &setting_names, access, connector, &ProbeLimits::default()).await;
+    s.pod_addresses().locate_in_reports(&mut observation);
     let api: Api<KubePod> = Api::namespaced(ctx.clients.api.clone(), &s.desired.key.namespace);
-    for (id, seen) in seen {
-        let name =
-            seen.reported().and_then(NodeReport::pod).filter(|name| !s.kubernetes.pods.contains_key(name));
+    for (id, observation) in observation {
+        let name = observation
+            .reported()
+            .and_then(NodeReport::pod)
+            .filter(|name| !s.kubernetes.pods.contains_key(name));
         let Some(name) = name else { continue };
         let live = api.get_opt(name.as_str()).await.unwrap_or_else(|error| {
             tracing::debug!(%error, pod = %name, "failed to read a pod missing from the watch cache");
             None
         });
-        let ours = live.filter(|p| owning_cluster(p).is_some_and(|o| o.uid == s.desired.key.uid));
+        let owned_pod = live.filter(|p| owning_cluster(p).is_some_and(|o| o.uid == s.desired.key.uid));
         // Compare addresses, because a new Pod may reuse the name of a force-deleted Pod that is still
         // running.
         let probed_ip = probes.iter().find(|p| p.uid == id).map(|p| p.addr.ip());
-        if let Some(pod) = ours.as_ref().and_then(kubernetes::observed_pod).filter(|pod| pod.ip == probed_ip)
+        if let Some(pod) =
+            owned_pod.as_ref().and_then(kubernetes::observed_pod).filter(|pod| pod.ip == probed_ip)
         {
             s.valkey.podless_nodes.remove(&NodeId::new(id.as_str()));
-            s.valkey.nodes.insert(pod.uid.clone(), seen);
+            s.valkey.nodes.insert(pod.uid.clone(), observation);
             s.kubernetes.pods.insert(name, pod);
         }
     }

@@ -64,34 +64,34 @@ pub async fn observe_sampled(
     let Some(first) = sampler.first_round(&requested, options.sampling, context.now) else {
         options.kept.retain(&BTreeSet::new());
         let ProbeOptions { settings, access, connector, bounds, pod_addresses, .. } = options;
-        let mut seen = observe_nodes(probes, settings, access, *connector, bounds).await;
-        pod_addresses.locate_in_reports(&mut seen);
-        return seen;
+        let mut reports = observe_nodes(probes, settings, access, *connector, bounds).await;
+        pod_addresses.locate_in_reports(&mut reports);
+        return reports;
     };
     options.kept.retain(&probes.iter().map(|p| p.addr).collect());
     let depth_for = |uid: &PodUid| {
         if first.whole.contains(uid) {
-            Depth::Whole
+            Depth::FullReport
         } else {
-            Depth::Brief { is_slot_owner: sampler.owns_slots(uid) }
+            Depth::SummaryOnly { is_slot_owner: sampler.owns_slots(uid) }
         }
     };
-    let answers = options.probe_all(probes.iter().map(|p| (p, depth_for(&p.uid))).collect()).await;
+    let replies = options.probe_all(probes.iter().map(|p| (p, depth_for(&p.uid))).collect()).await;
     let second =
-        sampler.second_round(&first, &answers, context.shards, |uid| context.long_silent.contains(uid));
-    let more = probes.iter().filter(|p| second.whole.contains(&p.uid));
-    let more = options.probe_all(more.map(|p| (p, Depth::Whole)).collect()).await;
-    let mut seen = sampler.finish(second, answers, more);
-    node::share_equal_peer_lists(seen.values_mut());
-    seen
+        sampler.second_round(&first, &replies, context.shards, |uid| context.long_silent.contains(uid));
+    let follow_up = probes.iter().filter(|p| second.whole.contains(&p.uid));
+    let follow_up = options.probe_all(follow_up.map(|p| (p, Depth::FullReport)).collect()).await;
+    let mut reports = sampler.finish(second, replies, follow_up);
+    node::share_equal_peer_lists(reports.values_mut());
+    reports
 }
 
 /// How much to query from a node.
 #[derive(Clone, Copy)]
 enum Depth {
-    Whole,
+    FullReport,
     /// A summary only. For a slot owner, it includes slots and memory usage.
-    Brief {
+    SummaryOnly {
         is_slot_owner: bool,
     },
 }
@@ -107,8 +107,8 @@ impl ProbeOptions<'_> {
                     .boxed(),
             );
         }
-        let answers = parallel::join_limited(queries, self.bounds.parallel).await;
-        targets.iter().map(|(probe, _)| probe.uid.clone()).zip(answers).collect()
+        let replies = parallel::join_limited(queries, self.bounds.parallel).await;
+        targets.iter().map(|(probe, _)| probe.uid.clone()).zip(replies).collect()
     }
 
     async fn probe_with_retry(&self, addr: SocketAddr, access: &ConnectOptions, depth: Depth) -> ProbeResult {
@@ -131,9 +131,9 @@ impl ProbeOptions<'_> {
         depth: Depth,
     ) -> Result<ProbeResult, ValkeyError> {
         let node = self.kept.connector(self.connector).connect(addr, access).await?;
-        if let Depth::Brief { is_slot_owner } = depth {
+        if let Depth::SummaryOnly { is_slot_owner } = depth {
             match read_summary(node.as_ref(), self.settings, is_slot_owner).await {
-                Ok(brief) => return Ok(ProbeResult::Summary(Box::new(brief))),
+                Ok(summary) => return Ok(ProbeResult::Summary(Box::new(summary))),
                 Err(why) if why.is_connection() => return Err(why),
                 // The node does not support or permit these commands, so fall back to a full report.
                 Err(_) => {}
@@ -158,9 +158,9 @@ async fn read_summary(
         pipeline.push(SLOT_STATS.to_vec());
     }
     pipeline.push(config_get_command(requested));
-    let answers: Result<Vec<Reply>, ValkeyError> = node.call_many(&pipeline).await.into_iter().collect();
-    let mut answers = answers?.into_iter();
-    let mut next = || answers.next().ok_or_else(|| ValkeyError::Protocol("a reply is missing".to_owned()));
+    let replies: Result<Vec<Reply>, ValkeyError> = node.call_many(&pipeline).await.into_iter().collect();
+    let mut replies = replies?.into_iter();
+    let mut next = || replies.next().ok_or_else(|| ValkeyError::Protocol("a reply is missing".to_owned()));
     let id = NodeId::new(next()?.text()?);
     let cluster = ClusterInfo::parse(next()?.text()?)?;
     let info = Info::parse(&next()?.lossy_text()?)?;
@@ -190,8 +190,9 @@ fn link_to_primary(
     match replication {
         Replication::Primary { .. } => Ok(None),
         Replication::Replica { host, link, .. } => {
-            let at = host.parse().map_err(|_| ValkeyError::Protocol(format!("master_host is {host:?}")))?;
-            Ok(Some((at, *link)))
+            let primary_ip =
+                host.parse().map_err(|_| ValkeyError::Protocol(format!("master_host is {host:?}")))?;
+            Ok(Some((primary_ip, *link)))
         }
     }
 }

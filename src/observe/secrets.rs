@@ -34,12 +34,12 @@ pub(super) async fn ensure_credentials(
     if memory.credentials.system_users.is_none()
         && let Some(secret) = read_system_secret(ctx, desired).await?
     {
-        store_usable(secret, memory);
+        store_if_valid(secret, memory);
     }
     Ok(())
 }
 
-fn store_usable(secret: Secret, memory: &mut ClusterMemory) {
+fn store_if_valid(secret: Secret, memory: &mut ClusterMemory) {
     match Credentials::from_secret(&secret) {
         Ok(found) => memory.store_system_secret(secret, found),
         Err(why) => tracing::warn!(%why, "failed to read the system user passwords"),
@@ -100,7 +100,7 @@ async fn refresh_system_secret(ctx: &Ctx, desired: &Desired, memory: &mut Cluste
         return;
     }
     match read_system_secret(ctx, desired).await {
-        Ok(Some(secret)) => store_usable(secret, memory),
+        Ok(Some(secret)) => store_if_valid(secret, memory),
         Ok(None) => {}
         Err(error) => tracing::warn!(%error, "failed to read the system user passwords"),
     }
@@ -156,12 +156,12 @@ async fn user_passwords(
     memory: &mut ClusterMemory,
     urgent: bool,
 ) -> UserPasswords {
-    let named = desired.users.values().filter_map(|u| match &u.passwords {
+    let secret_names = desired.users.values().filter_map(|u| match &u.passwords {
         Passwords::In { secret, .. } => Some(secret.as_str()),
         Passwords::None | Passwords::Any | Passwords::Generated { .. } => None,
     });
     let mut errors = BTreeMap::new();
-    for name in named.collect::<BTreeSet<_>>() {
+    for name in secret_names.collect::<BTreeSet<_>>() {
         if !urgent && let Err(why) = refresh_user_secret(ctx, desired, memory, name).await {
             errors.insert(name.to_owned(), why);
         }
@@ -225,8 +225,8 @@ fn password_hash(bytes: &[u8]) -> Result<HashedPassword, &'static str> {
     if text.is_empty() {
         return Err("is empty");
     }
-    let given = std::str::from_utf8(text).ok().and_then(|text| text.strip_prefix('#'));
-    if let Some(hex) = given.filter(|hex| hex.len() == 64 && hex.bytes().all(|b| b.is_ascii_hexdigit())) {
+    let prehashed = std::str::from_utf8(text).ok().and_then(|text| text.strip_prefix('#'));
+    if let Some(hex) = prehashed.filter(|hex| hex.len() == 64 && hex.bytes().all(|b| b.is_ascii_hexdigit())) {
         return Ok(HashedPassword { digest: hex.to_ascii_lowercase(), trimmed: None });
     }
     Ok(HashedPassword { digest: password_digest(bytes), trimmed: line.map(password_digest) })
@@ -261,9 +261,9 @@ fn password_digests(
 ) -> Result<Vec<Digest>, String> {
     let lookup = |key: &String| {
         let found = known.passwords.get(key).cloned().unwrap_or(Err("is missing"));
-        found.map_err(|what| {
+        found.map_err(|problem| {
             format!(
-                "spec.users: {user} has no password: key {key} in Secret {secret} {what}; add it (the user \
+                "spec.users: {user} has no password: key {key} in Secret {secret} {problem}; add it (the user \
                  is left unchanged)"
             )
         })
@@ -285,8 +285,8 @@ mod tests {
     fn hashes_password_unless_prehashed() {
         let hash = "30C952FAB122C3F9759F02A6D95C3758B246B4FEE239957B2D4FEE46E26170C4";
         assert_eq!(password_hash(b"pw").unwrap().digest, hash.to_ascii_lowercase());
-        for given in [format!("#{hash}"), format!("#{hash}\n")] {
-            assert_eq!(password_hash(given.as_bytes()), Ok(plain(b"pw")), "{given:?}");
+        for prehashed in [format!("#{hash}"), format!("#{hash}\n")] {
+            assert_eq!(password_hash(prehashed.as_bytes()), Ok(plain(b"pw")), "{prehashed:?}");
         }
         assert_eq!(password_hash(b"#short"), Ok(plain(b"#short")));
         assert!(password_hash(b"").is_err() && password_hash(b"\n").is_err());

@@ -41,8 +41,8 @@ pub(super) fn observe_transfers(ctx: &Ctx, key: &ClusterKey, memory: &mut Cluste
     };
     let polls = &mut memory.connections.transfers;
     let [backup, restore] = [TransferKind::Backup, TransferKind::Restore].map(|kind| {
-        let (mut pod, earlier) = (read(kind), polls.remove(&kind));
-        let poll = pod.as_ref().and_then(|pod| poller_for(pod, earlier, &status_path(pod)));
+        let (mut pod, previous_poller) = (read(kind), polls.remove(&kind));
+        let poll = pod.as_ref().and_then(|pod| poller_for(pod, previous_poller, &status_path(pod)));
         if let (Some(pod), Some(poll)) = (&mut pod, poll) {
             let (progress, silence) = poll.latest();
             pod.state = TransferState::Running(without_stale_lag(progress.unwrap_or_default(), silence));
@@ -53,8 +53,8 @@ pub(super) fn observe_transfers(ctx: &Ctx, key: &ClusterKey, memory: &mut Cluste
     let journals = Turn::ALL.map(|turn| read(TransferKind::Journal(turn)));
     let transfers = Transfers { backup, restore, journals, contact: None };
     let (poll, active) = (&mut memory.connections.journal, transfers.active_journal());
-    let earlier = poll.take();
-    *poll = active.and_then(|(_, pod)| poller_for(pod, earlier, JOURNAL_PATH));
+    let previous_poller = poll.take();
+    *poll = active.and_then(|(_, pod)| poller_for(pod, previous_poller, JOURNAL_PATH));
     let contact = poll.as_ref().map(ProgressPoll::latest).map(|(report, silence)| JournalContact {
         report,
         silent_ms: silence.as_millis().try_into().unwrap_or(u64::MAX),
@@ -74,14 +74,18 @@ fn without_stale_lag(last: TransferProgress, silence: Duration) -> TransferProgr
     if silence < STALE_LAG { last } else { TransferProgress { lag_bytes: None, ..last } }
 }
 
-/// Returns the poller for a running Pod, reusing `earlier` if it polls the same Pod.
-fn poller_for<T>(pod: &TransferPod, earlier: Option<ProgressPoll<T>>, path: &str) -> Option<ProgressPoll<T>>
+/// Returns the poller for a running Pod, reusing `previous_poller` if it polls the same Pod.
+fn poller_for<T>(
+    pod: &TransferPod,
+    previous_poller: Option<ProgressPoll<T>>,
+    path: &str,
+) -> Option<ProgressPoll<T>>
 where
     T: DeserializeOwned + Clone + Send + Sync + 'static,
 {
     let ip = pod.ip.filter(|_| matches!(pod.state, TransferState::Running(_)))?;
-    let earlier = earlier.filter(|poll| poll.uid == pod.uid);
-    Some(earlier.unwrap_or_else(|| ProgressPoll::start(pod.uid.clone(), ip, path.to_owned())))
+    let previous_poller = previous_poller.filter(|poll| poll.uid == pod.uid);
+    Some(previous_poller.unwrap_or_else(|| ProgressPoll::start(pod.uid.clone(), ip, path.to_owned())))
 }
 
 fn observed_transfer(pod: &Pod, now: Moment) -> Option<TransferPod> {
@@ -105,8 +109,8 @@ fn transfer_state(name: &str, status: &PodStatus, age_ms: i64) -> TransferState 
     let describe = |reason: &Option<String>, message: &Option<String>| {
         message.iter().chain(reason).find(|text| !text.is_empty()).cloned().unwrap_or_default()
     };
-    if let Some(end) = &container.terminated {
-        return TransferState::Ended(result_of(name, end));
+    if let Some(termination) = &container.terminated {
+        return TransferState::Ended(parse_result(name, termination));
     }
     // The kubelet rejected or evicted the Pod.
     if status.phase.as_deref() == Some("Failed") {
@@ -123,22 +127,23 @@ fn transfer_state(name: &str, status: &PodStatus, age_ms: i64) -> TransferState 
         status.conditions.iter().flatten().find(|c| c.type_ == "PodScheduled" && c.status == "False");
     let unscheduled = unscheduled.map(|c| explain_unscheduled_transfer(&describe(&c.reason, &c.message)));
     let problem = waiting.map(|w| describe(&w.reason, &w.message)).or(unscheduled);
-    let late = || format!("it is still being created after a minute; kubectl describe pod {name} shows why");
-    let problem = problem.or_else(|| (age_ms > SLOW_START_MS).then(late));
+    let slow_start =
+        || format!("it is still being created after a minute; kubectl describe pod {name} shows why");
+    let problem = problem.or_else(|| (age_ms > SLOW_START_MS).then(slow_start));
     TransferState::Pending(problem.map(|problem| format!("Pod {name} cannot start: {problem}")))
 }
 
-fn result_of(name: &str, end: &ContainerStateTerminated) -> TransferResult {
-    let message = end.message.as_deref().unwrap_or_default();
+fn parse_result(name: &str, termination: &ContainerStateTerminated) -> TransferResult {
+    let message = termination.message.as_deref().unwrap_or_default();
     serde_json::from_str(message).unwrap_or_else(|_| {
-        TransferResult::Failed(if end.reason.as_deref() == Some("OOMKilled") {
+        TransferResult::Failed(if termination.reason.as_deref() == Some("OOMKilled") {
             format!(
                 "Pod {name} ran out of memory; raise resources.limits.memory in spec.backup or spec.restore"
             )
         } else {
             let last: String =
                 message.trim_end().lines().next_back().unwrap_or_default().chars().take(300).collect();
-            format!("Pod {name} exited with code {}: {last}", end.exit_code)
+            format!("Pod {name} exited with code {}: {last}", termination.exit_code)
         })
     })
 }
@@ -163,7 +168,7 @@ mod tests {
             TransferState::Ended(TransferResult::Failed(why)) => why,
             other => panic!("{other:?}"),
         };
-        let ended = |end: Value| container(&json!({ "terminated": end }));
+        let ended = |termination: Value| container(&json!({ "terminated": termination }));
         let own = TransferResult::Failed("no\nbucket".repeat(999)).into_message();
         assert!(
             own.len() < 2100
@@ -189,7 +194,7 @@ mod tests {
 
     #[test]
     fn suggests_fix_for_unschedulable_pod() {
-        for (cause, next) in [
+        for (cause, advice) in [
             ("pod has unbound immediate PersistentVolumeClaims", "run kubectl describe pvc"),
             (
                 "1 node(s) didn't match PersistentVolume's node affinity",
@@ -205,7 +210,7 @@ mod tests {
             let TransferState::Pending(Some(why)) = transfer_state("p", &status, 0) else {
                 panic!("{cause}")
             };
-            assert!(why.contains(&format!("{cause}; {next}")) && !why.contains("preemption"), "{why}");
+            assert!(why.contains(&format!("{cause}; {advice}")) && !why.contains("preemption"), "{why}");
         }
     }
 
@@ -213,8 +218,10 @@ mod tests {
     fn reports_pending_pod_only_when_stuck() {
         let waiting = |reason| state_of(container(&json!({ "waiting": { "reason": reason } })));
         assert_eq!(waiting("ContainerCreating"), TransferState::Pending(None));
-        let late = transfer_state("p", &PodStatus::default(), SLOW_START_MS + 1);
-        assert!(matches!(late, TransferState::Pending(Some(why)) if why.contains("kubectl describe pod p")));
+        let slow_start = transfer_state("p", &PodStatus::default(), SLOW_START_MS + 1);
+        assert!(
+            matches!(slow_start, TransferState::Pending(Some(why)) if why.contains("kubectl describe pod p"))
+        );
         assert_eq!(
             waiting("ErrImagePull"),
             TransferState::Pending(Some("Pod p cannot start: ErrImagePull".to_owned()))

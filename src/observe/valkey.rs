@@ -80,12 +80,12 @@ pub async fn observe_nodes(
     setting_names: &[String],
     access: &ConnectOptions,
     connector: &dyn Connector,
-    bounds: &ProbeLimits,
+    probe_limits: &ProbeLimits,
 ) -> BTreeMap<PodUid, Observed<NodeReport>> {
     let targets: Vec<_> = probes.iter().map(|p| (&p.uid, p.addr, p.silent)).collect();
-    let mut seen = probe_all(&targets, setting_names, access, connector, bounds).await;
-    node::share_equal_peer_lists(seen.values_mut());
-    seen
+    let mut reports = probe_all(&targets, setting_names, access, connector, probe_limits).await;
+    node::share_equal_peer_lists(reports.values_mut());
+    reports
 }
 
 /// Probes podless nodes at their last known addresses. A reply from a different node ID means that the
@@ -94,16 +94,16 @@ pub async fn observe_podless_nodes(
     addresses: &BTreeMap<NodeId, SocketAddr>,
     access: &ConnectOptions,
     connector: &dyn Connector,
-    bounds: &ProbeLimits,
+    probe_limits: &ProbeLimits,
 ) -> BTreeMap<NodeId, Observed<NodeReport>> {
     let targets: Vec<_> = addresses.iter().map(|(id, addr)| (id, *addr, true)).collect();
-    let mut seen = probe_all(&targets, &[], access, connector, bounds).await;
-    for (id, observed) in &mut seen {
+    let mut reports = probe_all(&targets, &[], access, connector, probe_limits).await;
+    for (id, observed) in &mut reports {
         if observed.reported().is_some_and(|report| report.id != *id) {
             *observed = Observed::Unreachable(ProbeFailure::Refused);
         }
     }
-    seen
+    reports
 }
 
 async fn probe_all<K: Ord + Clone + Send + Sync>(
@@ -111,10 +111,10 @@ async fn probe_all<K: Ord + Clone + Send + Sync>(
     setting_names: &[String],
     access: &ConnectOptions,
     connector: &dyn Connector,
-    bounds: &ProbeLimits,
+    probe_limits: &ProbeLimits,
 ) -> BTreeMap<K, Observed<NodeReport>> {
-    let access = with_probe_timeouts(access, bounds);
-    let retry_access = with_retry_timeouts(&access, bounds);
+    let access = with_probe_timeouts(access, probe_limits);
+    let retry_access = with_retry_timeouts(&access, probe_limits);
     let mut queries: Vec<BoxFuture<'_, Observed<NodeReport>>> = Vec::with_capacity(targets.len());
     for (_, addr, silent) in targets {
         queries.push(
@@ -122,20 +122,21 @@ async fn probe_all<K: Ord + Clone + Send + Sync>(
                 .boxed(),
         );
     }
-    let seen = parallel::join_limited(queries, bounds.parallel).await;
-    targets.iter().map(|(key, ..)| (*key).clone()).zip(seen).collect()
+    let reports = parallel::join_limited(queries, probe_limits.parallel).await;
+    targets.iter().map(|(key, ..)| (*key).clone()).zip(reports).collect()
 }
 
 /// Returns the connection options with the probe timeouts applied.
-pub(super) fn with_probe_timeouts(access: &ConnectOptions, bounds: &ProbeLimits) -> ConnectOptions {
-    let limits = CommandTimeouts { connect: bounds.connect, reply: bounds.reply, ..access.limits };
+pub(super) fn with_probe_timeouts(access: &ConnectOptions, probe_limits: &ProbeLimits) -> ConnectOptions {
+    let limits =
+        CommandTimeouts { connect: probe_limits.connect, reply: probe_limits.reply, ..access.limits };
     ConnectOptions { limits, ..access.clone() }
 }
 
 /// Returns the connection options for a node that was already unresponsive.
-pub(super) fn with_retry_timeouts(access: &ConnectOptions, bounds: &ProbeLimits) -> ConnectOptions {
+pub(super) fn with_retry_timeouts(access: &ConnectOptions, probe_limits: &ProbeLimits) -> ConnectOptions {
     ConnectOptions {
-        limits: CommandTimeouts { connect: bounds.reconnect, ..access.limits },
+        limits: CommandTimeouts { connect: probe_limits.reconnect, ..access.limits },
         ..access.clone()
     }
 }

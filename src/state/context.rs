@@ -32,7 +32,7 @@ use crate::resources::PodIds;
 use crate::telemetry::Metrics;
 use crate::util::clock::Clock;
 use crate::util::mutex::lock;
-use crate::valkey::reserve::ReserveConnector;
+use crate::valkey::reserve::FallbackConnector;
 use crate::valkey::{Change, Connector, Event, FredConnector, HealthMonitors, LinkSettings, Ports};
 
 /// The context shared by all passes in this process.
@@ -149,8 +149,11 @@ impl Ctx {
 
     /// Returns a connector that falls back to the monitors' connections for members that reject new
     /// connections.
-    pub fn member_connector(&self, key: &ClusterKey) -> ReserveConnector {
-        ReserveConnector { connector: Arc::clone(&self.connector), reserve: self.monitors.reserve(key) }
+    pub fn member_connector(&self, key: &ClusterKey) -> FallbackConnector {
+        FallbackConnector {
+            connector: Arc::clone(&self.connector),
+            reserve: self.monitors.shared_connections(key),
+        }
     }
 
     /// Returns the Pods whose controller is the `ValkeyCluster` with this UID, sorted by name.
@@ -215,7 +218,7 @@ impl Ctx {
     }
 
     /// Returns whether this `ValkeyCluster` is cached, matching by UID as well as name.
-    pub fn knows(&self, key: &ClusterKey) -> bool {
+    pub fn is_cluster_cached(&self, key: &ClusterKey) -> bool {
         let found = self.stores.clusters.get(&ObjectRef::new(&key.name).within(&key.namespace));
         found.is_some_and(|cluster| cluster.metadata.uid.as_deref() == Some(key.uid.as_str()))
     }
@@ -281,15 +284,15 @@ pub struct Backoff(Mutex<BTreeMap<ClusterKey, u32>>);
 
 impl Backoff {
     /// Initial delay, which doubles with each further failure.
-    pub const FIRST: Duration = Duration::from_millis(250);
+    pub const INITIAL_DELAY: Duration = Duration::from_millis(250);
     /// Maximum delay.
-    pub const LONGEST: Duration = Duration::from_secs(30);
+    pub const MAX_DELAY: Duration = Duration::from_secs(30);
 
     /// Counts a failure and returns the delay until the next pass.
-    pub fn failed(&self, key: &ClusterKey) -> Duration {
+    pub fn record_failure(&self, key: &ClusterKey) -> Duration {
         let mut counts = lock(&self.0);
         let count = counts.entry(key.clone()).or_default();
-        let delay = doubled_delay(Self::FIRST, *count, Self::LONGEST);
+        let delay = doubled_delay(Self::INITIAL_DELAY, *count, Self::MAX_DELAY);
         *count = count.saturating_add(1);
         delay
     }
@@ -308,13 +311,17 @@ mod tests {
     fn backoff_doubles_caps_and_resets() {
         let key = |uid: &str| ClusterKey { namespace: "n".into(), name: "c".into(), uid: uid.into() };
         let backoff = Backoff::default();
-        let delays: Vec<u128> = (0..9).map(|_| backoff.failed(&key("1")).as_millis()).collect();
+        let delays: Vec<u128> = (0..9).map(|_| backoff.record_failure(&key("1")).as_millis()).collect();
         assert_eq!(delays, [250, 500, 1000, 2000, 4000, 8000, 16000, 30000, 30000]);
         for _ in 0..100 {
-            assert_eq!(backoff.failed(&key("1")), Backoff::LONGEST);
+            assert_eq!(backoff.record_failure(&key("1")), Backoff::MAX_DELAY);
         }
-        assert_eq!(backoff.failed(&key("2")), Backoff::FIRST, "backoff should be per cluster");
+        assert_eq!(
+            backoff.record_failure(&key("2")),
+            Backoff::INITIAL_DELAY,
+            "backoff should be per cluster"
+        );
         backoff.clear(&key("1"));
-        assert_eq!(backoff.failed(&key("1")), Backoff::FIRST);
+        assert_eq!(backoff.record_failure(&key("1")), Backoff::INITIAL_DELAY);
     }
 }

@@ -22,7 +22,7 @@ pub enum InstalledCrd {
 
 impl InstalledCrd {
     /// Returns the next older version, to try after the API server rejects a field.
-    pub fn earlier(self) -> Option<Self> {
+    pub fn previous_version(self) -> Option<Self> {
         match self {
             Self::Current => Some(Self::WithoutRefillSource),
             Self::WithoutRefillSource => Some(Self::WithoutJournal),
@@ -33,7 +33,7 @@ impl InstalledCrd {
     }
 
     /// Returns the status without the fields that this CRD lacks.
-    pub fn declared(self, status: &ValkeyClusterStatus) -> ValkeyClusterStatus {
+    pub fn prune_status(self, status: &ValkeyClusterStatus) -> ValkeyClusterStatus {
         let mut status = status.clone();
         if self <= Self::WithoutRefillSource {
             (status.last_working_spec, status.image, status.rewind) = (None, None, None);

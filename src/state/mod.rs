@@ -46,7 +46,7 @@ use user_secrets::UserSecret;
 
 /// Maximum number of nodes, across all clusters, that may use the minimum node timeout at once.
 /// Measured on two CPUs: 100 such nodes are overloaded by pings, while 30 form a cluster in 0.5 s.
-pub const FAST_NODES: usize = 40;
+pub const MAX_LOW_TIMEOUT_NODES: usize = 40;
 
 /// Values that were applied to running nodes and then read back.
 pub type Applied = Arc<Mutex<acl::AppliedValues>>;
@@ -203,7 +203,7 @@ impl ClusterMemory {
     }
 
     /// Seeds the history of recently used Pod names from the status that a previous process wrote.
-    pub fn take_over_pod_names(&mut self, status: Option<&ValkeyClusterStatus>, now: Moment) {
+    pub fn seed_pod_names(&mut self, status: Option<&ValkeyClusterStatus>, now: Moment) {
         if self.published.status.is_some() || !self.history.observations.pod_names.is_empty() {
             return;
         }
@@ -288,16 +288,16 @@ impl OperatorMemory {
     }
 
     /// Requests the minimum node timeout for `members` nodes. Returns `members` if granted, or 0 if
-    /// that would exceed the shared [`FAST_NODES`] budget.
+    /// that would exceed the shared [`MAX_LOW_TIMEOUT_NODES`] budget.
     pub fn reserve_low_timeout(&self, uid: &str, members: usize) -> usize {
         let mut reserved = lock(&self.reserved);
         let others: usize = reserved.iter().filter(|(u, _)| *u != uid).map(|(_, n)| n).sum();
-        let granted = if others + members <= FAST_NODES { members } else { 0 };
+        let granted = if others + members <= MAX_LOW_TIMEOUT_NODES { members } else { 0 };
         reserved.insert(uid.to_owned(), granted);
         granted
     }
 
-    /// Releases a cluster's share of the [`FAST_NODES`] budget.
+    /// Releases a cluster's share of the [`MAX_LOW_TIMEOUT_NODES`] budget.
     pub fn release_low_timeout(&self, uid: &str) {
         lock(&self.reserved).remove(uid);
     }

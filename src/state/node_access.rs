@@ -46,7 +46,7 @@ pub struct CertificateState {
     /// The certificate Secret that the operator publishes for the nodes.
     pub(crate) node_secret: Option<NodeSecret>,
     /// The read error, if this process has not yet managed to read the nodes' Secret.
-    pub(crate) unread: Option<FailedRead>,
+    pub(crate) read_error: Option<FailedRead>,
     /// CAs trusted to sign node certificates, from the last usable version of the spec's Secret. The
     /// published bundle is unsuitable, because it includes client-only CAs.
     authorities: BTreeMap<Fingerprint, Authority>,
@@ -66,12 +66,12 @@ pub(crate) struct Source {
     /// The additional client CAs in the spec, and their Secrets' resource versions.
     pub(crate) clients: (Vec<AuthoritySource>, Vec<Option<String>>),
     /// CAs trusted only for client certificates.
-    pub(crate) only_clients: BTreeSet<Fingerprint>,
+    pub(crate) client_only_cas: BTreeSet<Fingerprint>,
 }
 
 impl Source {
     /// Returns a source that could not be read. It matches no spec, so the next pass tries again.
-    pub(crate) fn unread(why: String) -> Self {
+    pub(crate) fn unreadable(why: String) -> Self {
         Self {
             at: Moment(0),
             name: String::new(),
@@ -79,7 +79,7 @@ impl Source {
             host_domain: None,
             contents: Err(why),
             clients: (Vec::new(), Vec::new()),
-            only_clients: BTreeSet::new(),
+            client_only_cas: BTreeSet::new(),
         }
     }
 }
@@ -103,7 +103,7 @@ impl CertificateState {
     pub(crate) fn server_ca_bundle(&self) -> Option<String> {
         let source = self.source.as_ref().filter(|source| source.contents.is_ok())?;
         let published = self.node_secret.as_ref()?.published_certs.as_ref()?;
-        self.known_certificates().bundle(&(&published.current.authorities - &source.only_clients))
+        self.known_certificates().bundle(&(&published.current.authorities - &source.client_only_cas))
     }
 
     /// Returns all known certificates.
@@ -122,13 +122,13 @@ impl CertificateState {
 
     /// Stores the nodes' Secret after it was written or read.
     pub fn store_node_secret(&mut self, secret: &Secret, key: &ClusterKey) {
-        let ours = secret.annotations().get(labels::CLUSTER_UID) == Some(&key.uid);
+        let is_owned = secret.annotations().get(labels::CLUSTER_UID) == Some(&key.uid);
         let version = secret.resource_version();
         let outdated = labels::has_legacy_instance_label(&secret.metadata);
         self.node_secret = Some(match secret::read_published(secret) {
             Ok((cert_store, published_certs)) => NodeSecret {
                 version,
-                published_certs: ours.then_some(published_certs),
+                published_certs: is_owned.then_some(published_certs),
                 cert_store,
                 altered: None,
                 outdated,
@@ -138,7 +138,13 @@ impl CertificateState {
                 let before = self.node_secret.take();
                 let (published_certs, cert_store) =
                     before.map(|b| (b.published_certs, b.cert_store)).unwrap_or_default();
-                NodeSecret { version, published_certs, cert_store, altered: ours.then_some(why), outdated }
+                NodeSecret {
+                    version,
+                    published_certs,
+                    cert_store,
+                    altered: is_owned.then_some(why),
+                    outdated,
+                }
             }
         });
     }
@@ -188,10 +194,10 @@ impl CertificateState {
     /// clients.
     pub(crate) fn with_external_names(&self, facts: Certificates, domain: &str) -> Certificates {
         let cert_store = self.known_certificates();
-        let lack =
+        let missing_names =
             |set: &CertificateSet| certificates::check_external_names(&cert_store, &set.leaf, domain).err();
-        match facts.wanted.as_ref().ok().and_then(lack) {
-            Some(why) if facts.published.as_ref().is_some_and(|p| lack(&p.current).is_none()) => {
+        match facts.wanted.as_ref().ok().and_then(missing_names) {
+            Some(why) if facts.published.as_ref().is_some_and(|p| missing_names(&p.current).is_none()) => {
                 Certificates { wanted: Err(why), ..facts }
             }
             without_external_names => Certificates { without_external_names, ..facts },
@@ -202,11 +208,11 @@ impl CertificateState {
     /// transport is plaintext if no existing Pod has certificates, and unknown otherwise.
     pub(crate) fn update_transport(&mut self, pods: &BTreeMap<PodName, Pod>) {
         let published_certs = self.node_secret.as_ref().and_then(|r| r.published_certs.clone());
-        let usable = self.source.as_ref().and_then(|s| Some((s.contents.as_ref().ok()?, &s.only_clients)));
-        let trust = usable.map(|((store, trust), only_clients)| {
+        let usable = self.source.as_ref().and_then(|s| Some((s.contents.as_ref().ok()?, &s.client_only_cas)));
+        let trust = usable.map(|((store, trust), client_only_cas)| {
             // Exclude client-only CAs, so that a client cannot impersonate a node.
             self.authorities.clone_from(&store.authorities);
-            self.authorities.retain(|id, _| !only_clients.contains(id));
+            self.authorities.retain(|id, _| !client_only_cas.contains(id));
             CertificateSet {
                 authorities: self.authorities.keys().cloned().collect(),
                 leaf: trust.leaf.clone(),
@@ -217,13 +223,15 @@ impl CertificateState {
             return;
         }
         let Some((published_certs, trust)) = &built_from else { return };
-        let own = published_certs.as_ref().map(|g| &g.current.leaf).or(trust.as_ref().map(|t| &t.leaf));
-        self.transport =
-            match own.and_then(|own| tls_client(&self.known_certificates(), &self.authorities, own)) {
-                Some(tls) => NodeTransport::Tls(tls),
-                None if no_pod_has_certificates(pods) => NodeTransport::Plain,
-                None => NodeTransport::Unknown,
-            };
+        let client_leaf =
+            published_certs.as_ref().map(|g| &g.current.leaf).or(trust.as_ref().map(|t| &t.leaf));
+        self.transport = match client_leaf
+            .and_then(|client_leaf| tls_client(&self.known_certificates(), &self.authorities, client_leaf))
+        {
+            Some(tls) => NodeTransport::Tls(tls),
+            None if no_pod_has_certificates(pods) => NodeTransport::Plain,
+            None => NodeTransport::Unknown,
+        };
         self.built_from = built_from;
     }
 }
@@ -233,15 +241,15 @@ impl CertificateState {
 pub fn tls_client(
     cert_store: &CertificateStore,
     authorities: &BTreeMap<Fingerprint, Authority>,
-    own: &Fingerprint,
+    client_leaf: &Fingerprint,
 ) -> Option<valkey::Tls> {
     let authorities: Vec<_> = authorities.values().map(|a| a.der.clone()).collect();
     let leaves: Vec<_> = cert_store.leaves.values().filter_map(|l| l.chain.first().cloned()).collect();
     let names: Vec<String> = cert_store.leaves.values().flat_map(|l| l.names.clone()).collect();
-    let leaf = cert_store.leaves.get(own)?;
+    let leaf = cert_store.leaves.get(client_leaf)?;
     let mut tls = valkey::Tls::new(&authorities, &leaves, &names, (&leaf.chain, &leaf.key));
-    for (_, other) in cert_store.leaves.iter().filter(|(id, _)| *id != own) {
-        tls = tls.and_then(|tls| tls.or_presenting(&other.chain, &other.key));
+    for (_, other) in cert_store.leaves.iter().filter(|(id, _)| *id != client_leaf) {
+        tls = tls.and_then(|tls| tls.with_fallback_certificate(&other.chain, &other.key));
     }
     match tls {
         Ok(tls) => Some(tls),
@@ -277,14 +285,14 @@ mod tests {
         let issued = nodes.issue(&request("valkey-c", &["valkey-c.ns.svc".to_owned()]).unwrap()).unwrap();
         let leaf = store.add_leaf(&issued.pem, &issued.key).unwrap();
         let mut authorities = store.add_authorities(&nodes.pem).unwrap();
-        let only_clients = store.add_authorities(&clients.pem).unwrap();
-        authorities.extend(only_clients.clone());
-        source(Ok((store, CertificateSet { authorities, leaf })), only_clients)
+        let client_only_cas = store.add_authorities(&clients.pem).unwrap();
+        authorities.extend(client_only_cas.clone());
+        source(Ok((store, CertificateSet { authorities, leaf })), client_only_cas)
     }
 
     fn source(
         contents: Result<(CertificateStore, CertificateSet), String>,
-        only_clients: BTreeSet<Fingerprint>,
+        client_only_cas: BTreeSet<Fingerprint>,
     ) -> Source {
         Source {
             at: Moment(0),
@@ -293,7 +301,7 @@ mod tests {
             host_domain: None,
             contents,
             clients: (Vec::new(), Vec::new()),
-            only_clients,
+            client_only_cas,
         }
     }
 
@@ -301,7 +309,7 @@ mod tests {
     fn never_trusts_client_ca_for_nodes() {
         let usable = usable();
         let (store, trust) = usable.contents.clone().unwrap();
-        let node_cas: Vec<_> = trust.authorities.difference(&usable.only_clients).cloned().collect();
+        let node_cas: Vec<_> = trust.authorities.difference(&usable.client_only_cas).cloned().collect();
         let unreadable = || Some(source(Err("there is no ConfigMap client-ca".to_owned()), BTreeSet::new()));
         let desired = Desired::default();
         let published = PublishedCertificates { current: trust, previous: None };
@@ -359,8 +367,8 @@ mod tests {
             state.with_external_names(Certificates { published, ..state.observed(None) }, "example.com")
         };
         assert!(after(with).wanted.unwrap_err().contains("is missing the DNS name *.example.com"));
-        let never_had = after(without.clone());
-        assert_eq!(never_had.wanted, Ok(without));
-        assert!(never_had.without_external_names.is_some());
+        let never_covered = after(without.clone());
+        assert_eq!(never_covered.wanted, Ok(without));
+        assert!(never_covered.without_external_names.is_some());
     }
 }

@@ -129,29 +129,29 @@ impl ReportSampler {
     /// a node has been unreachable for a long time.
     pub fn second_round(
         &mut self,
-        first: &FirstRound,
+        first_round: &FirstRound,
         answers: &BTreeMap<PodUid, ProbeResult>,
         shards: &ShardMembership,
         is_long_unreachable: impl Fn(&PodUid) -> bool,
     ) -> SecondRound {
         let sampled: Vec<(ClusterCounters, PeerEntries)> = answers
             .iter()
-            .filter(|(uid, _)| first.sample.contains(*uid))
-            .filter_map(|(_, answer)| match answer {
+            .filter(|(uid, _)| first_round.sample.contains(*uid))
+            .filter_map(|(_, reply)| match reply {
                 ProbeResult::Full(n, counters) if !n.slots().is_empty() => {
                     Some((*counters, n.peers.shared_lines()))
                 }
                 ProbeResult::Full(..) | ProbeResult::Summary(_) | ProbeResult::Silent(_) => None,
             })
             .collect();
-        let lists = self.lists(&sampled);
+        let lists = self.merge_peer_lists(&sampled);
         let (mut inferred, mut unconfirmed) = (BTreeMap::new(), BTreeSet::new());
-        for (uid, answer) in answers {
-            let report = match answer {
+        for (uid, reply) in answers {
+            let report = match reply {
                 ProbeResult::Full(n, _) if is_settled(n) => continue,
                 ProbeResult::Summary(summary) => self.known.get(uid).and_then(|known| {
-                    let ago = self.now.since(known.at);
-                    summary.infer_report(&known.report, ago, lists.get(&summary.counters)?)
+                    let age_ms = self.now.since(known.at);
+                    summary.infer_report(&known.report, age_ms, lists.get(&summary.counters)?)
                 }),
                 ProbeResult::Full(..) | ProbeResult::Silent(_) => None,
             };
@@ -181,7 +181,7 @@ impl ReportSampler {
 
     /// Groups the sampled peer lists by cluster counters and returns the entries that each group agrees
     /// on. Also includes recent lists, reduced to the entries that the sample still confirms.
-    fn lists(
+    fn merge_peer_lists(
         &mut self,
         sampled: &[(ClusterCounters, PeerEntries)],
     ) -> BTreeMap<ClusterCounters, PeerEntries> {
@@ -199,32 +199,32 @@ impl ReportSampler {
         });
         let all = before.chain(now.clone()).collect();
         self.lists.extend(now);
-        let old = self.lists.len().saturating_sub(MAX_RECENT_LISTS);
-        self.lists.drain(..old);
+        let excess = self.lists.len().saturating_sub(MAX_RECENT_LISTS);
+        self.lists.drain(..excess);
         all
     }
 
-    /// Returns the reports of the observation. `more` contains the full reports of the second
+    /// Returns the reports of the observation. `second_replies` contains the full reports of the second
     /// round.
     pub fn finish(
         &mut self,
         second: SecondRound,
-        first: BTreeMap<PodUid, ProbeResult>,
-        more: BTreeMap<PodUid, ProbeResult>,
+        first_round: BTreeMap<PodUid, ProbeResult>,
+        second_replies: BTreeMap<PodUid, ProbeResult>,
     ) -> BTreeMap<PodUid, Observed<NodeReport>> {
-        let mut seen: BTreeMap<PodUid, Observed<NodeReport>> =
+        let mut reports: BTreeMap<PodUid, Observed<NodeReport>> =
             second.inferred.into_iter().map(|(uid, report)| (uid, Observed::Reported(report))).collect();
-        for (uid, answer) in first.into_iter().chain(more) {
-            match answer {
+        for (uid, reply) in first_round.into_iter().chain(second_replies) {
+            match reply {
                 ProbeResult::Full(report, _) => {
                     self.store_report(&uid, &report);
-                    seen.insert(uid, Observed::Reported(*report));
+                    reports.insert(uid, Observed::Reported(*report));
                 }
-                ProbeResult::Silent(why) => drop(seen.insert(uid, Observed::Unreachable(why))),
+                ProbeResult::Silent(why) => drop(reports.insert(uid, Observed::Unreachable(why))),
                 ProbeResult::Summary(_) => {}
             }
         }
-        seen
+        reports
     }
 
     /// Returns whether the node owned slots in its last full report.
@@ -242,11 +242,11 @@ impl ReportSampler {
     /// Requests full reports from shards that a step changed or that the plan is waiting for.
     pub fn request_full_reports<'p>(
         &mut self,
-        done: impl Iterator<Item = &'p Step>,
+        steps: impl Iterator<Item = &'p Step>,
         waiting: &[Waiting],
         shards: &ShardMembership,
     ) {
-        let changed = done.flat_map(changed_shards);
+        let changed = steps.flat_map(changed_shards);
         let awaited: BTreeSet<Shard> =
             waiting.iter().filter_map(|w| w.shard).take(MAX_AWAITED_SHARDS).collect();
         let requested: BTreeSet<Shard> = changed.chain(awaited).collect();
@@ -290,9 +290,9 @@ fn must_prove_death(
     shards: &ShardMembership,
     is_long_unreachable: impl Fn(&PodUid) -> bool,
 ) -> bool {
-    let answering: BTreeSet<&NodeId> = answers
+    let responsive: BTreeSet<&NodeId> = answers
         .values()
-        .filter_map(|answer| match answer {
+        .filter_map(|reply| match reply {
             ProbeResult::Full(n, _) => Some(&n.id),
             ProbeResult::Summary(n) => Some(&n.id),
             ProbeResult::Silent(_) => None,
@@ -300,12 +300,12 @@ fn must_prove_death(
         .collect();
     let mut lines = sampled.iter().flat_map(|(_, lines)| lines.iter());
     let is_owner_suspected = lines.any(|(id, peer)| {
-        let is_missed = peer.suspected || peer.failed || !peer.answers;
-        !peer.slots.is_empty() && is_missed && !answering.contains(id)
+        let is_unresponsive = peer.suspected || peer.failed || !peer.answers;
+        !peer.slots.is_empty() && is_unresponsive && !responsive.contains(id)
     });
     is_owner_suspected
-        || answers.iter().any(|(uid, answer)| {
-            matches!(answer, ProbeResult::Silent(ProbeFailure::Timeout))
+        || answers.iter().any(|(uid, reply)| {
+            matches!(reply, ProbeResult::Silent(ProbeFailure::Timeout))
                 && is_long_unreachable(uid)
                 && sampled.iter().any(|(_, lines)| !lists_as_alive(lines, shards.addresses.get(uid)))
         })

@@ -52,10 +52,10 @@ impl ConvertedWorkers {
         template: &Template,
         mut convert: impl FnMut(&Node, &Template) -> Worker,
     ) -> Arc<BTreeMap<WorkerName, Worker>> {
-        let fits =
+        let matches_template =
             |c: &Arc<Conversion>| c.scheduling == template.scheduling && c.resources == template.resources;
         // Release the lock while converting, so that passes do not block each other.
-        let known = lock(&self.0).iter().find(|c| fits(c)).cloned();
+        let known = lock(&self.0).iter().find(|c| matches_template(c)).cloned();
         if let Some(known) = known.as_ref().filter(|known| known.was_built_from(nodes)) {
             lock(&self.0).sort_by_key(|c| Arc::ptr_eq(c, known));
             return Arc::clone(&known.by_name);
@@ -70,12 +70,12 @@ impl ConvertedWorkers {
             Arc::new(workers.values().map(|cached| (cached.name.clone(), Worker::clone(cached))).collect());
         let nodes = nodes.iter().map(Arc::downgrade).collect();
         let (scheduling, resources) = (template.scheduling.clone(), template.resources.clone());
-        let mut all = lock(&self.0);
-        all.retain(|c| !fits(c));
-        if all.len() >= MAX_ENTRIES {
-            all.remove(0);
+        let mut entries = lock(&self.0);
+        entries.retain(|c| !matches_template(c));
+        if entries.len() >= MAX_ENTRIES {
+            entries.remove(0);
         }
-        all.push(Arc::new(Conversion {
+        entries.push(Arc::new(Conversion {
             scheduling,
             resources,
             workers,

@@ -72,13 +72,13 @@ pub(super) struct GaugeFamilies {
     load: LoadMetrics,
     /// The exported series, keyed by namespace and cluster name. If an update panics, the next pass
     /// repairs the gauges.
-    shown: Arc<Mutex<BTreeMap<(String, String), Shown>>>,
+    exported: Arc<Mutex<BTreeMap<(String, String), ExportedLabels>>>,
 }
 
 /// The values of the extra label in a cluster's exported series, tracked so that stale series can be
 /// removed.
 #[derive(Default)]
-struct Shown {
+struct ExportedLabels {
     conditions: BTreeSet<String>,
     blocked: BTreeSet<String>,
     shards: BTreeSet<String>,
@@ -88,8 +88,8 @@ struct Shown {
 
 impl GaugeFamilies {
     pub(super) fn new() -> prometheus::Result<Self> {
-        let gauge = |name: &str, help: &str, more: &[&str]| {
-            IntGaugeVec::new(metric_opts(name, help), &cluster_label_names(more))
+        let gauge = |name: &str, help: &str, extra: &[&str]| {
+            IntGaugeVec::new(metric_opts(name, help), &cluster_label_names(extra))
         };
         Ok(Self {
             conditions: gauge("condition", CONDITION_HELP, &["condition"])?,
@@ -103,7 +103,7 @@ impl GaugeFamilies {
             backup_due: gauge("backup_due", BACKUP_DUE_HELP, &[])?,
             journal_lag: gauge("journal_lag_seconds", JOURNAL_LAG_HELP, &[])?,
             load: LoadMetrics::new()?,
-            shown: Arc::default(),
+            exported: Arc::default(),
         })
     }
 
@@ -119,13 +119,13 @@ impl GaugeFamilies {
     }
 
     /// Replaces a cluster's series, except for its conditions.
-    pub(super) fn show(&self, namespace: &str, cluster: &str, gauges: &ClusterGauges) {
-        let mut shown = lock(&self.shown);
-        let old = shown.entry((namespace.to_owned(), cluster.to_owned())).or_default();
+    pub(super) fn export(&self, namespace: &str, cluster: &str, gauges: &ClusterGauges) {
+        let mut exported = lock(&self.exported);
+        let old = exported.entry((namespace.to_owned(), cluster.to_owned())).or_default();
         replace(&self.blocked, namespace, cluster, &mut old.blocked, &gauges.blocked);
         replace(&self.shards, namespace, cluster, &mut old.shards, &gauges.shards);
         replace(&self.members, namespace, cluster, &mut old.members, &gauges.members);
-        self.load.show(namespace, cluster, &mut old.loads, gauges.load.as_ref());
+        self.load.export(namespace, cluster, &mut old.loads, gauges.load.as_ref());
         let values = [
             Some(gauges.worker_spread),
             gauges.certificate_expires,
@@ -140,29 +140,29 @@ impl GaugeFamilies {
     }
 
     /// Replaces a cluster's condition series.
-    pub(super) fn show_conditions(&self, namespace: &str, cluster: &str, conditions: &[Condition]) {
-        let now = conditions.iter().map(|c| (c.type_.clone(), i64::from(c.status == "True"))).collect();
-        let mut shown = lock(&self.shown);
-        let old = shown.entry((namespace.to_owned(), cluster.to_owned())).or_default();
-        replace(&self.conditions, namespace, cluster, &mut old.conditions, &now);
+    pub(super) fn set_conditions(&self, namespace: &str, cluster: &str, conditions: &[Condition]) {
+        let current = conditions.iter().map(|c| (c.type_.clone(), i64::from(c.status == "True"))).collect();
+        let mut exported = lock(&self.exported);
+        let old = exported.entry((namespace.to_owned(), cluster.to_owned())).or_default();
+        replace(&self.conditions, namespace, cluster, &mut old.conditions, &current);
     }
 
     /// Sets the number of a cluster's tripped fences, or removes its series.
-    pub(super) fn show_fences(&self, namespace: &str, cluster: &str, tripped: Option<i64>) {
+    pub(super) fn set_tripped_fences(&self, namespace: &str, cluster: &str, tripped: Option<i64>) {
         set_or_remove(&self.fences, &cluster_labels(namespace, cluster, &[]), tripped);
     }
 
     /// Removes all series of a cluster.
     pub(super) fn forget(&self, namespace: &str, cluster: &str) {
-        self.show_fences(namespace, cluster, None);
-        let mut shown = lock(&self.shown);
-        let Some(mut old) = shown.remove(&(namespace.to_owned(), cluster.to_owned())) else { return };
+        self.set_tripped_fences(namespace, cluster, None);
+        let mut exported = lock(&self.exported);
+        let Some(mut old) = exported.remove(&(namespace.to_owned(), cluster.to_owned())) else { return };
         let none = BTreeMap::new();
         replace(&self.conditions, namespace, cluster, &mut old.conditions, &none);
         replace(&self.blocked, namespace, cluster, &mut old.blocked, &none);
         replace(&self.shards, namespace, cluster, &mut old.shards, &none);
         replace(&self.members, namespace, cluster, &mut old.members, &none);
-        self.load.show(namespace, cluster, &mut old.loads, None);
+        self.load.export(namespace, cluster, &mut old.loads, None);
         for gauge in self.single_gauges() {
             let _ = gauge.remove_label_values(&cluster_labels(namespace, cluster, &[]));
         }
@@ -176,21 +176,21 @@ fn set_or_remove(gauge: &IntGaugeVec, labels: &[&str], value: Option<i64>) {
     }
 }
 
-/// Replaces a cluster's series in a family that has one extra label. `shown` tracks that label's
+/// Replaces a cluster's series in a family that has one extra label. `exported` tracks that label's
 /// exported values.
 fn replace(
     family: &IntGaugeVec,
     namespace: &str,
     cluster: &str,
-    shown: &mut BTreeSet<String>,
-    now: &BTreeMap<String, i64>,
+    exported: &mut BTreeSet<String>,
+    current: &BTreeMap<String, i64>,
 ) {
     // An error means that the series does not exist.
-    for label in shown.iter().filter(|label| !now.contains_key(*label)) {
+    for label in exported.iter().filter(|label| !current.contains_key(*label)) {
         let _ = family.remove_label_values(&cluster_labels(namespace, cluster, &[label]));
     }
-    for (label, value) in now {
+    for (label, value) in current {
         family.with_label_values(&cluster_labels(namespace, cluster, &[label])).set(*value);
     }
-    *shown = now.keys().cloned().collect();
+    *exported = current.keys().cloned().collect();
 }

@@ -39,7 +39,7 @@ impl Deletions {
     /// Marks a cluster as deleted.
     pub(super) fn mark(&self, namespace: &str, cluster: &str) {
         // Prune here too, or expired markers would accumulate when nothing scrapes the metrics.
-        self.remove_old_marks();
+        self.remove_expired();
         let mut since = lock(&self.since);
         since.insert((namespace.to_owned(), cluster.to_owned()), Instant::now());
         self.gauge.with_label_values(&cluster_labels(namespace, cluster, &[])).set(1);
@@ -51,7 +51,7 @@ impl Deletions {
     }
 
     /// Removes expired markers.
-    pub(super) fn remove_old_marks(&self) {
+    pub(super) fn remove_expired(&self) {
         self.remove_where(|_, since| since.elapsed() >= MARKER_TTL);
     }
 

@@ -95,7 +95,7 @@ impl DeferredPages {
 struct BuiltInPages {
     metrics: Metrics,
     ready: Readiness,
-    more: DeferredPages,
+    extra: DeferredPages,
 }
 
 impl Pages for BuiltInPages {
@@ -111,7 +111,7 @@ impl Pages for BuiltInPages {
                     Ok(body) => Page::metrics(body),
                     Err(error) => Page::plain_text(StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")),
                 },
-                _ => return self.more.0.get()?.page(path, host).await,
+                _ => return self.extra.0.get()?.page(path, host).await,
             };
             Some(page)
         })
@@ -153,10 +153,10 @@ pub async fn serve_with(
     listener: TcpListener,
     metrics: Metrics,
     ready: Readiness,
-    more: DeferredPages,
+    extra: DeferredPages,
     stop: CancellationToken,
 ) {
-    serve_pages(listener, Arc::new(BuiltInPages { metrics, ready, more }), stop).await;
+    serve_pages(listener, Arc::new(BuiltInPages { metrics, ready, extra }), stop).await;
 }
 
 /// Serves until `stop`, then waits up to 3 s for open requests.

@@ -59,34 +59,35 @@ impl LoadMetrics {
         [Box::new(self.shards.clone()), Box::new(self.hottest.clone()), Box::new(self.hottest_slot.clone())]
     }
 
-    /// Replaces a cluster's series. `shown` tracks the shards that are currently exported.
-    pub(super) fn show(
+    /// Replaces a cluster's series. `exported` tracks the shards that are currently exported.
+    pub(super) fn export(
         &self,
         namespace: &str,
         cluster: &str,
-        shown: &mut BTreeSet<Shard>,
-        now: Option<&LoadRatios>,
+        exported: &mut BTreeSet<Shard>,
+        current: Option<&LoadRatios>,
     ) {
-        let shards: BTreeSet<Shard> = now.iter().flat_map(|now| now.shards.keys().copied()).collect();
+        let shards: BTreeSet<Shard> =
+            current.iter().flat_map(|current| current.shards.keys().copied()).collect();
         // An error means that the series does not exist.
-        for shard in shown.difference(&shards) {
+        for shard in exported.difference(&shards) {
             let _ =
                 self.shards.remove_label_values(&cluster_labels(namespace, cluster, &[&shard.to_string()]));
         }
-        *shown = shards;
+        *exported = shards;
         let labels = cluster_labels(namespace, cluster, &[]);
-        let Some(now) = now else {
+        let Some(current) = current else {
             let _ = self.hottest.remove_label_values(&labels);
             let _ = self.hottest_slot.remove_label_values(&labels);
             return;
         };
-        for (shard, ratio) in &now.shards {
+        for (shard, ratio) in &current.shards {
             self.shards
                 .with_label_values(&cluster_labels(namespace, cluster, &[&shard.to_string()]))
                 .set(f64::from(*ratio) / 1000.0);
         }
-        self.hottest.with_label_values(&labels).set(f64::from(now.hottest) / 1000.0);
-        self.hottest_slot.with_label_values(&labels).set(now.hottest_slot.into());
+        self.hottest.with_label_values(&labels).set(f64::from(current.hottest) / 1000.0);
+        self.hottest_slot.with_label_values(&labels).set(current.hottest_slot.into());
     }
 }
 
@@ -115,7 +116,7 @@ mod tests {
             .collect()
     }
 
-    fn shown(metrics: &Metrics, load: Option<LoadRatios>) -> Vec<String> {
+    fn exported(metrics: &Metrics, load: Option<LoadRatios>) -> Vec<String> {
         metrics.show_cluster("ns", "a", &ClusterGauges { load, ..ClusterGauges::default() });
         series(metrics)
     }
@@ -131,11 +132,11 @@ mod tests {
             r#"shard_load_ratio{,shard="1"} 1.25"#,
             r#"shard_load_ratio{,shard="2"} 0.25"#,
         ];
-        assert_eq!(shown(&metrics, three.clone()), expected);
+        assert_eq!(exported(&metrics, three.clone()), expected);
         let one = ["hottest_slot{} 7", "hottest_slot_ratio{} 0.5", r#"shard_load_ratio{,shard="0"} 1"#];
-        assert_eq!(shown(&metrics, ratios(1, &["load weights 7-8=10"])), one);
-        assert!(shown(&metrics, None).is_empty());
-        assert_eq!(shown(&metrics, three), expected);
+        assert_eq!(exported(&metrics, ratios(1, &["load weights 7-8=10"])), one);
+        assert!(exported(&metrics, None).is_empty());
+        assert_eq!(exported(&metrics, three), expected);
         metrics.forget_cluster("ns", "a");
         assert!(series(&metrics).is_empty());
     }

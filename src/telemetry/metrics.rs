@@ -39,12 +39,12 @@ pub enum Part {
 
 /// Times the consecutive phases of a pass.
 #[derive(Debug)]
-pub struct PartTimer<'a> {
+pub struct PhaseTimer<'a> {
     seconds: &'a HistogramVec,
     began: Instant,
 }
 
-impl PartTimer<'_> {
+impl PhaseTimer<'_> {
     /// Records the time since the previous phase ended as this phase's duration.
     pub fn finish(&mut self, part: Part) {
         let began = std::mem::replace(&mut self.began, Instant::now());
@@ -69,7 +69,7 @@ pub struct Metrics {
     reconciles: IntCounter,
     reconcile_errors: IntCounterVec,
     reconcile_seconds: Histogram,
-    part_seconds: HistogramVec,
+    phase_seconds: HistogramVec,
     steps: IntCounterVec,
     link_losses: IntCounter,
     unreadable: IntCounterVec,
@@ -92,27 +92,27 @@ impl Metrics {
         // Do not set a registry-wide prefix, because it would also apply to `process_*`.
         let registry = Registry::new();
         let count = |name: &str, help: &str| IntCounter::with_opts(metric_opts(name, help));
-        let by =
+        let labelled_counter =
             |name: &str, help: &str, labels: &[&str]| IntCounterVec::new(metric_opts(name, help), labels);
         let per_cluster =
             |name: &str, help: &str| IntCounterVec::new(metric_opts(name, help), &cluster_label_names(&[]));
         let this = Self {
             reconciles: count("reconciles_total", "Completed reconciliations, including failed ones.")?,
-            reconcile_errors: by("reconcile_errors_total", RECONCILE_ERRORS_HELP, &["reason"])?,
+            reconcile_errors: labelled_counter("reconcile_errors_total", RECONCILE_ERRORS_HELP, &["reason"])?,
             reconcile_seconds: Histogram::with_opts(seconds_histogram(
                 "reconcile_duration_seconds",
                 "Reconciliation duration.",
             ))?,
-            part_seconds: HistogramVec::new(
+            phase_seconds: HistogramVec::new(
                 seconds_histogram(
                     "reconcile_part_duration_seconds",
                     "Duration of each reconciliation phase: `observe`, `plan` or `execute`.",
                 ),
                 &["part"],
             )?,
-            steps: by("steps_total", STEPS_HELP, &["step", "why", "outcome"])?,
+            steps: labelled_counter("steps_total", STEPS_HELP, &["step", "why", "outcome"])?,
             link_losses: count("link_losses_total", "Lost connections to Valkey nodes.")?,
-            unreadable: by(
+            unreadable: labelled_counter(
                 "unreadable_objects_total",
                 "Kubernetes objects that could not be read. Each one is logged.",
                 &["kind"],
@@ -158,7 +158,7 @@ impl Metrics {
             Box::new(self.reconciles.clone()),
             Box::new(self.reconcile_errors.clone()),
             Box::new(self.reconcile_seconds.clone()),
-            Box::new(self.part_seconds.clone()),
+            Box::new(self.phase_seconds.clone()),
             Box::new(self.steps.clone()),
             Box::new(self.link_losses.clone()),
             Box::new(self.unreadable.clone()),
@@ -188,8 +188,8 @@ impl Metrics {
     }
 
     /// Starts timing the phases of a pass.
-    pub fn part_timer(&self) -> PartTimer<'_> {
-        PartTimer { seconds: &self.part_seconds, began: Instant::now() }
+    pub fn phase_timer(&self) -> PhaseTimer<'_> {
+        PhaseTimer { seconds: &self.phase_seconds, began: Instant::now() }
     }
 
     /// Counts a step by kind, reason and outcome.
@@ -228,8 +228,8 @@ impl Metrics {
     }
 
     /// Sets whether this process is the leader.
-    pub fn set_leader(&self, leads: bool) {
-        self.leader.set(i64::from(leads));
+    pub fn set_leader(&self, is_leader: bool) {
+        self.leader.set(i64::from(is_leader));
     }
 
     /// Initializes a cluster's counters to 0. Prometheus needs two samples to detect an increase, so
@@ -248,18 +248,18 @@ impl Metrics {
 
     /// Publishes the latest pass's gauges and removes stale series.
     pub fn show_cluster(&self, namespace: &str, cluster: &str, gauges: &ClusterGauges) {
-        self.gauges.show(namespace, cluster, gauges);
+        self.gauges.export(namespace, cluster, gauges);
     }
 
     /// Publishes the latest status conditions. A cluster with an invalid spec has conditions but no
     /// other gauges.
-    pub fn show_conditions(&self, namespace: &str, cluster: &str, conditions: &[Condition]) {
-        self.gauges.show_conditions(namespace, cluster, conditions);
+    pub fn set_conditions(&self, namespace: &str, cluster: &str, conditions: &[Condition]) {
+        self.gauges.set_conditions(namespace, cluster, conditions);
     }
 
     /// Publishes the number of a cluster's tripped fences; `None` removes it.
-    pub fn show_fences(&self, namespace: &str, cluster: &str, tripped: Option<i64>) {
-        self.gauges.show_fences(namespace, cluster, tripped);
+    pub fn set_tripped_fences(&self, namespace: &str, cluster: &str, tripped: Option<i64>) {
+        self.gauges.set_tripped_fences(namespace, cluster, tripped);
     }
 
     /// Removes all series of a deleted cluster, and marks it as deleted.
@@ -277,7 +277,7 @@ impl Metrics {
     /// # Errors
     /// Fails if a collector returns a metric that cannot be encoded.
     pub fn encode(&self) -> prometheus::Result<String> {
-        self.deletions.remove_old_marks();
+        self.deletions.remove_expired();
         TextEncoder::new().encode_to_string(&self.registry.gather())
     }
 }

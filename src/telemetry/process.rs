@@ -20,9 +20,9 @@ const START: (&str, &str) =
 const THREADS: (&str, &str) = ("process_threads", "Number of OS threads in the process.");
 
 /// Fallback for clock ticks per second. This is `USER_HZ` on all of Rust's Linux targets.
-const TICKS: u64 = 100;
+const DEFAULT_TICKS_PER_SECOND: u64 = 100;
 /// Page size in bytes if the kernel does not report it.
-const PAGE: u64 = 4096;
+const DEFAULT_PAGE_SIZE: u64 = 4096;
 /// Keys of the auxiliary vector (`getauxval(3)`): page size in bytes, ticks per second.
 const AT_PAGESZ: u64 = 6;
 const AT_CLKTCK: u64 = 17;
@@ -30,8 +30,8 @@ const AT_CLKTCK: u64 = 17;
 /// Collector of the process metrics.
 pub(super) struct Process {
     descriptions: Vec<Desc>,
-    ticks: u64,
-    page: u64,
+    ticks_per_second: u64,
+    page_size: u64,
 }
 
 impl Process {
@@ -43,22 +43,22 @@ impl Process {
         };
         Self {
             descriptions: all.into_iter().filter_map(describe).collect(),
-            ticks: auxiliary_value(&auxv, AT_CLKTCK).unwrap_or(TICKS),
-            page: auxiliary_value(&auxv, AT_PAGESZ).unwrap_or(PAGE),
+            ticks_per_second: auxiliary_value(&auxv, AT_CLKTCK).unwrap_or(DEFAULT_TICKS_PER_SECOND),
+            page_size: auxiliary_value(&auxv, AT_PAGESZ).unwrap_or(DEFAULT_PAGE_SIZE),
         }
     }
 
     /// Returns the gauges whose values the kernel reports.
     fn gauges(&self, stat: Option<&Stat>) -> Vec<((&'static str, &'static str), f64)> {
         let open = fs::read_dir("/proc/self/fd").ok().and_then(|files| u64::try_from(files.count()).ok());
-        let limit = fs::read_to_string("/proc/self/limits").ok().and_then(|limits| max_files(&limits));
-        let booted = fs::read_to_string("/proc/stat").ok().and_then(|stat| boot_time(&stat));
-        let started = booted.zip(stat).map(|(booted, stat)| booted + stat.started / self.ticks);
+        let limit = fs::read_to_string("/proc/self/limits").ok().and_then(|limits| parse_max_files(&limits));
+        let booted = fs::read_to_string("/proc/stat").ok().and_then(|stat| parse_boot_time(&stat));
+        let started = booted.zip(stat).map(|(booted, stat)| booted + stat.started / self.ticks_per_second);
         let values = [
             (OPEN_FILES, open),
             (MAX_FILES, limit),
             (VIRTUAL, stat.map(|stat| stat.virtual_bytes)),
-            (RESIDENT, stat.map(|stat| stat.resident_pages * self.page)),
+            (RESIDENT, stat.map(|stat| stat.resident_pages * self.page_size)),
             (START, started),
             (THREADS, stat.map(|stat| stat.threads)),
         ];
@@ -77,7 +77,7 @@ impl Collector for Process {
         if let Some(stat) = &stat
             && let Ok(cpu) = Counter::with_opts(Opts::new(CPU.0, CPU.1))
         {
-            cpu.inc_by(as_float(stat.used) / as_float(self.ticks));
+            cpu.inc_by(as_float(stat.cpu_ticks) / as_float(self.ticks_per_second));
             families.extend(cpu.collect());
         }
         for ((name, help), value) in self.gauges(stat.as_ref()) {
@@ -100,7 +100,7 @@ fn as_float(value: u64) -> f64 {
 #[derive(Debug, PartialEq, Eq)]
 struct Stat {
     /// User and system time of all threads, in ticks.
-    used: u64,
+    cpu_ticks: u64,
     threads: u64,
     /// Process start time, in ticks since boot.
     started: u64,
@@ -117,7 +117,7 @@ impl Stat {
         // Fields are numbered as in the man page, where the first field after the name is field 3.
         let field = |number: usize| fields.get(number.checked_sub(3)?)?.parse::<u64>().ok();
         Some(Self {
-            used: field(14)?.checked_add(field(15)?)?,
+            cpu_ticks: field(14)?.checked_add(field(15)?)?,
             threads: field(20)?,
             started: field(22)?,
             virtual_bytes: field(23)?,
@@ -127,13 +127,13 @@ impl Stat {
 }
 
 /// Returns the soft open file limit from `/proc/PID/limits`, or `None` if it is unlimited.
-fn max_files(limits: &str) -> Option<u64> {
+fn parse_max_files(limits: &str) -> Option<u64> {
     let line = limits.lines().find_map(|line| line.strip_prefix("Max open files"))?;
     line.split_whitespace().next()?.parse().ok()
 }
 
 /// Returns the boot time in Unix seconds, from `/proc/stat`.
-fn boot_time(stat: &str) -> Option<u64> {
+fn parse_boot_time(stat: &str) -> Option<u64> {
     stat.lines().find_map(|line| line.strip_prefix("btime "))?.trim().parse().ok()
 }
 
@@ -157,7 +157,7 @@ mod tests {
     #[test]
     fn parses_stat_with_parentheses_in_name() {
         let text = "7 (a) b (c) S 1 7 7 0 -1 4194304 100 0 0 0 123 45 6 7 20 0 9 0 1000 8192 3 1";
-        let stat = Stat { used: 168, threads: 9, started: 1000, virtual_bytes: 8192, resident_pages: 3 };
+        let stat = Stat { cpu_ticks: 168, threads: 9, started: 1000, virtual_bytes: 8192, resident_pages: 3 };
         assert_eq!(Stat::read(text), Some(stat));
         assert_eq!(Stat::read("7 (a"), None);
     }
@@ -165,15 +165,15 @@ mod tests {
     #[test]
     fn parses_limits_and_boot_time() {
         let limits = "Limit  Soft Limit  Hard Limit  Units\nMax open files            1024                 4096                 files\n";
-        assert_eq!(max_files(limits), Some(1024));
-        assert_eq!(max_files("Max open files   unlimited   unlimited   files\n"), None);
-        assert_eq!(boot_time("cpu 1 2\nbtime 1700000000\n"), Some(1_700_000_000));
+        assert_eq!(parse_max_files(limits), Some(1024));
+        assert_eq!(parse_max_files("Max open files   unlimited   unlimited   files\n"), None);
+        assert_eq!(parse_boot_time("cpu 1 2\nbtime 1700000000\n"), Some(1_700_000_000));
     }
 
     #[test]
     fn reads_tick_rate_from_kernel() {
         let auxv = fs::read("/proc/self/auxv").unwrap();
-        assert_eq!(auxiliary_value(&auxv, AT_CLKTCK), Some(TICKS));
+        assert_eq!(auxiliary_value(&auxv, AT_CLKTCK), Some(DEFAULT_TICKS_PER_SECOND));
         assert_eq!(auxiliary_value(&[], AT_CLKTCK), None);
     }
 
@@ -189,7 +189,7 @@ mod tests {
         };
         let now = Stat::read(&fs::read_to_string("/proc/self/stat").unwrap()).unwrap();
         // The test itself uses a few ticks at most between the two readings.
-        assert!((as_float(now.used) / as_float(process.ticks) - value(CPU.0)).abs() < 0.5);
+        assert!((as_float(now.cpu_ticks) / as_float(process.ticks_per_second) - value(CPU.0)).abs() < 0.5);
         assert!(value(RESIDENT.0) > 1e6 && value(RESIDENT.0) < value(VIRTUAL.0));
         assert!(value(THREADS.0) >= 1.0 && value(OPEN_FILES.0) >= 3.0);
         let age = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_secs_f64()

@@ -66,8 +66,8 @@ impl Migrations {
             self.failures.with_label_values(&labels).inc_by(moved.failed);
         }
         for ms in &moved.jobs_ms {
-            let whole = u32::try_from((*ms).max(0)).unwrap_or(u32::MAX);
-            self.seconds.observe(f64::from(whole) / 1000.0);
+            let clamped_ms = u32::try_from((*ms).max(0)).unwrap_or(u32::MAX);
+            self.seconds.observe(f64::from(clamped_ms) / 1000.0);
         }
     }
 }

@@ -65,13 +65,15 @@ impl SlotTraffic {
             (*slots, *bytes) = (slots.or(node.slots()), average);
         }
         for (shard, (slots, _)) in &now {
-            for (other, (had, average)) in self.owners.iter_mut().filter(|(other, _)| *other != shard) {
+            for (other, (previous_slots, average)) in
+                self.owners.iter_mut().filter(|(other, _)| *other != shard)
+            {
                 // Do not count slots that the old owner still claims.
-                let kept = now.get(other).map_or_else(Slots::none, |(kept, _)| kept.clone());
-                let gone = had.and(slots).minus(&kept);
-                moved.slots += u64::from(gone.len());
-                moved.bytes += u64::from(gone.len()) * *average;
-                *had = had.minus(&gone);
+                let retained = now.get(other).map_or_else(Slots::none, |(retained, _)| retained.clone());
+                let migrated = previous_slots.and(slots).minus(&retained);
+                moved.slots += u64::from(migrated.len());
+                moved.bytes += u64::from(migrated.len()) * *average;
+                *previous_slots = previous_slots.minus(&migrated);
             }
         }
         // Keep an unresponsive shard's last known slots.

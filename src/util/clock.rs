@@ -29,15 +29,15 @@ impl Clock {
     }
 
     /// Computes the time from readings of the monotonic clock and the system clock.
-    fn read(&self, at: Instant, machine: Moment) -> Moment {
+    fn read(&self, at: Instant, system_time: Moment) -> Moment {
         let mut last_reading = lock(&self.0);
         let now = match *last_reading {
-            None => machine,
+            None => system_time,
             Some(last) => {
-                let passed = at.saturating_duration_since(last.at).as_millis();
-                let passed = i64::try_from(passed).unwrap_or(i64::MAX / 2);
-                let gap = machine.0.saturating_sub(last.now.0);
-                last.now.plus_ms(gap.clamp(passed / 2, passed + passed / 2))
+                let elapsed_ms = at.saturating_duration_since(last.at).as_millis();
+                let elapsed_ms = i64::try_from(elapsed_ms).unwrap_or(i64::MAX / 2);
+                let gap = system_time.0.saturating_sub(last.now.0);
+                last.now.plus_ms(gap.clamp(elapsed_ms / 2, elapsed_ms + elapsed_ms / 2))
             }
         };
         // Keep the last reading if the time has not advanced. Otherwise many readings within a
@@ -57,14 +57,14 @@ mod tests {
 
     const START: i64 = 1_767_323_045_000;
 
-    /// Reads the clock every `step` ms while the system clock is off by `off(passed)` ms. Returns the
-    /// times relative to the start.
-    fn read_clock(step: u64, count: u64, off: impl Fn(u64) -> i64) -> Vec<i64> {
-        let (clock, begun) = (Clock::default(), Instant::now());
+    /// Reads the clock every `step` ms while the system clock is off by `skew_ms(elapsed_ms)` ms.
+    /// Returns the times relative to the start.
+    fn read_clock(step: u64, count: u64, skew_ms: impl Fn(u64) -> i64) -> Vec<i64> {
+        let (clock, start_time) = (Clock::default(), Instant::now());
         let read = |i: u64| {
-            let passed = i * step;
-            let machine = START + i64::try_from(passed).unwrap() + off(passed);
-            clock.read(begun + Duration::from_millis(passed), Moment(machine)).0 - START
+            let elapsed_ms = i * step;
+            let system_time = START + i64::try_from(elapsed_ms).unwrap() + skew_ms(elapsed_ms);
+            clock.read(start_time + Duration::from_millis(elapsed_ms), Moment(system_time)).0 - START
         };
         (0..=count).map(read).collect()
     }
@@ -77,20 +77,20 @@ mod tests {
     #[test]
     fn slews_after_clock_jump() {
         const HOUR: i64 = 3_600_000;
-        for off in [HOUR, -HOUR] {
-            let readings = read_clock(1000, 10_000, |passed| if passed < 5000 { 0 } else { off });
+        for skew_ms in [HOUR, -HOUR] {
+            let readings = read_clock(1000, 10_000, |elapsed_ms| if elapsed_ms < 5000 { 0 } else { skew_ms });
             for pair in readings.windows(2) {
                 let step = pair[1] - pair[0];
                 assert!((500..=1500).contains(&step), "the clock advanced {step} ms in one second");
             }
-            assert_eq!(readings[5], if off > 0 { 5500 } else { 4500 });
-            assert_eq!(*readings.last().unwrap(), 10_000_000 + off, "the clocks should converge");
+            assert_eq!(readings[5], if skew_ms > 0 { 5500 } else { 4500 });
+            assert_eq!(*readings.last().unwrap(), 10_000_000 + skew_ms, "the clocks should converge");
         }
     }
 
     #[test]
     fn frequent_reads_do_not_stall_clock() {
-        let readings = read_clock(1, 1000, |passed| if passed == 0 { 0 } else { -1_000_000 });
+        let readings = read_clock(1, 1000, |elapsed_ms| if elapsed_ms == 0 { 0 } else { -1_000_000 });
         let last = *readings.last().unwrap();
         assert!((450..=500).contains(&last), "the clock advanced {last} ms in one second");
     }

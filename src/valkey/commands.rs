@@ -119,9 +119,9 @@ pub async fn switch_tls_mode(node: &dyn Connection, to: TlsMode) -> Result<(), V
         }
     };
     pipeline.push(set.collect());
-    let mut answers = node.call_many(&pipeline).await;
-    answers.pop().unwrap_or(Err(ValkeyError::Reset))?.ok()?;
-    answers.into_iter().try_for_each(|killed| killed?.int().map(|_| ()))
+    let mut responses = node.call_many(&pipeline).await;
+    responses.pop().unwrap_or(Err(ValkeyError::Reset))?.ok()?;
+    responses.into_iter().try_for_each(|killed| killed?.int().map(|_| ()))
 }
 
 /// `ACL SETUSER`. Adds to the user's existing rules, unless the first rule is `reset`.
@@ -147,10 +147,10 @@ pub async fn acl_list(node: &dyn Connection) -> Result<AclList, ValkeyError> {
 
 /// `CLUSTER ADDSLOTSRANGE`. The whole command is rejected if any of the slots already has an owner.
 pub async fn add_slots(node: &dyn Connection, slots: &Slots) -> Result<(), ValkeyError> {
-    let ends: Vec<String> =
+    let range_bounds: Vec<String> =
         slots.ranges().iter().flat_map(|r| [r.first.to_string(), r.last.to_string()]).collect();
     let argv: Vec<&str> =
-        ["CLUSTER", "ADDSLOTSRANGE"].into_iter().chain(ends.iter().map(String::as_str)).collect();
+        ["CLUSTER", "ADDSLOTSRANGE"].into_iter().chain(range_bounds.iter().map(String::as_str)).collect();
     node.call(&argv).await?.ok()
 }
 
@@ -200,9 +200,9 @@ pub async fn cluster_failover(node: &dyn Connection, kind: Failover) -> Result<(
 /// `CLUSTER MIGRATESLOTS` (Valkey 9.0 and newer), sent to the slot owner. `OK` means that the slot
 /// migration has started, not that it will succeed.
 pub async fn migrate_slots(node: &dyn Connection, slots: &Slots, to: &NodeId) -> Result<(), ValkeyError> {
-    let ends: Vec<String> =
+    let range_bounds: Vec<String> =
         slots.ranges().iter().flat_map(|r| [r.first.to_string(), r.last.to_string()]).collect();
-    let ranges = ends.iter().map(String::as_str);
+    let ranges = range_bounds.iter().map(String::as_str);
     let argv: Vec<&str> = ["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE"]
         .into_iter()
         .chain(ranges)
@@ -240,18 +240,20 @@ pub async fn client_line(node: &dyn Connection, id: &str) -> Result<String, Valk
     Ok(node.call(&["CLIENT", "LIST", "ID", id]).await?.lossy_text()?.into_owned())
 }
 
-/// Closes the replica connections whose address satisfies `is_chosen`. A `None` address means the Unix
-/// socket.
+/// Closes the replica connections whose address satisfies `should_disconnect`. A `None` address means
+/// the Unix socket.
 pub async fn disconnect_replicas(
     node: &dyn Connection,
-    is_chosen: impl Fn(Option<IpAddr>) -> bool + Send + Sync,
+    should_disconnect: impl Fn(Option<IpAddr>) -> bool + Send + Sync,
 ) -> Result<(), ValkeyError> {
     let list = node.call(&["CLIENT", "LIST", "TYPE", "replica"]).await?;
     let list = list.lossy_text()?;
     let address =
         |line| client_field(line, "addr=")?.parse().ok().map(|addr: SocketAddr| addr.ip().to_canonical());
-    let chosen =
-        list.lines().filter(|line| is_chosen(address(line))).filter_map(|line| client_field(line, "id="));
+    let chosen = list
+        .lines()
+        .filter(|line| should_disconnect(address(line)))
+        .filter_map(|line| client_field(line, "id="));
     let pipeline: Vec<Vec<&str>> = chosen.map(|id| vec!["CLIENT", "KILL", "ID", id]).collect();
     if pipeline.is_empty() {
         return Ok(());
@@ -309,7 +311,7 @@ pub async fn set_slots(
     let slots: Vec<String> = slots.iter().map(u16::to_string).collect();
     let words = |slot| ["CLUSTER", "SETSLOT", slot, word].into_iter().chain(id.map(NodeId::as_str));
     let pipeline: Vec<Vec<&str>> = slots.iter().map(|slot| words(slot.as_str()).collect()).collect();
-    node.call_many(&pipeline).await.into_iter().try_for_each(|answer| answer?.ok())
+    node.call_many(&pipeline).await.into_iter().try_for_each(|response| response?.ok())
 }
 
 /// A key name, which may contain arbitrary bytes.
@@ -328,20 +330,20 @@ async fn in_database(
     let select = |number| vec![&b"SELECT"[..], number];
     let pipeline: Vec<Vec<&[u8]>> =
         [select(number.as_bytes())].into_iter().chain(commands).chain([select(&b"0"[..])]).collect();
-    let mut answers = node.call_many_bytes(&pipeline).await.into_iter();
-    for selected in [answers.next(), answers.next_back()] {
+    let mut responses = node.call_many_bytes(&pipeline).await.into_iter();
+    for selected in [responses.next(), responses.next_back()] {
         selected.unwrap_or(Err(ValkeyError::Reset))?.ok()?;
     }
-    Ok(answers.collect())
+    Ok(responses.collect())
 }
 
 /// A batch of keys from one database, grouped by slot.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Listed {
+pub struct KeyListing {
     /// The keys of each slot.
     pub keys: Vec<Vec<Key>>,
     /// Whether the node was still a primary after listing the keys.
-    pub leads: bool,
+    pub is_primary: bool,
     /// The databases that hold keys, in any slot.
     pub databases: BTreeSet<u32>,
 }
@@ -352,7 +354,7 @@ pub async fn keys_in_slots(
     database: u32,
     slots: &[u16],
     count: usize,
-) -> Result<Listed, ValkeyError> {
+) -> Result<KeyListing, ValkeyError> {
     let count = count.to_string();
     let slots: Vec<String> = slots.iter().map(u16::to_string).collect();
     let mut pipeline: Vec<Vec<&[u8]>> = Vec::with_capacity(slots.len() + 2);
@@ -360,18 +362,18 @@ pub async fn keys_in_slots(
         pipeline.push(["CLUSTER", "GETKEYSINSLOT", slot, &count].map(str::as_bytes).to_vec());
     }
     pipeline.extend([vec![&b"INFO"[..], &b"keyspace"[..]], vec![&b"ROLE"[..]]]);
-    let mut answers = in_database(node, database, pipeline).await?;
-    let mut last = || answers.pop().unwrap_or(Err(ValkeyError::Reset));
-    let leads = match last()? {
+    let mut responses = in_database(node, database, pipeline).await?;
+    let mut last = || responses.pop().unwrap_or(Err(ValkeyError::Reset));
+    let is_primary = match last()? {
         Reply::List(role) => matches!(role.first(), Some(Reply::Text(t)) if t == "master"),
         _ => return Err(ValkeyError::Protocol("ROLE did not return a list".to_owned())),
     };
     let databases = Info::parse(&last()?.lossy_text()?)?.used_databases();
-    let listed = answers.into_iter().map(|answer| match answer? {
+    let listed = responses.into_iter().map(|response| match response? {
         Reply::List(keys) => keys.iter().map(Reply::bytes).collect(),
         _ => Err(ValkeyError::Protocol("GETKEYSINSLOT did not return a list".to_owned())),
     });
-    Ok(Listed { keys: listed.collect::<Result<_, ValkeyError>>()?, leads, databases })
+    Ok(KeyListing { keys: listed.collect::<Result<_, ValkeyError>>()?, is_primary, databases })
 }
 
 /// Lists up to `count` keys of each slot in each database that is in use.
@@ -405,13 +407,13 @@ pub async fn memory_usage(
     keys: &[&Key],
 ) -> Result<Vec<u64>, ValkeyError> {
     let pipeline: Vec<Vec<&[u8]>> = keys.iter().map(|k| vec![&b"MEMORY"[..], &b"USAGE"[..], k]).collect();
-    let answers = in_database(node, database, pipeline).await?;
-    let bytes = |answer| match answer {
+    let responses = in_database(node, database, pipeline).await?;
+    let bytes = |response| match response {
         Ok(Reply::Nil) => Ok(0),
         Err(ValkeyError::Server(text)) if text.starts_with("ASK ") => Ok(0),
         other => Ok(u64::try_from(other?.int()?).unwrap_or(0)),
     };
-    answers.into_iter().map(bytes).collect()
+    responses.into_iter().map(bytes).collect()
 }
 
 /// Pipelines `MIGRATE … REPLACE AUTH2 … KEYS …` for each slot's keys. The keys keep their database
@@ -432,9 +434,11 @@ pub async fn migrate_keys(
     let lines =
         slots.iter().map(|keys| words.iter().map(|w| w.as_bytes()).chain(keys.iter().map(Vec::as_slice)));
     let pipeline: Vec<Vec<&[u8]>> = lines.map(Iterator::collect).collect();
-    in_database(node, database, pipeline).await?.into_iter().try_for_each(|answer| match answer?.text()? {
-        "OK" | "NOKEY" => Ok(()),
-        other => Err(ValkeyError::Protocol(format!("MIGRATE returned {other:?}"))),
+    in_database(node, database, pipeline).await?.into_iter().try_for_each(|response| {
+        match response?.text()? {
+            "OK" | "NOKEY" => Ok(()),
+            other => Err(ValkeyError::Protocol(format!("MIGRATE returned {other:?}"))),
+        }
     })
 }
 
@@ -446,7 +450,7 @@ pub async fn flush_all(node: &dyn Connection, user: &str) -> Result<(), ValkeyEr
         vec!["FLUSHALL", "ASYNC"],
         vec!["ACL", "SETUSER", user, "-flushall"],
     ];
-    node.call_many(&pipeline).await.into_iter().try_for_each(|answer| answer?.ok())
+    node.call_many(&pipeline).await.into_iter().try_for_each(|response| response?.ok())
 }
 
 /// Shuts the node down immediately. The permission is granted only for this call.

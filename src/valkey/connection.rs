@@ -108,7 +108,7 @@ impl ConnectOptions {
     }
 
     /// Returns the options for this address, and the addresses to try, in this order.
-    pub fn towards(&self, addr: SocketAddr) -> (Self, Vec<SocketAddr>) {
+    pub fn for_address(&self, addr: SocketAddr) -> (Self, Vec<SocketAddr>) {
         let separate_tls_addr = SocketAddr::new(addr.ip(), SEPARATE_TLS_PORT);
         let candidates = match self.exceptions.separate_port_first.get(&addr.ip()) {
             Some(true) => vec![separate_tls_addr, addr],
@@ -227,7 +227,7 @@ mod tests {
             separate_port_first: BTreeMap::from([(addr.ip(), true)]),
         };
         let access = ConnectOptions { exceptions, ..ConnectOptions::default() };
-        assert_eq!(access.towards(addr), (ConnectOptions::default(), vec![addr]));
+        assert_eq!(access.for_address(addr), (ConnectOptions::default(), vec![addr]));
     }
 
     #[test]

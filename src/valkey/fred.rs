@@ -41,7 +41,7 @@ use super::protocol::resp::encode;
 use super::session::Session;
 
 /// Margin for our own timeout around fred's connect timeout, which does not always fire.
-const SLACK: Duration = Duration::from_millis(250);
+const TIMEOUT_MARGIN: Duration = Duration::from_millis(250);
 
 /// Pipelines with at least this many commands get a trailing `PING`, because fred sends one packet per
 /// pipelined command unless another command is queued.
@@ -109,14 +109,14 @@ impl Login for FredNode {
         // Take ownership of the task before the first await, so that cancellation frees the socket.
         let running = client.connect();
         let task = running.abort_handle();
-        let why_ended = |end| match end {
+        let exit_reason = |end| match end {
             Ok(Err(error)) => from_fred(&error),
             Ok(Ok(())) | Err(_) => ValkeyError::Reset,
         };
-        let ended = running.map(why_ended).boxed().shared();
+        let ended = running.map(exit_reason).boxed().shared();
         let this = Self { client, limits: access.limits, task, ended, timed_out: AtomicBool::new(false) };
         // Allow one connect timeout for TCP and another for the handshake.
-        with_timeout(access.limits.connect * 2 + SLACK, async {
+        with_timeout(access.limits.connect * 2 + TIMEOUT_MARGIN, async {
             tokio::select! {
                 open = open => open.map_err(|e| from_fred(&e)),
                 why = this.ended.clone() => Err(why),
@@ -174,8 +174,8 @@ impl FredNode {
             }
         };
         let sent = futures::future::join(pipeline.try_all::<Value>(), trailer);
-        let (answers, ()) = with_timeout(limit, Box::pin(sent).map(Ok)).await?;
-        Ok(answers.into_iter().map(|a| a.map(from_value).map_err(|e| from_fred(&e))).collect())
+        let (responses, ()) = with_timeout(limit, Box::pin(sent).map(Ok)).await?;
+        Ok(responses.into_iter().map(|a| a.map(from_value).map_err(|e| from_fred(&e))).collect())
     }
 }
 
@@ -190,10 +190,10 @@ impl Connection for FredNode {
     ) -> BoxFuture<'a, Vec<Result<Reply, ValkeyError>>> {
         Box::pin(async move {
             match self.call_all(commands).await {
-                Ok(answers) if answers.len() == commands.len() => answers,
+                Ok(responses) if responses.len() == commands.len() => responses,
                 // fred returns a single error if the whole pipeline failed.
-                Ok(answers) => {
-                    let why = answers.into_iter().find_map(Result::err).unwrap_or(ValkeyError::Reset);
+                Ok(responses) => {
+                    let why = responses.into_iter().find_map(Result::err).unwrap_or(ValkeyError::Reset);
                     vec![self.close_on_timeout(Err(why)); commands.len()]
                 }
                 Err(why) => vec![self.close_on_timeout(Err(why)); commands.len()],

@@ -15,7 +15,7 @@ pub type Sources = BTreeMap<String, Vec<u8>>;
 pub async fn list_libraries(node: &dyn Connection) -> Result<Sources, ValkeyError> {
     match node.call(&["FUNCTION", "LIST", "WITHCODE"]).await {
         Err(why) if why.is_unknown_command() => Ok(Sources::new()),
-        answer => parse_sources(&answer?),
+        response => parse_sources(&response?),
     }
 }
 

@@ -24,7 +24,7 @@ pub const HOLD: [&str; 3] = ["WAIT", "1000000", "0"];
 const POLL: Duration = Duration::from_millis(1);
 
 /// A connection dedicated to held bursts.
-pub struct Carrier {
+pub struct BurstConnection {
     connection: Box<dyn Connection>,
     /// The connection's `CLIENT ID`.
     id: String,
@@ -34,11 +34,11 @@ pub struct Carrier {
 
 /// Commands queued behind a blocking `WAIT`.
 pub struct HeldBurst<'a> {
-    carrier: &'a Carrier,
+    burst_connection: &'a BurstConnection,
     commands: Vec<Vec<&'a [u8]>>,
 }
 
-impl Carrier {
+impl BurstConnection {
     /// Wraps `connection`. `control` is a second connection to the same node.
     pub async fn new(connection: Box<dyn Connection>, control: &dyn Connection) -> Result<Self, ValkeyError> {
         let id = commands::client_id(connection.as_ref()).await?;
@@ -60,46 +60,46 @@ impl Carrier {
     pub fn hold<'a>(&'a mut self, commands: Vec<Vec<&'a [u8]>>) -> HeldBurst<'a> {
         let commands: Vec<_> = [words(&HOLD)].into_iter().chain(commands).collect();
         self.sent += commands.iter().map(|words| encoded_bytes(words)).sum::<usize>();
-        HeldBurst { carrier: self, commands }
+        HeldBurst { burst_connection: self, commands }
     }
 }
 
 impl HeldBurst<'_> {
     /// Sends the burst and returns the replies once it is unblocked. The first reply is the `WAIT`'s.
     pub async fn send(&self) -> Vec<Result<Reply, ValkeyError>> {
-        self.carrier.connection.call_many_bytes(&self.commands).await
+        self.burst_connection.connection.call_many_bytes(&self.commands).await
     }
 
     /// Whether the node has received the entire burst.
     pub async fn has_arrived(&self, control: &dyn Connection) -> Result<bool, ValkeyError> {
-        Ok(received_bytes(control, &self.carrier.id).await? >= self.carrier.sent)
+        Ok(received_bytes(control, &self.burst_connection.id).await? >= self.burst_connection.sent)
     }
 
     /// Unblocks the burst, so that the node runs it.
     pub async fn unblock(&self, control: &dyn Connection) -> Result<(), ValkeyError> {
-        control.call(&["CLIENT", "UNBLOCK", &self.carrier.id]).await.map(drop)
+        control.call(&["CLIENT", "UNBLOCK", &self.burst_connection.id]).await.map(drop)
     }
 }
 
-/// Runs `commands` atomically and returns their replies. `carrier` and `control` are two connections to
-/// the node. `meanwhile` is called repeatedly until the node has received all commands, and `permit` is
-/// awaited just before they run.
+/// Runs `commands` atomically and returns their replies. `burst_connection` and `control` are two
+/// connections to the node. `while_waiting` is called repeatedly until the node has received all
+/// commands, and `permit` is awaited just before they run.
 ///
 /// # Errors
-/// If `meanwhile`, `permit` or a connection fails. No command has run in that case, unless the unblock
-/// was already sent.
+/// If `while_waiting`, `permit` or a connection fails. No command has run in that case, unless the
+/// unblock was already sent.
 pub async fn run_atomically<F: Future<Output = Result<(), ValkeyError>>>(
-    carrier: Box<dyn Connection>,
+    burst_connection: Box<dyn Connection>,
     control: &dyn Connection,
     commands: Vec<Vec<&[u8]>>,
-    meanwhile: impl Fn() -> F,
+    while_waiting: impl Fn() -> F,
     permit: impl Future<Output = Result<(), ValkeyError>>,
 ) -> Result<Vec<Result<Reply, ValkeyError>>, ValkeyError> {
-    let mut carrier = Carrier::new(carrier, control).await?;
-    let burst = carrier.hold(commands);
+    let mut burst_connection = BurstConnection::new(burst_connection, control).await?;
+    let burst = burst_connection.hold(commands);
     let release = async {
         while !burst.has_arrived(control).await? {
-            meanwhile().await?;
+            while_waiting().await?;
             sleep(POLL).await;
         }
         permit.await?;
@@ -110,7 +110,7 @@ pub async fn run_atomically<F: Future<Output = Result<(), ValkeyError>>>(
         replies.remove(0).map(|_| replies)
     };
     // Building a long burst exhausts tokio's cooperative budget on every poll. `try_join!` alternates
-    // which future it polls first; a fixed order would starve `meanwhile` for seconds.
+    // which future it polls first; a fixed order would starve `while_waiting` for seconds.
     let (replies, ()) = tokio::try_join!(send, release)?;
     Ok(replies)
 }
@@ -137,9 +137,9 @@ mod tests {
 
     /// A mock connection that, like fred, consumes tokio's cooperative budget for each command. It
     /// fails each burst after building it.
-    struct Cooperative;
+    struct CooperativeConnection;
 
-    impl Connection for Cooperative {
+    impl Connection for CooperativeConnection {
         fn call<'a>(&'a self, argv: &'a [&'a str]) -> BoxFuture<'a, Result<Reply, ValkeyError>> {
             Box::pin(async move {
                 consume_budget().await;
@@ -168,8 +168,15 @@ mod tests {
     async fn long_burst_does_not_starve_callback() {
         let commands = vec![vec![b"PING".as_slice()]; 10_000];
         let callback_ran = ValkeyError::Server("the callback ran".to_owned());
-        let meanwhile = || err(callback_ran.clone());
-        let outcome = run_atomically(Box::new(Cooperative), &Cooperative, commands, meanwhile, ok(())).await;
+        let while_waiting = || err(callback_ran.clone());
+        let outcome = run_atomically(
+            Box::new(CooperativeConnection),
+            &CooperativeConnection,
+            commands,
+            while_waiting,
+            ok(()),
+        )
+        .await;
         assert_eq!(outcome, Err(callback_ran));
     }
 }

@@ -23,7 +23,7 @@ pub(super) trait Login: Sized + Send {
 /// # Errors
 /// The error from the port in `addr`, if every attempt fails.
 pub(super) async fn try_all<C: Login>(addr: SocketAddr, access: &ConnectOptions) -> Result<C, ValkeyError> {
-    let (access, candidates) = access.towards(addr);
+    let (access, candidates) = access.for_address(addr);
     let mut failure = ValkeyError::Refused;
     for candidate in candidates {
         match try_certificates(candidate, &access).await {

@@ -40,7 +40,7 @@ pub use valkey_cluster_core::protocol;
 ///
 /// The default 2 MiB stack overflows at about 700 levels, which a 3 KB reply can reach. This size
 /// handles 100,000 levels, and only the pages actually used consume memory.
-pub const STACK: usize = 512 << 20;
+pub const THREAD_STACK_BYTES: usize = 512 << 20;
 
 /// The ports that nodes listen on. Each node has its own IP address, so all nodes use the same ports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -24,9 +24,9 @@ use crate::util::mutex::lock;
 
 /// One cluster's idle connections. Clones share the same pool.
 #[derive(Clone, Default)]
-pub struct ConnectionPool(Arc<Mutex<BTreeMap<SocketAddr, Vec<Idle>>>>);
+pub struct ConnectionPool(Arc<Mutex<BTreeMap<SocketAddr, Vec<IdleConnection>>>>);
 
-struct Idle {
+struct IdleConnection {
     access: ConnectOptions,
     node: Box<dyn Connection>,
 }
@@ -61,9 +61,10 @@ impl ConnectionPool {
 
     fn take(&self, addr: SocketAddr, access: &ConnectOptions) -> Option<Box<dyn Connection>> {
         let mut all = lock(&self.0);
-        let here = all.get_mut(&addr)?;
-        here.retain(|idle| idle.node.closed().now_or_never().is_none() && can_reuse(&idle.access, access));
-        here.pop().map(|idle| idle.node)
+        let connections = all.get_mut(&addr)?;
+        connections
+            .retain(|idle| idle.node.closed().now_or_never().is_none() && can_reuse(&idle.access, access));
+        connections.pop().map(|idle| idle.node)
     }
 }
 
@@ -92,7 +93,7 @@ impl Connector for PooledConnector<'_> {
                 Some(node) => node,
                 None => self.connector.connect(addr, access).await?,
             };
-            let idle = Some(Idle { access: access.clone(), node });
+            let idle = Some(IdleConnection { access: access.clone(), node });
             let (pool, faulty) = (self.pool.clone(), AtomicBool::new(false));
             Ok(Box::new(PooledConnection { addr, idle, pool, faulty }) as Box<dyn Connection>)
         })
@@ -102,7 +103,7 @@ impl Connector for PooledConnector<'_> {
 /// A connection in use. It returns to the pool when it is dropped.
 struct PooledConnection {
     addr: SocketAddr,
-    idle: Option<Idle>,
+    idle: Option<IdleConnection>,
     pool: ConnectionPool,
     /// Whether the last call hit a connection error or has not completed.
     faulty: AtomicBool,
@@ -130,17 +131,17 @@ impl Drop for PooledConnection {
     }
 }
 
-fn is_connection_healthy(answer: &Result<Reply, ValkeyError>) -> bool {
-    answer.as_ref().err().is_none_or(|why| !why.is_connection())
+fn is_connection_healthy(response: &Result<Reply, ValkeyError>) -> bool {
+    response.as_ref().err().is_none_or(|why| !why.is_connection())
 }
 
 impl Connection for PooledConnection {
     fn call<'a>(&'a self, argv: &'a [&'a str]) -> BoxFuture<'a, Result<Reply, ValkeyError>> {
         Box::pin(async move {
             self.begin_call();
-            let answer = self.node()?.call(argv).await;
-            self.end_call(is_connection_healthy(&answer));
-            answer
+            let response = self.node()?.call(argv).await;
+            self.end_call(is_connection_healthy(&response));
+            response
         })
     }
 
@@ -150,12 +151,12 @@ impl Connection for PooledConnection {
     ) -> BoxFuture<'a, Vec<Result<Reply, ValkeyError>>> {
         Box::pin(async move {
             self.begin_call();
-            let answers = match self.node() {
+            let responses = match self.node() {
                 Ok(node) => node.call_many_bytes(commands).await,
                 Err(why) => vec![Err(why); commands.len()],
             };
-            self.end_call(answers.iter().all(is_connection_healthy));
-            answers
+            self.end_call(responses.iter().all(is_connection_healthy));
+            responses
         })
     }
 

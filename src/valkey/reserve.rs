@@ -15,14 +15,14 @@ use super::session::SharedConnection;
 use super::{ConnectOptions, Connection, Connector, ValkeyError};
 
 /// Opens a new connection, falling back to the monitor's. Must not be used for blocking commands.
-pub struct ReserveConnector {
+pub struct FallbackConnector {
     /// Opens new connections.
     pub connector: Arc<dyn Connector>,
     /// The monitors' connections to the nodes of one cluster.
     pub reserve: BTreeMap<SocketAddr, SharedConnection>,
 }
 
-impl Connector for ReserveConnector {
+impl Connector for FallbackConnector {
     fn connect<'a>(
         &'a self,
         addr: SocketAddr,

@@ -18,7 +18,7 @@ use crate::valkey::protocol::resp::encode;
 use crate::valkey::socket::{Response, Socket};
 
 /// Maximum reply size in bytes. A pass may need `CLIENT LIST` from a node at `maxclients`.
-const LARGEST_REPLY: usize = 64 << 20;
+const MAX_REPLY_BYTES: usize = 64 << 20;
 
 /// An authenticated connection. It must be dropped after any error, since a reply may still be outstanding.
 pub(super) struct Session {
@@ -49,7 +49,7 @@ impl Login for Session {
         access: &ConnectOptions,
         tls: Option<&Arc<ClientConfig>>,
     ) -> Result<Self, ValkeyError> {
-        let connect = Socket::connect(addr, tls, access.ack_timeout, LARGEST_REPLY);
+        let connect = Socket::connect(addr, tls, access.ack_timeout, MAX_REPLY_BYTES);
         let socket = with_timeout(access.limits.connect, connect.err_into()).await?;
         let (sender, requests) = mpsc::unbounded_channel();
         let mut session =

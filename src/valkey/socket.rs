@@ -19,7 +19,7 @@ use super::protocol::reply::Reply;
 use super::protocol::resp::{Value, decode};
 
 /// The buffer capacity that is kept after a reply, in bytes. It holds a monitor's `INFO`.
-const KEPT_CAPACITY: usize = 16 << 10;
+const RETAINED_CAPACITY: usize = 16 << 10;
 
 /// The error message for a malformed reply.
 pub(crate) const UNEXPECTED_REPLY: &str = "an unexpected reply";
@@ -37,13 +37,13 @@ pub(crate) struct Socket {
     /// Bytes that have been received but not yet parsed.
     buffer: Vec<u8>,
     /// Reading fails once an incomplete reply has this many bytes.
-    largest_reply: usize,
+    max_reply_bytes: usize,
 }
 
 impl Socket {
     /// Wraps a connected stream.
-    pub(crate) fn new(stream: impl Transport + 'static, largest_reply: usize) -> Self {
-        Self { stream: Box::new(stream), buffer: Vec::new(), largest_reply }
+    pub(crate) fn new(stream: impl Transport + 'static, max_reply_bytes: usize) -> Self {
+        Self { stream: Box::new(stream), buffer: Vec::new(), max_reply_bytes }
     }
 
     /// Completes the TLS handshake on a connected stream.
@@ -51,10 +51,10 @@ impl Socket {
         tcp: TcpStream,
         config: &Arc<ClientConfig>,
         name: ServerName<'static>,
-        largest_reply: usize,
+        max_reply_bytes: usize,
     ) -> io::Result<Self> {
         let stream = Box::pin(TlsConnector::from(Arc::clone(config)).connect(name, tcp)).await?;
-        Ok(Self::new(stream, largest_reply))
+        Ok(Self::new(stream, max_reply_bytes))
     }
 
     /// Opens a connection that is reset when dropped. After `ack_timeout`, the kernel stops retransmitting
@@ -63,7 +63,7 @@ impl Socket {
         addr: SocketAddr,
         tls: Option<&Arc<ClientConfig>>,
         ack_timeout: Option<Duration>,
-        largest_reply: usize,
+        max_reply_bytes: usize,
     ) -> io::Result<Self> {
         let tcp = TcpStream::connect(addr).await?;
         tcp.set_nodelay(true)?;
@@ -74,8 +74,8 @@ impl Socket {
             socket2::SockRef::from(&tcp).set_tcp_user_timeout(ack_timeout)?;
         }
         match tls {
-            None => Ok(Self::new(tcp, largest_reply)),
-            Some(config) => Self::with_tls(tcp, config, addr.ip().into(), largest_reply).await,
+            None => Ok(Self::new(tcp, max_reply_bytes)),
+            Some(config) => Self::with_tls(tcp, config, addr.ip().into(), max_reply_bytes).await,
         }
     }
 
@@ -100,10 +100,10 @@ impl Socket {
             let decoded = decode(&self.buffer).map_err(|_| io::Error::other(UNEXPECTED_REPLY))?;
             if let Some((value, length)) = decoded {
                 self.buffer.drain(..length);
-                self.buffer.shrink_to(KEPT_CAPACITY);
+                self.buffer.shrink_to(RETAINED_CAPACITY);
                 return Ok(Some(value));
             }
-            if self.buffer.len() >= self.largest_reply {
+            if self.buffer.len() >= self.max_reply_bytes {
                 return Err(io::Error::other("the reply is too large"));
             }
             if self.stream.read_buf(&mut self.buffer).await? == 0 {

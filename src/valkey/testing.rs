@@ -21,19 +21,19 @@ use crate::resources::Credentials;
 pub(crate) type Script = dyn Fn(&[String]) -> Option<String> + Send + Sync;
 
 /// A mock server on its own loopback port. Dropping it stops the server and closes its connections.
-pub(crate) struct TinyServer {
+pub(crate) struct MockServer {
     pub(crate) addr: SocketAddr,
     task: JoinHandle<()>,
     open: watch::Receiver<usize>,
 }
 
-impl Drop for TinyServer {
+impl Drop for MockServer {
     fn drop(&mut self) {
         self.task.abort();
     }
 }
 
-impl TinyServer {
+impl MockServer {
     /// Starts a server that replies according to `script`. Handshake commands and `PING` have default
     /// replies.
     pub(crate) async fn start(script: impl Fn(&[String]) -> Option<String> + Send + Sync + 'static) -> Self {
@@ -64,7 +64,7 @@ impl TinyServer {
     }
 
     /// Waits until exactly `expected` connections are open.
-    pub(crate) async fn until_open(&mut self, expected: usize) {
+    pub(crate) async fn wait_for_connections(&mut self, expected: usize) {
         let wait = self.open.wait_for(|n| *n == expected);
         tokio::time::timeout(Duration::from_secs(5), wait)
             .await
@@ -145,7 +145,7 @@ pub(crate) fn access() -> ConnectOptions {
 }
 
 /// Returns a script that maps these command lines to replies, and uses the defaults otherwise.
-pub(crate) fn answers(
+pub(crate) fn scripted_replies(
     pairs: &[(&str, &str)],
 ) -> impl Fn(&[String]) -> Option<String> + Send + Sync + 'static {
     let map: BTreeMap<String, String> =
@@ -154,7 +154,7 @@ pub(crate) fn answers(
 }
 
 /// The Valkey versions of the recorded replies.
-pub(crate) const LINES: [&str; 3] = ["8.0", "8.1", "9.1"];
+pub(crate) const VERSIONS: [&str; 3] = ["8.0", "8.1", "9.1"];
 
 /// Returns a reply recorded from a real server, stored in
 /// `core/src/protocol/testdata/<line>-<what>.txt`.

@@ -38,7 +38,7 @@ pub struct Tls {
 
 impl Tls {
     /// Trusts `leaves`, plus any certificate that `authorities` signed for one of `names`. Presents
-    /// `own` as the client certificate.
+    /// `client_identity` as the client certificate.
     ///
     /// # Errors
     /// If a certificate or the key is invalid.
@@ -46,10 +46,10 @@ impl Tls {
         authorities: &[CertificateDer<'static>],
         leaves: &[CertificateDer<'static>],
         names: &[String],
-        own: (&[CertificateDer<'static>], &PrivateKeyDer<'static>),
+        client_identity: (&[CertificateDer<'static>], &PrivateKeyDer<'static>),
     ) -> Result<Self, String> {
         let mut hash = Sha256::new();
-        for der in authorities.iter().chain(leaves).chain(own.0) {
+        for der in authorities.iter().chain(leaves).chain(client_identity.0) {
             hash.update(der.as_ref());
         }
         for name in names {
@@ -60,7 +60,7 @@ impl Tls {
         for authority in authorities {
             roots.add(authority.clone()).map_err(|e| format!("invalid CA certificate: {e}"))?;
         }
-        let by_ca = (!roots.is_empty())
+        let ca_verifier = (!roots.is_empty())
             .then(|| {
                 WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider)).build()
             })
@@ -68,7 +68,7 @@ impl Tls {
             .map_err(|e| format!("no usable CA certificate: {e}"))?;
         let names = names.iter().filter_map(|n| ServerName::try_from(name_for_wildcard(n)).ok()).collect();
         let algorithms = provider.signature_verification_algorithms;
-        let verifier = ClusterCertificateVerifier { leaves: leaves.to_vec(), names, by_ca, algorithms };
+        let verifier = ClusterCertificateVerifier { leaves: leaves.to_vec(), names, ca_verifier, algorithms };
         let mut anonymous = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(|e| e.to_string())?
@@ -78,7 +78,7 @@ impl Tls {
         // Disable resumption so that every connection is verified. Nodes share a server name, so one
         // node's session ticket would be offered to another.
         anonymous.resumption = Resumption::disabled();
-        let config = presenting(&anonymous, own.0, own.1)?;
+        let config = with_client_certificate(&anonymous, client_identity.0, client_identity.1)?;
         let alternatives = vec![Arc::new(anonymous)];
         Ok(Self { id: hash.finalize().to_vec(), config, alternatives, accepted: Arc::default() })
     }
@@ -87,12 +87,12 @@ impl Tls {
     ///
     /// # Errors
     /// If the certificate or the key is invalid.
-    pub fn or_presenting(
+    pub fn with_fallback_certificate(
         mut self,
         chain: &[CertificateDer<'static>],
         key: &PrivateKeyDer<'static>,
     ) -> Result<Self, String> {
-        self.alternatives.insert(0, presenting(&self.config, chain, key)?);
+        self.alternatives.insert(0, with_client_certificate(&self.config, chain, key)?);
         self.id.extend(chain.iter().flat_map(Sha256::digest));
         Ok(self)
     }
@@ -135,7 +135,7 @@ impl Tls {
 }
 
 /// Returns the configuration with this client certificate.
-fn presenting(
+fn with_client_certificate(
     config: &ClientConfig,
     chain: &[CertificateDer<'static>],
     key: &PrivateKeyDer<'static>,
@@ -182,7 +182,7 @@ impl fmt::Debug for Tls {
 struct ClusterCertificateVerifier {
     leaves: Vec<CertificateDer<'static>>,
     names: Vec<ServerName<'static>>,
-    by_ca: Option<Arc<WebPkiServerVerifier>>,
+    ca_verifier: Option<Arc<WebPkiServerVerifier>>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
@@ -198,17 +198,17 @@ impl ServerCertVerifier for ClusterCertificateVerifier {
         if self.leaves.iter().any(|leaf| leaf == end_entity) {
             return Ok(ServerCertVerified::assertion());
         }
-        let Some(by_ca) = &self.by_ca else {
+        let Some(ca_verifier) = &self.ca_verifier else {
             return Err(Error::InvalidCertificate(CertificateError::UnknownIssuer));
         };
-        let mut refused = Error::InvalidCertificate(CertificateError::NotValidForName);
+        let mut last_error = Error::InvalidCertificate(CertificateError::NotValidForName);
         for name in &self.names {
-            match by_ca.verify_server_cert(end_entity, intermediates, name, ocsp_response, now) {
+            match ca_verifier.verify_server_cert(end_entity, intermediates, name, ocsp_response, now) {
                 Ok(verified) => return Ok(verified),
-                Err(why) => refused = why,
+                Err(why) => last_error = why,
             }
         }
-        Err(refused)
+        Err(last_error)
     }
 
     fn verify_tls12_signature(
@@ -265,10 +265,11 @@ mod tests {
         Identity { leaf: leaf.chain.first().unwrap().clone(), key: leaf.key.clone_key(), ca }
     }
 
-    fn operator(own: &Identity, names: &[&str]) -> Tls {
+    fn operator(client_identity: &Identity, names: &[&str]) -> Tls {
         let names: Vec<String> = names.iter().map(|n| (*n).to_owned()).collect();
-        let leaves = [own.leaf.clone()];
-        Tls::new(std::slice::from_ref(&own.ca), &leaves, &names, (&leaves, &own.key)).unwrap()
+        let leaves = [client_identity.leaf.clone()];
+        Tls::new(std::slice::from_ref(&client_identity.ca), &leaves, &names, (&leaves, &client_identity.key))
+            .unwrap()
     }
 
     #[test]
@@ -304,9 +305,9 @@ mod tests {
     #[test]
     fn verifies_by_pin_or_ca_and_name() {
         let (ca, foreign_ca) = (Ca::new("ca").unwrap(), Ca::new("stranger").unwrap());
-        let own = end(&ca, "valkey-c");
-        let tls = operator(&own, &["valkey-c.ns.svc"]);
-        handshake(&tls, &own).unwrap();
+        let client_identity = end(&ca, "valkey-c");
+        let tls = operator(&client_identity, &["valkey-c.ns.svc"]);
+        handshake(&tls, &client_identity).unwrap();
         let renewed = end(&ca, "valkey-c");
         handshake(&tls, &renewed).unwrap();
         // A pinned certificate is accepted even if it has expired. Other certificates are not.
@@ -319,12 +320,13 @@ mod tests {
             .expect_err("another cluster's certificate should be rejected");
         handshake(&tls, &end(&foreign_ca, "valkey-c"))
             .expect_err("a certificate from an untrusted CA should be rejected");
-        let leaf = std::slice::from_ref(&own.leaf);
-        let pinned_only = Tls::new(&[], leaf, &[], (leaf, &own.key)).unwrap();
-        handshake(&pinned_only, &own).unwrap();
+        let leaf = std::slice::from_ref(&client_identity.leaf);
+        let pinned_only = Tls::new(&[], leaf, &[], (leaf, &client_identity.key)).unwrap();
+        handshake(&pinned_only, &client_identity).unwrap();
         handshake(&pinned_only, &renewed).expect_err("an unpinned certificate should need a trusted CA");
-        let thief = Identity { leaf: own.leaf.clone(), key: renewed.key, ca: own.ca.clone() };
-        assert!(handshake(&tls, &thief).is_err(), "a pinned certificate should need its private key");
+        let impostor =
+            Identity { leaf: client_identity.leaf.clone(), key: renewed.key, ca: client_identity.ca.clone() };
+        assert!(handshake(&tls, &impostor).is_err(), "a pinned certificate should need its private key");
     }
 
     #[test]
@@ -339,12 +341,15 @@ mod tests {
             separate_port_first: [(plain.ip(), true), (switching.ip(), true)].into(),
         };
         let access = ConnectOptions { tls: Some(tls.clone()), exceptions, ..ConnectOptions::default() };
-        let (towards, at) = access.towards(plain);
-        assert_eq!((towards.tls, at), (None, vec![plain]));
-        let (towards, at) = access.towards(switching);
-        assert_eq!((towards.tls, at.len(), at.last()), (Some(tls.clone()), 2, Some(&switching)));
-        let (towards, at) = access.towards(other);
-        assert_eq!((towards.tls, at), (Some(tls), vec![other]));
+        let (options, addresses) = access.for_address(plain);
+        assert_eq!((options.tls, addresses), (None, vec![plain]));
+        let (options, addresses) = access.for_address(switching);
+        assert_eq!(
+            (options.tls, addresses.len(), addresses.last()),
+            (Some(tls.clone()), 2, Some(&switching))
+        );
+        let (options, addresses) = access.for_address(other);
+        assert_eq!((options.tls, addresses), (Some(tls), vec![other]));
     }
 
     #[test]

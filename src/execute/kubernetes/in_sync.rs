@@ -23,7 +23,7 @@ const MAX_ATTEMPTS: usize = 3;
 const OUTDATED_CRD: &str = "the installed CRD has no status.inSync; apply this release's CRD";
 
 /// `status.inSync` as read from the API server.
-struct Live {
+struct LiveSets {
     sets: InSyncSets,
     version: Option<String>,
 }
@@ -35,14 +35,15 @@ impl Executor<'_> {
         let Some(nodes) = &self.nodes else {
             return Ok(Outcome::Stale("the system user passwords are not known yet".to_owned()));
         };
-        let all: Vec<_> = changes.iter().collect();
-        let Some(live) = self.read_if_unchanged(&all).await? else { return Ok(outdated()) };
+        let all_changes: Vec<_> = changes.iter().collect();
+        let Some(live) = self.read_if_unchanged(&all_changes).await? else { return Ok(outdated()) };
         // Check with a dry run that the CRD has the field: an unrecorded fence could never be relaxed.
-        if live.sets.is_empty() && !self.patch_in_sync(&live, &all, &patch_params().dry_run()).await? {
+        if live.sets.is_empty() && !self.patch_in_sync(&live, &all_changes, &patch_params().dry_run()).await?
+        {
             return Ok(Outcome::Failed(OUTDATED_CRD.to_owned()));
         }
         let mut outcomes = prepare_all(nodes, changes).await;
-        let prepared: Vec<_> = all
+        let prepared: Vec<_> = all_changes
             .into_iter()
             .zip(&outcomes)
             .filter(|(_, outcome)| **outcome == Outcome::Done)
@@ -61,22 +62,22 @@ impl Executor<'_> {
 
     /// Reads `status.inSync`, bypassing the cache. Returns `None` if an affected set has changed since
     /// planning.
-    async fn read_if_unchanged(&self, changes: &[(&Shard, &SetChange)]) -> kube::Result<Option<Live>> {
+    async fn read_if_unchanged(&self, changes: &[(&Shard, &SetChange)]) -> kube::Result<Option<LiveSets>> {
         let key = &self.snapshot.desired.key;
         let cluster = self.api::<ValkeyCluster>().get_opt(&key.name).await?;
         let Some(cluster) = cluster.filter(|live| live.uid().as_ref() == Some(&key.uid)) else {
             return Ok(None);
         };
-        let sets = sets_in(&cluster);
+        let sets = in_sync_sets(&cluster);
         lock(&self.memory).published.in_sync = Some(sets.clone());
         let is_unchanged = changes.iter().all(|(shard, change)| sets.get(shard) == change.from.as_ref());
-        Ok(is_unchanged.then(|| Live { sets, version: cluster.resource_version() }))
+        Ok(is_unchanged.then(|| LiveSets { sets, version: cluster.resource_version() }))
     }
 
     /// Returns whether the changes were written.
     async fn write_if_unchanged(
         &self,
-        mut live: Live,
+        mut live: LiveSets,
         changes: &[(&Shard, &SetChange)],
     ) -> kube::Result<bool> {
         for _ in 0..MAX_ATTEMPTS {
@@ -94,7 +95,7 @@ impl Executor<'_> {
     /// would prune.
     async fn patch_in_sync(
         &self,
-        live: &Live,
+        live: &LiveSets,
         changes: &[(&Shard, &SetChange)],
         params: &PatchParams,
     ) -> kube::Result<bool> {
@@ -110,13 +111,13 @@ impl Executor<'_> {
         };
         let name = &self.snapshot.desired.key.name;
         let written = self.api::<ValkeyCluster>().patch_status(name, params, &Patch::Merge(&body)).await?;
-        let kept = sets_in(&written);
+        let stored_sets = in_sync_sets(&written);
         if !params.dry_run {
             let published = &mut lock(&self.memory).published;
             published.queue.record_write(&written.metadata);
-            published.in_sync = Some(kept.clone());
+            published.in_sync = Some(stored_sets.clone());
         }
-        Ok(kept == sets)
+        Ok(stored_sets == sets)
     }
 }
 
@@ -128,7 +129,7 @@ async fn prepare_all(nodes: &ValkeyExecutor, changes: &SetChanges) -> Vec<Outcom
     join_limited(preparing, PARALLEL).await
 }
 
-fn sets_in(cluster: &ValkeyCluster) -> InSyncSets {
+fn in_sync_sets(cluster: &ValkeyCluster) -> InSyncSets {
     cluster.status.as_ref().map(|status| recorded_in_sync(&status.in_sync)).unwrap_or_default()
 }
 

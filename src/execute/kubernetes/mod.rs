@@ -61,10 +61,12 @@ impl Executor<'_> {
             ApiStep::PublishUnready { target, publish, .. } => self.publish_unready(*target, *publish).await,
             ApiStep::DeleteService { name } => self.delete_node_service(name).await,
             ApiStep::PublishCertificates(certificates) => {
-                self.if_all_pods_are_seen(self.publish_certificates(certificates)).await
+                self.run_if_all_pods_observed(self.publish_certificates(certificates)).await
             }
             ApiStep::WriteUserSecret { user, change } => Box::pin(self.write_user_secret(user, change)).await,
-            ApiStep::DropPreviousPassword => self.if_all_pods_are_seen(self.drop_previous_password()).await,
+            ApiStep::DropPreviousPassword => {
+                self.run_if_all_pods_observed(self.drop_previous_password()).await
+            }
             ApiStep::RotatePasswords => self.rotate_passwords().await,
             ApiStep::CreatePod { name, shard, index, worker, constraints, failures } => {
                 self.create_pod(PodPlan {
@@ -130,7 +132,7 @@ impl Executor<'_> {
 
     /// Runs an effect that can break authentication between nodes, but only if the snapshot contains
     /// every Pod. A node missing from the snapshot may still use the old certificates or password.
-    async fn if_all_pods_are_seen(
+    async fn run_if_all_pods_observed(
         &self,
         effect: impl Future<Output = kube::Result<Outcome>>,
     ) -> kube::Result<Outcome> {

@@ -23,11 +23,12 @@ impl Executor<'_> {
         }
         let now = k8s_openapi::jiff::Timestamp::from_millisecond(self.snapshot.now.0).unwrap_or_default();
         let status = if ready { "True" } else { "False" };
-        let at = self.snapshot.kubernetes.pods.get(name).and_then(|pod| pod.ip).map(labels::gate_message);
+        let message =
+            self.snapshot.kubernetes.pods.get(name).and_then(|pod| pod.ip).map(labels::gate_message);
         let body = json!({
             "metadata": { "uid": uid },
             "status": { "conditions": [{
-                "type": labels::READINESS_GATE, "status": status, "message": at,
+                "type": labels::READINESS_GATE, "status": status, "message": message,
                 "lastTransitionTime": k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(now),
             }] }
         });
@@ -83,13 +84,13 @@ impl Executor<'_> {
         else {
             return Ok(Outcome::Stale(format!("{name} has since been replaced")));
         };
-        let before = live
+        let previous_values = live
             .annotations()
             .get(labels::ADDED_METADATA)
             .map(|note| metadata::decode_added(note))
             .unwrap_or_default();
         let mut body = metadata::metadata_patch(
-            &before,
+            &previous_values,
             &self.snapshot.desired.template.metadata,
             &altered_labels(&live),
         );
@@ -115,7 +116,7 @@ impl Executor<'_> {
         &self,
         name: &PodName,
         uid: &PodUid,
-        before: &BTreeMap<String, Option<String>>,
+        previous_values: &BTreeMap<String, Option<String>>,
     ) -> kube::Result<Outcome> {
         let api = self.api::<Pod>();
         let Some(live) = api
@@ -126,7 +127,7 @@ impl Executor<'_> {
             return Ok(Outcome::Stale(format!("{name} has since been replaced")));
         };
         let mut changes = BTreeMap::new();
-        for (key, value) in before {
+        for (key, value) in previous_values {
             let annotation = labels::former_value_annotation(key);
             let is_saved = live.annotations().contains_key(&annotation);
             let should_be_saved = value.is_some();

@@ -124,18 +124,18 @@ impl Executor<'_> {
 const UNRESPONSIVE_GRACE: i64 = 15;
 
 /// Returns the deletion grace period in seconds, or `None` to use the Pod's own.
-fn grace_period(only_if: DeletionPrecondition, own: Option<i64>) -> Option<u32> {
+fn grace_period(only_if: DeletionPrecondition, pod_grace_period: Option<i64>) -> Option<u32> {
     match only_if {
         // There is no kubelet to confirm a graceful shutdown.
         DeletionPrecondition::Unreachable => Some(0),
-        DeletionPrecondition::Unresponsive => short_grace_period(own),
+        DeletionPrecondition::Unresponsive => short_grace_period(pod_grace_period),
         _ => None,
     }
 }
 
 /// Caps the Pod's own grace period, in seconds, for a node that may be hung.
-pub(crate) fn short_grace_period(own: Option<i64>) -> Option<u32> {
-    u32::try_from(own.unwrap_or(UNRESPONSIVE_GRACE).min(UNRESPONSIVE_GRACE)).ok()
+pub(crate) fn short_grace_period(pod_grace_period: Option<i64>) -> Option<u32> {
+    u32::try_from(pod_grace_period.unwrap_or(UNRESPONSIVE_GRACE).min(UNRESPONSIVE_GRACE)).ok()
 }
 
 /// Whether the API server rejected the request because the namespace is being deleted (cause

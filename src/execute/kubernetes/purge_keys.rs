@@ -19,39 +19,40 @@ use crate::resources::{self, labels};
 /// each attempt uses the latest version.
 const MAX_ATTEMPTS: usize = 5;
 
-/// Returns `Some` if the current spec requests this purge, or `None` if it has already run. `seen` is
-/// the effective spec used for planning, which omits TLS while the referenced certificate is unusable.
+/// Returns `Some` if the current spec requests this purge, or `None` if it has already run.
+/// `planned_spec` is the effective spec used for planning, which omits TLS while the referenced
+/// certificate is unusable.
 ///
 /// # Errors
 /// Returns a message that describes what has changed since planning.
 pub(crate) fn is_purge_requested(
     live: &ValkeyCluster,
-    seen: &Desired,
+    planned_spec: &Desired,
     shape: &DataLayout,
 ) -> Result<Option<()>, String> {
-    if live.uid().as_deref() != Some(seen.key.uid.as_str()) {
+    if live.uid().as_deref() != Some(planned_spec.key.uid.as_str()) {
         return Err("the ValkeyCluster has since been deleted".to_owned());
     }
     let mut desired = api::desired(live)?;
-    if seen.template.tls.is_none() {
+    if planned_spec.template.tls.is_none() {
         desired.template.tls = None;
     }
-    if desired.config == seen.config {
-        desired.template.at_start.clone_from(&seen.template.at_start);
+    if desired.config == planned_spec.config {
+        desired.template.at_start.clone_from(&planned_spec.template.at_start);
     }
     if !desired.purge || desired.paused || desired.deleting {
         return Err("the spec no longer requests it".to_owned());
     }
-    let now = DataLayout { shards: desired.shards, revision: resources::pod_revision(&desired) };
-    if now != *shape {
-        return Err(format!("the spec now requests {now}, not {shape}"));
+    let requested_layout = DataLayout { shards: desired.shards, revision: resources::pod_revision(&desired) };
+    if requested_layout != *shape {
+        return Err(format!("the spec now requests {requested_layout}, not {shape}"));
     }
     let done = live.status.as_ref().and_then(|s| s.shape.as_deref()) == Some(shape.to_string().as_str());
     Ok((!done).then_some(()))
 }
 
 impl Executor<'_> {
-    pub(crate) async fn purge_keys(&self, on: &[Target], shape: &DataLayout) -> kube::Result<Outcome> {
+    pub(crate) async fn purge_keys(&self, targets: &[Target], shape: &DataLayout) -> kube::Result<Outcome> {
         let key = &self.snapshot.desired.key;
         let api: Api<ValkeyCluster> = Api::namespaced(self.ctx.clients.api.clone(), &key.namespace);
         let Some(live) = api.get_opt(&key.name).await? else {
@@ -65,7 +66,7 @@ impl Executor<'_> {
         let Some(nodes) = &self.nodes else {
             return Ok(Outcome::Stale("the system user passwords are not known yet".to_owned()));
         };
-        match nodes.drop_keys(on).await {
+        match nodes.drop_keys(targets).await {
             Outcome::Done => self.record_purge(&api, live.resource_version(), shape).await,
             other => Ok(other),
         }
@@ -116,9 +117,9 @@ mod tests {
 
     #[test]
     fn purges_once_and_only_while_requested() {
-        let seen = api::desired(&live(|_| ())).unwrap();
-        let shape = DataLayout { shards: 4, revision: resources::pod_revision(&seen) };
-        let check = |cr: &ValkeyCluster| is_purge_requested(cr, &seen, &shape);
+        let planned_spec = api::desired(&live(|_| ())).unwrap();
+        let shape = DataLayout { shards: 4, revision: resources::pod_revision(&planned_spec) };
+        let check = |cr: &ValkeyCluster| is_purge_requested(cr, &planned_spec, &shape);
         assert_eq!(check(&live(|_| ())), Ok(Some(())));
         let done = live(|cr| {
             cr.status = Some(ValkeyClusterStatus { shape: Some(shape.to_string()), ..Default::default() });
@@ -130,25 +131,25 @@ mod tests {
         assert!(check(&live(|cr| cr.spec.image = "other:1".into())).is_err());
         assert!(check(&live(|cr| cr.metadata.uid = Some("another".into()))).is_err());
         let other = DataLayout { shards: 4, revision: Revision::new("x") };
-        assert!(super::is_purge_requested(&live(|_| ()), &seen, &other).is_err());
+        assert!(super::is_purge_requested(&live(|_| ()), &planned_spec, &other).is_err());
     }
 
     #[test]
     fn purges_despite_unusable_certificates() {
-        let secured = live(|cr| {
+        let tls_cluster = live(|cr| {
             cr.spec = serde_json::from_value(json!({
                 "shards": 4, "purgeKeysOnRebalance": true,
                 "networking": { "tls": { "certificates": { "server": { "secretName": "certs" } } } }
             }))
             .unwrap();
         });
-        let requested = api::desired(&secured).unwrap();
+        let requested = api::desired(&tls_cluster).unwrap();
         assert!(requested.template.tls.is_some());
-        let mut seen = requested.clone();
-        seen.template.tls = None;
+        let mut planned_spec = requested.clone();
+        planned_spec.template.tls = None;
         let shape = |desired: &Desired| DataLayout { shards: 4, revision: resources::pod_revision(desired) };
-        assert_eq!(is_purge_requested(&secured, &seen, &shape(&seen)), Ok(Some(())));
-        assert_eq!(is_purge_requested(&secured, &requested, &shape(&requested)), Ok(Some(())));
-        assert!(is_purge_requested(&secured, &requested, &shape(&seen)).is_err());
+        assert_eq!(is_purge_requested(&tls_cluster, &planned_spec, &shape(&planned_spec)), Ok(Some(())));
+        assert_eq!(is_purge_requested(&tls_cluster, &requested, &shape(&requested)), Ok(Some(())));
+        assert!(is_purge_requested(&tls_cluster, &requested, &shape(&planned_spec)).is_err());
     }
 }

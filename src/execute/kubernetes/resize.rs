@@ -21,15 +21,14 @@ const REJECTIONS: [u16; 5] = [400, 403, 404, 405, 422];
 
 impl Executor<'_> {
     /// Records the attempt and then requests the resize. A rejection is recorded too, and starts the rolling update.
-    pub(super) async fn resize_pod(&self, pod: &PodRef, from: &Resources) -> kube::Result<Outcome> {
-        let Some((live, Resize::Due(_))) = self.read_resize(pod, from).await? else {
-            return Ok(changed(pod));
+    pub(super) async fn resize_pod(&self, pod: &PodRef, previous: &Resources) -> kube::Result<Outcome> {
+        let Some((live, Resize::Due(_))) = self.read_resize(pod, previous).await? else {
+            return Ok(stale_outcome(pod));
         };
         let mut attempt =
             ResizeAttempt { to: self.desired_resources(), since: self.ctx.clock.now(), rejection: None };
-        let record =
-            json!({ labels::RESOURCES: json!(from).to_string(), labels::RESIZE: json!(attempt).to_string() });
-        let Some(live) = self.annotate_version(&live, record).await? else { return Ok(changed(pod)) };
+        let record = json!({ labels::RESOURCES: json!(previous).to_string(), labels::RESIZE: json!(attempt).to_string() });
+        let Some(live) = self.annotate_version(&live, record).await? else { return Ok(stale_outcome(pod)) };
 
         let request = json!({
             "metadata": { "resourceVersion": live.resource_version() },
@@ -44,7 +43,7 @@ impl Executor<'_> {
                 return Ok(Outcome::Done);
             }
             Ok(_) => "an admission webhook changed the requested resources".to_owned(),
-            Err(kube::Error::Api(status)) if status.is_conflict() => return Ok(changed(pod)),
+            Err(kube::Error::Api(status)) if status.is_conflict() => return Ok(stale_outcome(pod)),
             Err(kube::Error::Api(status)) if REJECTIONS.contains(&status.code) => {
                 format!(
                     "the API server rejected the resize: {}",
@@ -59,14 +58,14 @@ impl Executor<'_> {
     pub(super) async fn complete_resize(&self, pod: &PodRef) -> kube::Result<Outcome> {
         let desired = self.desired_resources();
         let Some((live, Resize::Applied)) = self.read_resize(pod, &desired).await? else {
-            return Ok(changed(pod));
+            return Ok(stale_outcome(pod));
         };
         let record = json!({
             labels::REVISION: self.snapshot.revision_of(pod.shard).as_str(),
             labels::RESOURCES: json!(desired).to_string(),
             labels::RESIZE: null,
         });
-        Ok(self.annotate_version(&live, record).await?.map_or_else(|| changed(pod), |_| Outcome::Done))
+        Ok(self.annotate_version(&live, record).await?.map_or_else(|| stale_outcome(pod), |_| Outcome::Done))
     }
 
     fn desired_resources(&self) -> Resources {
@@ -74,14 +73,14 @@ impl Executor<'_> {
     }
 
     /// Reads the Pod and the state of its resize. Returns `None` if its UID or revision differs from the snapshot's.
-    async fn read_resize(&self, pod: &PodRef, from: &Resources) -> kube::Result<Option<(Pod, Resize)>> {
+    async fn read_resize(&self, pod: &PodRef, previous: &Resources) -> kube::Result<Option<(Pod, Resize)>> {
         let Some(live) = self.api::<Pod>().get_opt(pod.name.as_str()).await? else { return Ok(None) };
         let observed = self.snapshot.kubernetes.pods.get(&pod.name).map(|pod| pod.revision.as_str());
         let revision = live.annotations().get(labels::REVISION).map(String::as_str);
         if live.uid().as_deref() != Some(pod.uid.as_str()) || revision != observed {
             return Ok(None);
         }
-        let resize = progress(&pod_resources(&live), from, &self.desired_resources(), self.snapshot.now);
+        let resize = progress(&pod_resources(&live), previous, &self.desired_resources(), self.snapshot.now);
         Ok(Some((live, resize)))
     }
 
@@ -97,6 +96,6 @@ impl Executor<'_> {
     }
 }
 
-fn changed(pod: &PodRef) -> Outcome {
+fn stale_outcome(pod: &PodRef) -> Outcome {
     Outcome::Stale(format!("{} has just changed", pod.name))
 }

@@ -16,10 +16,10 @@ use crate::util::mutex::lock;
 impl Executor<'_> {
     /// Creates the Secret, or adopts a Secret left behind by a previous cluster with the same name.
     pub(crate) async fn create_system_secret(&self) -> kube::Result<Outcome> {
-        let known = lock(&self.memory).credentials.system_users.clone();
-        let mut credentials = known
+        let current_credentials = lock(&self.memory).credentials.system_users.clone();
+        let mut credentials = current_credentials
             .unwrap_or_else(|| Credentials::new(random_password(), random_password(), random_password()));
-        let mut secret = self.secret_with(&credentials);
+        let mut secret = self.build_secret(&credentials);
         let api = self.secrets();
         let written = match api.create(&PostParams::default(), &secret).await {
             Ok(written) => written,
@@ -40,7 +40,7 @@ impl Executor<'_> {
                 if let Ok(former) = Credentials::from_secret(&live) {
                     credentials.operator = former.operator;
                     credentials.former = former.former;
-                    secret = self.secret_with(&credentials);
+                    secret = self.build_secret(&credentials);
                 }
                 secret.metadata.resource_version = live.resource_version();
                 let params = PatchParams::apply(labels::OPERATOR).force();
@@ -55,31 +55,33 @@ impl Executor<'_> {
     /// Generates missing passwords, or rotates all passwords on request, and updates the files that
     /// nodes read at startup.
     pub(crate) async fn rotate_passwords(&self) -> kube::Result<Outcome> {
-        let (live, known) = match self.read_system_secret().await? {
+        let (live, current_credentials) = match self.read_system_secret().await? {
             Ok(found) => found,
             Err(why) => return Ok(Outcome::Stale(why)),
         };
         let requested = self.snapshot.desired.rotation.as_ref();
         let rotated = live.annotations().get(labels::ROTATED);
-        let all_users = requested.is_some() && requested != rotated && known.former.is_none();
-        let exporters = all_users || known.missing.contains(resources::system_users::EXPORTER_USER);
-        let mut secret = self.secret_to_replace(&live);
-        if all_users && let Some(requested) = requested {
+        let rotate_all = requested.is_some() && requested != rotated && current_credentials.former.is_none();
+        let rotate_exporter =
+            rotate_all || current_credentials.missing.contains(resources::system_users::EXPORTER_USER);
+        let mut secret = self.build_replacement(&live);
+        if rotate_all && let Some(requested) = requested {
             secret.annotations_mut().insert(labels::ROTATED.to_owned(), requested.clone());
         }
-        if exporters {
+        if rotate_exporter {
             let now = self.snapshot.now.0.to_string();
             secret.annotations_mut().insert(labels::EXPORTER_SINCE.to_owned(), now);
         }
-        self.write_system_secret(secret, known.renewed(all_users, random_password)).await
+        self.write_system_secret(secret, current_credentials.renewed(rotate_all, random_password)).await
     }
 
     /// Drops the operator's previous password.
     pub(crate) async fn drop_previous_password(&self) -> kube::Result<Outcome> {
         match self.read_system_secret().await? {
-            Ok((_, known)) if known.former.is_none() => Ok(Outcome::Done),
-            Ok((live, known)) => {
-                self.write_system_secret(self.secret_to_replace(&live), known.without_former()).await
+            Ok((_, current_credentials)) if current_credentials.former.is_none() => Ok(Outcome::Done),
+            Ok((live, current_credentials)) => {
+                self.write_system_secret(self.build_replacement(&live), current_credentials.without_former())
+                    .await
             }
             Err(why) => Ok(Outcome::Stale(why)),
         }
@@ -97,12 +99,12 @@ impl Executor<'_> {
         let Some(live) = live.filter(|l| l.annotations().get(labels::CLUSTER_UID) == Some(&key.uid)) else {
             return Ok(Err("the system user Secret no longer exists".to_owned()));
         };
-        Ok(Credentials::from_secret(&live).map(|known| (live, known)))
+        Ok(Credentials::from_secret(&live).map(|current_credentials| (live, current_credentials)))
     }
 
     /// Returns a replacement for `live` that keeps its state annotations and `resourceVersion`.
-    fn secret_to_replace(&self, live: &Secret) -> Secret {
-        let mut secret = self.secret_with(&Credentials::default());
+    fn build_replacement(&self, live: &Secret) -> Secret {
+        let mut secret = self.build_secret(&Credentials::default());
         for key in [labels::ROTATED, labels::EXPORTER_SINCE, labels::FORMED] {
             if let Some(value) = live.annotations().get(key) {
                 secret.annotations_mut().insert(key.to_owned(), value.clone());
@@ -117,7 +119,7 @@ impl Executor<'_> {
         mut secret: Secret,
         credentials: Credentials,
     ) -> kube::Result<Outcome> {
-        secret.data = self.secret_with(&credentials).data;
+        secret.data = self.build_secret(&credentials).data;
         let params = PatchParams::apply(labels::OPERATOR).force();
         match self.secrets().patch(&secret.name_any(), &params, &Patch::Apply(&secret)).await {
             Ok(written) => {
@@ -131,7 +133,7 @@ impl Executor<'_> {
         }
     }
 
-    fn secret_with(&self, credentials: &Credentials) -> Secret {
+    fn build_secret(&self, credentials: &Credentials) -> Secret {
         let mut secret = resources::build_password_secret(&self.snapshot.desired, credentials);
         if self.snapshot.recorded.formation_started {
             secret.annotations_mut().insert(labels::FORMED.to_owned(), "true".to_owned());

@@ -16,35 +16,37 @@ use crate::valkey::{Connection, ValkeyError, commands, pause};
 const WRITE_PAUSE_MS: u64 = 100;
 
 /// Blocking commands that remove a job from its queue without recording it elsewhere.
-const POPS: [&str; 3] = ["blpop", "brpop", "blmpop"];
+const BLOCKING_POP_COMMANDS: [&str; 3] = ["blpop", "brpop", "blmpop"];
 
 /// How long a queue consumer's other connections stay open after it has popped its last job.
 const CONSUMER_GRACE: Duration = Duration::from_millis(400);
 
 impl ValkeyExecutor {
-    pub(super) async fn close_clients(&self, on: &Target, which: Clients) -> Done {
-        let (node, facts) = self.facts(on).await?;
+    pub(super) async fn close_clients(&self, target: &Target, selection: Clients) -> Done {
+        let (node, facts) = self.facts(target).await?;
         if !facts.own.slots.is_empty() {
             // Let the node reply to the writes it has executed, so that no client retries them.
-            pause::pause_writes(node.as_ref(), WRITE_PAUSE_MS).await.map_err(|e| refusal_error(on, &e))?;
+            pause::pause_writes(node.as_ref(), WRITE_PAUSE_MS)
+                .await
+                .map_err(|e| refusal_error(target, &e))?;
         }
-        disconnect(node.as_ref(), which).await.map_err(|e| refusal_error(on, &e))
+        disconnect(node.as_ref(), selection).await.map_err(|e| refusal_error(target, &e))
     }
 
     /// Disables the application users and closes their connections.
-    pub(in crate::execute) async fn refuse_clients(&self, on: &Target) -> Done {
-        let node = self.identified(on).await?;
-        disable_users(node.as_ref()).await.map_err(|e| refusal_error(on, &e))?;
-        stop_consumers(node.as_ref()).await.map_err(|e| refusal_error(on, &e))?;
-        self.close_clients(on, Clients::All).await
+    pub(in crate::execute) async fn refuse_clients(&self, target: &Target) -> Done {
+        let node = self.connect_verified(target).await?;
+        disable_users(node.as_ref()).await.map_err(|e| refusal_error(target, &e))?;
+        stop_consumers(node.as_ref()).await.map_err(|e| refusal_error(target, &e))?;
+        self.close_clients(target, Clients::All).await
     }
 
-    pub(super) async fn admit_clients(&self, on: &Target) -> Done {
-        let node = self.identified(on).await?;
-        enable_users(node.as_ref()).await.map_err(|e| refusal_error(on, &e))?;
+    pub(super) async fn admit_clients(&self, target: &Target) -> Done {
+        let node = self.connect_verified(target).await?;
+        enable_users(node.as_ref()).await.map_err(|e| refusal_error(target, &e))?;
         // A client that failed to authenticate might never retry on the same connection.
-        self.close_clients(on, Clients::All).await?;
-        delete_markers(node.as_ref()).await.map_err(|e| refusal_error(on, &e))
+        self.close_clients(target, Clients::All).await?;
+        delete_markers(node.as_ref()).await.map_err(|e| refusal_error(target, &e))
     }
 }
 
@@ -67,7 +69,7 @@ async fn stop_consumers(node: &dyn Connection) -> Result<(), ValkeyError> {
     let list = node.call(&["CLIENT", "LIST", "TYPE", "normal"]).await?;
     let mut ids = Vec::new();
     for line in list.lossy_text()?.lines() {
-        if client_field(line, "cmd=").is_some_and(|command| POPS.contains(&command)) {
+        if client_field(line, "cmd=").is_some_and(|command| BLOCKING_POP_COMMANDS.contains(&command)) {
             ids.extend(client_field(line, "id=").map(str::to_owned));
         }
     }
@@ -94,16 +96,16 @@ async fn delete_markers(node: &dyn Connection) -> Result<(), ValkeyError> {
     Ok(())
 }
 
-async fn disconnect(node: &dyn Connection, which: Clients) -> Result<(), ValkeyError> {
-    if which == Clients::All {
+async fn disconnect(node: &dyn Connection, selection: Clients) -> Result<(), ValkeyError> {
+    if selection == Clients::All {
         let users = commands::acl_list(node).await?;
         let application_users = users.keys().map(String::as_str).filter(|user| !user.starts_with('_'));
         return commands::disconnect_users(node, application_users).await;
     }
     let mut ids = Vec::new();
     for client in commands::applications(node).await? {
-        let is_spared = client.is_subscriber || (client.is_reader && which == Clients::Writers);
-        if !is_spared {
+        let stays_connected = client.is_subscriber || (client.is_reader && selection == Clients::Writers);
+        if !stays_connected {
             ids.push(client.id.to_string());
         }
     }

@@ -23,17 +23,17 @@ impl ValkeyExecutor {
         commands::bump_epoch(node.as_ref()).await.map_err(|e| refusal_error(on, &e))
     }
 
-    /// Bumps the primaries' epochs in turn until all exceed `above`. Loops here, because later passes
-    /// may block on the API server until the network partition heals.
-    pub(super) async fn raise_epochs(&self, on: &[Target], above: u64) -> Done {
+    /// Bumps the primaries' epochs in turn until all exceed `threshold`. Loops here, because later
+    /// passes may block on the API server until the network partition heals.
+    pub(super) async fn raise_epochs(&self, on: &[Target], threshold: u64) -> Done {
         for _ in 0..ROUNDS {
             let mut is_done = true;
-            for (target, result) in self.facts_of(on).await {
+            for (target, result) in self.query_nodes(on).await {
                 let (node, facts) = result?;
                 if facts.own.slots.is_empty() {
                     return Err(stale_error(target, "it owns no slots"));
                 }
-                if facts.own.epoch <= above {
+                if facts.own.epoch <= threshold {
                     is_done = false;
                     commands::bump_epoch(node.as_ref()).await.map_err(|e| refusal_error(target, &e))?;
                 }
@@ -43,6 +43,6 @@ impl ValkeyExecutor {
             }
             sleep(ROUND_DELAY).await;
         }
-        Err(StepError::Stale(format!("some epochs are not above {above} yet")))
+        Err(StepError::Stale(format!("some epochs are not above {threshold} yet")))
     }
 }

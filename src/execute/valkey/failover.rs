@@ -56,52 +56,55 @@ fn reply_timeout(attempt: u32) -> Duration {
 impl ValkeyExecutor {
     pub(crate) async fn force_failover(
         &self,
-        on: &Target,
+        recipient: &Target,
         witnesses: &[Target],
-        at: Option<IpAddr>,
+        primary_ip: Option<IpAddr>,
         request: FailoverRequest<'_>,
     ) -> Done {
         let kind = if request.by.needs_votes() { Failover::Force } else { Failover::Takeover };
-        let needed = match request.by {
+        let required_confirmations = match request.by {
             FailoverBasis::WithoutVotes(DeathEvidence::Refused)
             | FailoverBasis::WithoutData(DeathEvidence::Refused) => CONFIRMATIONS,
             _ => 1,
         };
         let mut confirmations = 0;
-        let mut last_objection = String::new();
+        let mut last_rejection = String::new();
         for attempt in 0..ATTEMPTS {
             if attempt > 0 {
                 sleep(RETRY_DELAY).await;
             }
-            let evidence = self.read_evidence(on, witnesses, at, request, reply_timeout(attempt)).await?;
+            let evidence =
+                self.read_evidence(recipient, witnesses, primary_ip, request, reply_timeout(attempt)).await?;
             match check_forced_failover(&evidence, request) {
                 Ok(None) => return Ok(()),
                 Ok(Some(())) => confirmations += 1,
                 Err(why) => {
                     confirmations = 0;
-                    last_objection = why;
+                    last_rejection = why;
                 }
             }
-            if confirmations >= needed {
-                let node = self.node(on.ip).await.map_err(|e| refusal_error(on, &e))?;
-                commands::cluster_failover(node.as_ref(), kind).await.map_err(|e| refusal_error(on, &e))?;
+            if confirmations >= required_confirmations {
+                let node = self.node(recipient.ip).await.map_err(|e| refusal_error(recipient, &e))?;
+                commands::cluster_failover(node.as_ref(), kind)
+                    .await
+                    .map_err(|e| refusal_error(recipient, &e))?;
                 // A replica only receives function libraries from its primary, and this node never
                 // synced. It can load them now that it is a primary.
                 if matches!(request.by, FailoverBasis::WithoutData(_)) {
-                    self.load_all_functions(on, node.as_ref(), &evidence.candidate).await;
+                    self.load_all_functions(recipient, node.as_ref(), &evidence.candidate).await;
                 }
                 return Ok(());
             }
         }
-        Err(stale_error(on, &last_objection))
+        Err(stale_error(recipient, &last_rejection))
     }
 
     /// Concurrently reads all the state that a forced failover depends on.
     async fn read_evidence(
         &self,
-        on: &Target,
+        recipient: &Target,
         witnesses: &[Target],
-        at: Option<IpAddr>,
+        primary_ip: Option<IpAddr>,
         request: FailoverRequest<'_>,
         reply_timeout: Duration,
     ) -> Result<FailoverFacts, StepError> {
@@ -110,9 +113,9 @@ impl ValkeyExecutor {
             reads.push(async { timeout(reply_timeout, self.read_witness(target)).await.ok()?.ok() }.boxed());
         }
         let (candidate, others, address_owner) = tokio::join!(
-            self.read_witness(on),
+            self.read_witness(recipient),
             parallel::join_limited(reads, PARALLEL),
-            self.probe_address(at, request)
+            self.probe_address(primary_ip, request)
         );
         let (candidate, link) = candidate?;
         let others = others.into_iter().flatten().collect();
@@ -136,8 +139,8 @@ impl ValkeyExecutor {
 
     /// Finds out who listens at the dead primary's address. Uses a new connection, because an existing
     /// one does not show whether the address still accepts connections.
-    async fn probe_address(&self, at: Option<IpAddr>, request: FailoverRequest<'_>) -> AddressOwner {
-        let Some(ip) = at else { return AddressOwner::Free };
+    async fn probe_address(&self, primary_ip: Option<IpAddr>, request: FailoverRequest<'_>) -> AddressOwner {
+        let Some(ip) = primary_ip else { return AddressOwner::Free };
         let addr = SocketAddr::new(ip, self.ports.client);
         if matches!(request.by, FailoverBasis::HostUnreachable | FailoverBasis::WithoutMajority(_)) {
             // Only test the TCP handshake: the kernel completes it even if the process is too busy to
@@ -162,16 +165,16 @@ impl ValkeyExecutor {
 
     /// Assigns the slots, then raises the epoch above all others, so that older claims to the slots
     /// lose.
-    pub(crate) async fn reassign_lost_slots(&self, on: &Target, slots: &Slots) -> Done {
-        let (node, facts) = self.facts(on).await?;
-        let missing = check_reassign_lost_slots(&facts, slots).map_err(|why| stale_error(on, &why))?;
+    pub(crate) async fn reassign_lost_slots(&self, recipient: &Target, slots: &Slots) -> Done {
+        let (node, facts) = self.facts(recipient).await?;
+        let missing = check_reassign_lost_slots(&facts, slots).map_err(|why| stale_error(recipient, &why))?;
         if facts.own.slots.is_empty() {
-            self.load_all_functions(on, node.as_ref(), &facts).await;
+            self.load_all_functions(recipient, node.as_ref(), &facts).await;
         }
         if !missing.is_empty() {
-            commands::add_slots(node.as_ref(), &missing).await.map_err(|e| refusal_error(on, &e))?;
+            commands::add_slots(node.as_ref(), &missing).await.map_err(|e| refusal_error(recipient, &e))?;
         }
-        commands::bump_epoch(node.as_ref()).await.map_err(|e| refusal_error(on, &e))
+        commands::bump_epoch(node.as_ref()).await.map_err(|e| refusal_error(recipient, &e))
     }
 }
 

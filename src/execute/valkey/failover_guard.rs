@@ -111,11 +111,11 @@ fn check_connections_lost(facts: &FailoverFacts, link: ReplicationLink, dead: &N
     if link.up || is_other_replica_connected {
         return Err(format!("a replica is still connected to {dead}"));
     }
-    if facts.witnesses().any(|node| has_lost(node, dead)) {
+    if facts.witnesses().any(|node| has_lost_contact(node, dead)) {
         return Ok(());
     }
     // In a cluster of one primary and one replica, the replica is the only other node.
-    if facts.queried == 0 && has_lost(&facts.candidate, dead) {
+    if facts.queried == 0 && has_lost_contact(&facts.candidate, dead) {
         return Ok(());
     }
     if facts.others.is_empty() {
@@ -167,12 +167,12 @@ fn is_waiting_for(node: &NodeFacts, dead: &NodeId) -> bool {
     listed_node(node, dead).is_some_and(|primary| !node.reaches(primary))
 }
 
-/// Checks that a condition holds for a majority of slot owners. `what` describes the condition in the
-/// error message.
+/// Checks that a condition holds for a majority of slot owners. `description` describes the condition
+/// in the error message.
 fn check_majority(
     facts: &FailoverFacts,
-    what: &str,
-    holds: impl Fn(&NodeFacts) -> bool,
+    description: &str,
+    predicate: impl Fn(&NodeFacts) -> bool,
 ) -> Result<(), String> {
     let listed = facts
         .candidate
@@ -180,11 +180,11 @@ fn check_majority(
         .iter()
         .filter(|line| !line.has_flag(Flag::Handshake) && !line.slots.is_empty());
     let quorum = listed.count() / 2 + 1;
-    let count = facts.witnesses().filter(|node| !node.own.slots.is_empty() && holds(node)).count();
+    let count = facts.witnesses().filter(|node| !node.own.slots.is_empty() && predicate(node)).count();
     if count >= quorum {
         return Ok(());
     }
-    Err(format!("{count} slot owners {what}, but {quorum} are required"))
+    Err(format!("{count} slot owners {description}, but {quorum} are required"))
 }
 
 fn listed_node<'f>(facts: &'f NodeFacts, id: &NodeId) -> Option<&'f NodeLine> {
@@ -192,7 +192,7 @@ fn listed_node<'f>(facts: &'f NodeFacts, id: &NodeId) -> Option<&'f NodeLine> {
 }
 
 /// Whether the node has forgotten the primary, is disconnected from it, or suspects it.
-fn has_lost(node: &NodeFacts, dead: &NodeId) -> bool {
+fn has_lost_contact(node: &NodeFacts, dead: &NodeId) -> bool {
     let Some(line) = listed_node(node, dead) else { return true };
     !line.connected
         || line.has_flag(Flag::Suspected)

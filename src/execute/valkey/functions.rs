@@ -64,14 +64,14 @@ impl ValkeyExecutor {
     /// Loads, replaces or deletes one library, if it is unchanged since the step was planned.
     pub(super) async fn change_library(
         &self,
-        on: &Target,
+        target: &Target,
         name: &str,
-        was: Option<&LibraryDigest>,
+        expected_digest: Option<&LibraryDigest>,
         from: Option<&Target>,
     ) -> Done {
-        let (node, facts) = self.facts(on).await?;
+        let (node, facts) = self.facts(target).await?;
         if facts.own.primary.is_some() {
-            return Err(stale_error(on, "it has become a replica"));
+            return Err(stale_error(target, "it has become a replica"));
         }
         let code = match from {
             Some(from) => {
@@ -83,15 +83,16 @@ impl ValkeyExecutor {
             }
             None => None,
         };
-        let own = functions::list_libraries(node.as_ref()).await.map_err(|e| refusal_error(on, &e))?;
-        if own.get(name).map(|code| library_digest(code)).as_ref() != was {
-            return Err(stale_error(on, &format!("its library {name} has since changed")));
+        let current_libraries =
+            functions::list_libraries(node.as_ref()).await.map_err(|e| refusal_error(target, &e))?;
+        if current_libraries.get(name).map(|code| library_digest(code)).as_ref() != expected_digest {
+            return Err(stale_error(target, &format!("its library {name} has since changed")));
         }
         match code {
             Some(code) => functions::load_library(node.as_ref(), &code).await,
             None => functions::delete_library(node.as_ref(), name).await,
         }
-        .map_err(|e| refusal_error(on, &e))
+        .map_err(|e| refusal_error(target, &e))
     }
 }
 
@@ -106,21 +107,21 @@ fn possible_owners(facts: &guard::NodeFacts) -> Vec<IpAddr> {
 
 /// Converts an error from listing libraries. A permission error only makes the step stale, because a
 /// node configured by an older operator denies the command until the `users` rule has run.
-fn read_error(on: &Target, why: &ValkeyError) -> StepError {
+fn read_error(target: &Target, why: &ValkeyError) -> StepError {
     if matches!(why, ValkeyError::Denied(_)) {
-        stale_error(on, &why.to_string())
+        stale_error(target, &why.to_string())
     } else {
-        refusal_error(on, why)
+        refusal_error(target, why)
     }
 }
 
 /// Loads and deletes libraries until the node has exactly the `desired` set.
 async fn sync_libraries(to: &Target, target_node: &dyn Connection, desired: &Sources) -> Done {
-    let own = functions::list_libraries(target_node).await.map_err(|e| read_error(to, &e))?;
-    for name in own.keys().filter(|name| !desired.contains_key(*name)) {
+    let current_libraries = functions::list_libraries(target_node).await.map_err(|e| read_error(to, &e))?;
+    for name in current_libraries.keys().filter(|name| !desired.contains_key(*name)) {
         functions::delete_library(target_node, name).await.map_err(|e| refusal_error(to, &e))?;
     }
-    for (_, code) in desired.iter().filter(|(name, code)| own.get(*name) != Some(code)) {
+    for (_, code) in desired.iter().filter(|(name, code)| current_libraries.get(*name) != Some(code)) {
         functions::load_library(target_node, code).await.map_err(|e| refusal_error(to, &e))?;
     }
     Ok(())

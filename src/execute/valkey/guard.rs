@@ -42,9 +42,9 @@ impl NodeFacts {
     /// Reads the facts in one pipelined round trip.
     pub async fn read(node: &dyn Connection) -> Result<Self, ValkeyError> {
         let pipeline = [vec!["CLUSTER", "NODES"], vec!["INFO", "server", "keyspace"]];
-        let answers = node.call_many(&pipeline).await;
-        let [Ok(nodes), Ok(info)] = answers.as_slice() else {
-            let why = answers.into_iter().find_map(Result::err);
+        let replies = node.call_many(&pipeline).await;
+        let [Ok(nodes), Ok(info)] = replies.as_slice() else {
+            let why = replies.into_iter().find_map(Result::err);
             return Err(why.unwrap_or_else(|| ValkeyError::Protocol("a reply is missing".to_owned())));
         };
         let info = Info::parse(&info.lossy_text()?)?;
@@ -62,17 +62,17 @@ impl NodeFacts {
     }
 
     /// The peers that have completed their handshake, and are therefore listed under their real IDs.
-    fn known(&self) -> impl Iterator<Item = &NodeLine> {
+    fn known_peers(&self) -> impl Iterator<Item = &NodeLine> {
         self.others.iter().filter(|node| !node.has_flag(Flag::Handshake))
     }
 
-    fn knows(&self, id: &NodeId) -> Option<&NodeLine> {
-        self.known().find(|node| node.id == *id)
+    fn find_peer(&self, id: &NodeId) -> Option<&NodeLine> {
+        self.known_peers().find(|node| node.id == *id)
     }
 
     /// The nodes that it lists as its own replicas.
     fn replicas(&self) -> impl Iterator<Item = &NodeLine> {
-        self.known().filter(|node| node.primary.as_ref() == Some(&self.own.id))
+        self.known_peers().filter(|node| node.primary.as_ref() == Some(&self.own.id))
     }
 
     pub(super) fn is_replica_of(&self, primary: &NodeId) -> bool {
@@ -86,7 +86,7 @@ impl NodeFacts {
 
     /// The slots for which it lists an owner, including itself.
     fn assigned_slots(&self) -> Slots {
-        self.own.slots.or(&self.slots_of_others(&[&self.own.id]))
+        self.own.slots.or(&self.peer_slots_except(&[&self.own.id]))
     }
 
     /// Whether this node is connected to `other`, does not suspect it, and gets timely replies to its
@@ -102,8 +102,8 @@ impl NodeFacts {
     }
 
     /// The slots owned by peers other than `except`, in this node's view.
-    fn slots_of_others(&self, except: &[&NodeId]) -> Slots {
-        let others = self.known().filter(|node| !except.contains(&&node.id));
+    fn peer_slots_except(&self, except: &[&NodeId]) -> Slots {
+        let others = self.known_peers().filter(|node| !except.contains(&&node.id));
         Slots::from_ranges(others.flat_map(|node| node.slots.ranges().iter().copied()))
     }
 
@@ -114,11 +114,14 @@ impl NodeFacts {
 }
 
 /// Checks that the node at the address is the one for which the step was planned.
-pub fn check_identity(facts: &NodeFacts, on: &Target) -> Result<(), String> {
-    if facts.own.id == on.node {
+pub fn check_identity(facts: &NodeFacts, target: &Target) -> Result<(), String> {
+    if facts.own.id == target.node {
         return Ok(());
     }
-    Err(format!("a different node responds at the address of {}: {}, not {}", on.pod, facts.own.id, on.node))
+    Err(format!(
+        "a different node responds at the address of {}: {}, not {}",
+        target.pod, facts.own.id, target.node
+    ))
 }
 
 /// Checks that slots may be assigned to this node: it must be an empty primary that lists no other
@@ -134,7 +137,7 @@ pub fn check_assign_slots(facts: &NodeFacts, slots: &Slots) -> Result<Option<Slo
     if facts.keys > 0 {
         return Err(format!("it holds {} keys, so it is not new", facts.keys));
     }
-    match facts.known().find(|node| node.slots.overlaps(&missing)) {
+    match facts.known_peers().find(|node| node.slots.overlaps(&missing)) {
         Some(owner) => Err(format!("it lists slots {} for node {}", owner.slots.and(&missing), owner.id)),
         None => Ok(Some(missing)),
     }
@@ -183,29 +186,29 @@ pub fn check_bump_epoch(facts: &NodeFacts) -> Result<(), String> {
 /// `member_ips` are the addresses that this step has just verified as members. A pending handshake with
 /// such an address does not count as an unknown node.
 pub fn check_meet(a: &NodeFacts, b: &NodeFacts, member_ips: &BTreeSet<IpAddr>) -> Result<Option<()>, String> {
-    let (a_knows, b_knows) = (a.knows(&b.own.id).is_some(), b.knows(&a.own.id).is_some());
+    let (a_knows, b_knows) = (a.find_peer(&b.own.id).is_some(), b.find_peer(&a.own.id).is_some());
     if a_knows && b_knows {
         return Ok(None);
     }
-    if a_knows || b_knows || a.known().any(|node| b.knows(&node.id).is_some()) {
+    if a_knows || b_knows || a.known_peers().any(|node| b.find_peer(&node.id).is_some()) {
         return Ok(Some(()));
     }
-    if !is_new_node(a, b, member_ips) && !is_new_node(b, a, member_ips) && !are_formation_parts(a, b) {
+    if !is_new_node(a, b, member_ips) && !is_new_node(b, a, member_ips) && !are_empty_and_disjoint(a, b) {
         return Err(format!(
             "nodes {} and {} each know nodes that the other does not know: introducing them could merge two clusters",
             a.own.id, b.own.id
         ));
     }
     let ids = [&a.own.id, &b.own.id];
-    let contested_for_a = a.own.slots.and(&b.slots_of_others(&ids));
-    let contested_for_b = b.own.slots.and(&a.slots_of_others(&ids));
+    let contested_for_a = a.own.slots.and(&b.peer_slots_except(&ids));
+    let contested_for_b = b.own.slots.and(&a.peer_slots_except(&ids));
     let claimed_by_both = a.own.slots.and(&b.own.slots);
     let contested = contested_for_a.or(&contested_for_b).or(&claimed_by_both);
     if contested.is_empty() { Ok(Some(())) } else { Err(format!("slots {contested} would have two owners")) }
 }
 
 /// Whether neither node holds keys, and no slot is assigned in both views.
-fn are_formation_parts(a: &NodeFacts, b: &NodeFacts) -> bool {
+fn are_empty_and_disjoint(a: &NodeFacts, b: &NodeFacts) -> bool {
     a.keys == 0 && b.keys == 0 && !a.assigned_slots().overlaps(&b.assigned_slots())
 }
 
@@ -235,13 +238,15 @@ pub fn check_replicate(facts: &NodeFacts, primary: &NodeId) -> Result<Option<()>
     if !facts.own.slots.is_empty() {
         return Err(format!("it owns slots {}", facts.own.slots));
     }
-    let Some(listed) = facts.knows(primary) else { return Err(format!("it does not know {primary} yet")) };
+    let Some(listed) = facts.find_peer(primary) else {
+        return Err(format!("it does not know {primary} yet"));
+    };
     if listed.has_flag(Flag::Replica) {
         return Err(format!("it lists {primary} as a replica"));
     }
     match &facts.own.primary {
         None if facts.keys > 0 => Err(format!("it is a primary and holds {} keys", facts.keys)),
-        Some(old) if facts.keys > 0 && facts.knows(old).is_some_and(|node| !node.slots.is_empty()) => {
+        Some(old) if facts.keys > 0 && facts.find_peer(old).is_some_and(|node| !node.slots.is_empty()) => {
             Err(format!("its current primary {old} still owns slots"))
         }
         None | Some(_) => Ok(Some(())),
@@ -263,17 +268,17 @@ pub fn check_retire(facts: &NodeFacts) -> Result<(), String> {
 }
 
 /// Checks that a node may be marked as stale. It must be a replica of `primary` that either was demoted
-/// (`deposed`), or holds keys while waiting for a full sync (`waits`).
+/// (`was_demoted`), or holds keys while waiting for a full sync (`awaits_full_sync`).
 pub fn check_mark_stale(
     facts: &NodeFacts,
     primary: &NodeId,
-    deposed: bool,
-    waits: bool,
+    was_demoted: bool,
+    awaits_full_sync: bool,
 ) -> Result<(), String> {
     if !facts.is_replica_of(primary) {
         return Err(format!("it no longer replicates from {primary}"));
     }
-    if deposed || (waits && facts.keys > 0) {
+    if was_demoted || (awaits_full_sync && facts.keys > 0) {
         Ok(())
     } else {
         Err("it does not need a second full sync".to_owned())
@@ -314,11 +319,11 @@ pub fn check_forget(facts: &NodeFacts, id: &NodeId, all_empty: bool) -> Result<O
 /// Checks that every existing Pod is in the snapshot. Old certificates and passwords may only be
 /// revoked then, because a Pod that a lagging watch has not delivered yet starts with the old files.
 pub fn check_all_pods_seen<'a>(
-    seen: &BTreeMap<PodName, Pod>,
+    observed: &BTreeMap<PodName, Pod>,
     live: impl IntoIterator<Item = (&'a PodName, &'a PodUid)>,
 ) -> Result<(), String> {
     for (name, uid) in live {
-        let is_seen = seen.get(name).is_some_and(|pod| pod.uid == *uid);
+        let is_seen = observed.get(name).is_some_and(|pod| pod.uid == *uid);
         if !is_seen {
             return Err(format!("{name} has not been observed yet"));
         }
@@ -338,7 +343,7 @@ pub fn check_configure(facts: &NodeFacts, only_empty: bool) -> Result<(), String
 /// Checks that a node may redirect clients to hostnames. It must know the hostname of every node,
 /// including itself, because it replies with `?` for an unknown hostname.
 pub fn check_hostname_redirects(facts: &NodeFacts) -> Result<(), String> {
-    let listed = facts.known().filter(|node| !node.has_flag(Flag::Failed)).chain([&facts.own]);
+    let listed = facts.known_peers().filter(|node| !node.has_flag(Flag::Failed)).chain([&facts.own]);
     match listed.into_iter().find(|node| node.hostname.is_none()) {
         Some(other) => Err(format!("it does not know the hostname of {} yet", other.id)),
         None => Ok(()),
@@ -357,16 +362,16 @@ pub fn check_hand_over(replica: &NodeFacts, primary: &NodeFacts) -> Result<(), S
     if replica.own.has_flag(Flag::NoFailover) {
         return Err("it is retired".to_owned());
     }
-    let reaches_primary = replica.knows(&primary.own.id).is_some_and(|listed| replica.reaches(listed));
+    let reaches_primary = replica.find_peer(&primary.own.id).is_some_and(|listed| replica.reaches(listed));
     if !reaches_primary {
         return Err("it has lost contact with its primary on the cluster bus".to_owned());
     }
     let (reached, lost): (Vec<_>, Vec<_>) =
-        replica.known().filter(|node| !node.slots.is_empty()).partition(|node| replica.reaches(node));
+        replica.known_peers().filter(|node| !node.slots.is_empty()).partition(|node| replica.reaches(node));
     if reached.len() <= lost.len() {
         return Err("it cannot reach a majority of slot owners on the cluster bus".to_owned());
     }
-    let listed = primary.knows(&replica.own.id).filter(|r| r.primary.as_ref() == Some(&primary.own.id));
+    let listed = primary.find_peer(&replica.own.id).filter(|r| r.primary.as_ref() == Some(&primary.own.id));
     let listed = listed.ok_or_else(|| "its primary does not list it as its replica yet".to_owned())?;
     if !primary.reaches(listed) {
         return Err("its primary cannot reach it on the cluster bus, so its vote would be lost".to_owned());

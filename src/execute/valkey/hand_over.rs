@@ -28,8 +28,8 @@ impl ValkeyExecutor {
     /// Checks that a planned failover could start now.
     pub(in crate::execute) async fn check_hand_over(&self, on: &Target, from: &Target) -> Done {
         let (replica, facts) = self.facts(on).await?;
-        let (_, owner) = self.facts(from).await?;
-        guard::check_hand_over(&facts, &owner).map_err(|why| stale_error(on, &why))?;
+        let (_, primary_facts) = self.facts(from).await?;
+        guard::check_hand_over(&facts, &primary_facts).map_err(|why| stale_error(on, &why))?;
         match read_replication(replica.as_ref(), on).await? {
             Replication::Replica { link, .. } if link.in_sync() && !link.is_stalled() => Ok(()),
             _ => Err(stale_error(on, "it is not in sync with its primary")),
@@ -40,8 +40,8 @@ impl ValkeyExecutor {
     /// over.
     pub(super) async fn hand_over(&self, on: &Target, from: &Target) -> Done {
         let (replica, facts) = self.facts(on).await?;
-        let (primary, owner) = self.facts(from).await?;
-        guard::check_hand_over(&facts, &owner).map_err(|why| stale_error(on, &why))?;
+        let (primary, primary_facts) = self.facts(from).await?;
+        guard::check_hand_over(&facts, &primary_facts).map_err(|why| stale_error(on, &why))?;
         let info = commands::info(primary.as_ref(), &["replication"])
             .await
             .map_err(|e| unreachable_error(from, &e))?;
@@ -66,8 +66,8 @@ impl ValkeyExecutor {
                 .map_err(|e| refusal_error(on, &e));
         }
         if pauses_writes {
-            let links = info.replication().map_or(1, |before| before.online_replicas().len());
-            let has_taken_over = started.is_ok() && wait_for_links(replica.as_ref(), links).await;
+            let replica_count = info.replication().map_or(1, |before| before.online_replicas().len());
+            let has_taken_over = started.is_ok() && wait_for_replicas(replica.as_ref(), replica_count).await;
             // If the node is still the primary, its fork may still be running, so let the fork guard
             // lift the pause.
             if has_taken_over || suspended_fork_guard.is_none() {
@@ -78,19 +78,19 @@ impl ValkeyExecutor {
     }
 }
 
-/// Waits up to [`WRITE_PAUSE_MS`] for the new primary to have `links` replicas. Returns whether it was
-/// promoted.
+/// Waits up to [`WRITE_PAUSE_MS`] for the new primary to have `replica_count` replicas. Returns whether
+/// it was promoted.
 ///
 /// The shard's other members reconnect within 100 ms. A fast client can overflow a small backlog in
 /// that time, which would force them all into a full sync. Clients therefore stay paused on the old
 /// primary until then.
-async fn wait_for_links(new_primary: &dyn Connection, links: usize) -> bool {
+async fn wait_for_replicas(new_primary: &dyn Connection, replica_count: usize) -> bool {
     let deadline = Instant::now() + Duration::from_millis(WRITE_PAUSE_MS);
     loop {
         let state = commands::info(new_primary, &["replication"]).await.and_then(|info| info.replication());
         let has_timed_out = Instant::now() >= deadline;
         if let Ok(primary @ Replication::Primary { .. }) = state {
-            if primary.online_replicas().len() >= links || has_timed_out {
+            if primary.online_replicas().len() >= replica_count || has_timed_out {
                 return true;
             }
         } else if has_timed_out {
@@ -109,11 +109,11 @@ pub(super) async fn wait_for_writes(
     primary: &dyn Connection,
     from: &Target,
 ) -> Done {
-    let written = read_replication(primary, from).await?;
+    let primary_state = read_replication(primary, from).await?;
     let deadline = Instant::now() + CATCH_UP_TIMEOUT;
     loop {
-        let behind = guard::replication_lag(&written, &read_replication(replica, on).await?);
-        match behind.map_err(|why| stale_error(on, &why))? {
+        let lag = guard::replication_lag(&primary_state, &read_replication(replica, on).await?);
+        match lag.map_err(|why| stale_error(on, &why))? {
             0 => return Ok(()),
             bytes if Instant::now() >= deadline => {
                 let timeout_ms = CATCH_UP_TIMEOUT.as_millis();
@@ -141,7 +141,7 @@ mod tests {
     use super::*;
     use crate::execute::valkey::ExecutorOptions;
     use crate::model::{NodeId, NodeStep, Outcome, PodName, PodUid, Shard};
-    use crate::valkey::testing::{TinyServer, access, bulk};
+    use crate::valkey::testing::{MockServer, access, bulk};
     use crate::valkey::{ConnectionPool, FredConnector, Ports};
 
     fn id(name: char) -> NodeId {
@@ -155,7 +155,7 @@ mod tests {
         nodes: [&str; 2],
         replication: impl Fn() -> String + Send + Sync + 'static,
         got_failover: Arc<AtomicBool>,
-    ) -> TinyServer {
+    ) -> MockServer {
         let nodes = nodes.join("\n");
         let script = move |argv: &[String]| match argv.join(" ").as_str() {
             "CLUSTER NODES" => Some(bulk(&nodes)),
@@ -168,7 +168,7 @@ mod tests {
             }
             _ => None,
         };
-        TinyServer::start_at(at, script).await
+        MockServer::start_at(at, script).await
     }
 
     /// Runs a planned failover to a replica that catches up once its offset has been polled `reads`
@@ -177,20 +177,20 @@ mod tests {
         let (a, b) = (id('a'), id('b'));
         let primary = format!("{a} 127.0.0.1:1@2 master - 0 0 1 connected 0-16383");
         let replica = format!("{b} 127.0.0.1:1@2 slave {a} 0 0 1 connected");
-        let own = |line: &str| line.replacen("1@2 ", "1@2 myself,", 1);
+        let mark_myself = |line: &str| line.replacen("1@2 ", "1@2 myself,", 1);
         let (got_failover, primary_got_failover) =
             (Arc::new(AtomicBool::new(false)), Arc::new(AtomicBool::new(false)));
         let primary_info = || "role:master\r\nmaster_repl_offset:120\r\n".to_owned();
         let first = server(
             "127.0.0.1:0".parse().unwrap(),
-            [&own(&primary), &replica],
+            [&mark_myself(&primary), &replica],
             primary_info,
             Arc::clone(&primary_got_failover),
         )
         .await;
-        let seen = AtomicUsize::new(0);
+        let poll_count = AtomicUsize::new(0);
         let replica_info = move || {
-            let offset = if seen.fetch_add(1, Relaxed) + 1 < reads { 90 } else { 120 };
+            let offset = if poll_count.fetch_add(1, Relaxed) + 1 < reads { 90 } else { 120 };
             format!(
                 "role:slave\r\nmaster_host:127.0.0.1\r\nmaster_link_status:up\r\n\
                  master_last_io_seconds_ago:0\r\nslave_repl_offset:{offset}\r\n"
@@ -198,7 +198,8 @@ mod tests {
         };
         let replica_addr = SocketAddr::new([127, 0, 0, 2].into(), first.addr.port());
         let second =
-            server(replica_addr, [&own(&replica), &primary], replica_info, Arc::clone(&got_failover)).await;
+            server(replica_addr, [&mark_myself(&replica), &primary], replica_info, Arc::clone(&got_failover))
+                .await;
         let target = |node: &NodeId, at: SocketAddr| Target {
             pod: PodName::new("p"),
             uid: PodUid::new("u"),

@@ -18,38 +18,38 @@ impl ValkeyExecutor {
 
     /// Relaxes the nodes' settings after the new set has been recorded.
     pub(crate) async fn relax_for(&self, change: &SetChange) -> Outcome {
-        self.set_on_each(&change.relax).await.map_or_else(Outcome::from, |()| Outcome::Done)
+        self.apply_settings(&change.relax).await.map_or_else(Outcome::from, |()| Outcome::Done)
     }
 
     async fn tighten_and_check(&self, change: &SetChange) -> Done {
-        self.set_on_each(&change.tighten).await?;
-        let Some(on) = &change.primary else { return Ok(()) };
-        let (primary, facts) = self.facts(on).await?;
+        self.apply_settings(&change.tighten).await?;
+        let Some(target) = &change.primary else { return Ok(()) };
+        let (primary, facts) = self.facts(target).await?;
         if facts.own.slots.is_empty() {
-            return Err(stale_error(on, "it is no longer a primary"));
+            return Err(stale_error(target, "it is no longer a primary"));
         }
         // From now on the journal waits for the joining replicas, so they only need to reach the
         // current offset.
         for joining in &change.joining {
-            let replica = self.identified(joining).await?;
-            wait_for_writes(replica.as_ref(), joining, primary.as_ref(), on).await?;
+            let replica = self.connect_verified(joining).await?;
+            wait_for_writes(replica.as_ref(), joining, primary.as_ref(), target).await?;
         }
         Ok(())
     }
 
-    async fn set_on_each(&self, nodes: &[NodeSettings]) -> Done {
-        for (on, settings) in nodes.iter().filter(|(_, settings)| !settings.is_empty()) {
-            let node = self.identified(on).await?;
+    async fn apply_settings(&self, nodes: &[NodeSettings]) -> Done {
+        for (target, settings) in nodes.iter().filter(|(_, settings)| !settings.is_empty()) {
+            let node = self.connect_verified(target).await?;
             commands::config_set(node.as_ref(), settings).await.map_err(|error| match error {
-                ValkeyError::Server(_) => refusal_error(on, &error),
-                _ => unreachable_error(on, &error),
+                ValkeyError::Server(_) => refusal_error(target, &error),
+                _ => unreachable_error(target, &error),
             })?;
         }
         Ok(())
     }
 
-    pub(super) async fn hold_writes(&self, on: &Target, ms: u64) -> Done {
-        let node = self.identified(on).await?;
-        pause::pause_writes(node.as_ref(), ms).await.map_err(|error| refusal_error(on, &error))
+    pub(super) async fn hold_writes(&self, target: &Target, ms: u64) -> Done {
+        let node = self.connect_verified(target).await?;
+        pause::pause_writes(node.as_ref(), ms).await.map_err(|error| refusal_error(target, &error))
     }
 }

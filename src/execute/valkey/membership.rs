@@ -17,9 +17,9 @@ use crate::valkey::connection::Connection;
 impl ValkeyExecutor {
     /// Introduces the nodes that pass the guard, and leaves the rest to a later pass. Fails only if no
     /// node could be introduced.
-    pub(super) async fn meet(&self, on: &Target, with: &[Target]) -> Done {
-        let (node, own) = self.facts(on).await?;
-        let replies = self.facts_of(with).await;
+    pub(super) async fn meet(&self, on: &Target, peers: &[Target]) -> Done {
+        let (node, own_facts) = self.facts(on).await?;
+        let replies = self.query_nodes(peers).await;
         // Only trust addresses whose node identity was just verified.
         let identified = replies.iter().filter(|(_, reply)| reply.is_ok()).map(|(peer, _)| peer.ip);
         let member_ips: BTreeSet<IpAddr> = identified.chain([on.ip]).collect();
@@ -27,7 +27,7 @@ impl ValkeyExecutor {
         let mut errors = Vec::new();
         for (peer, reply) in replies {
             match reply {
-                Ok((_, facts)) => match guard::check_meet(&own, &facts, &member_ips) {
+                Ok((_, facts)) => match guard::check_meet(&own_facts, &facts, &member_ips) {
                     Ok(Some(())) => addresses.push(peer.ip.to_string()),
                     Ok(None) => {}
                     Err(why) => errors.push(stale_error(on, &why)),
@@ -38,8 +38,8 @@ impl ValkeyExecutor {
         let (port, bus) = (self.ports.client.to_string(), self.ports.bus.to_string());
         let pipeline: Vec<Vec<&str>> =
             addresses.iter().map(|ip| vec!["CLUSTER", "MEET", ip, &port, &bus]).collect();
-        for answer in node.call_many(&pipeline).await {
-            answer.and_then(|reply| reply.ok()).map_err(|e| refusal_error(on, &e))?;
+        for result in node.call_many(&pipeline).await {
+            result.and_then(|reply| reply.ok()).map_err(|e| refusal_error(on, &e))?;
         }
         if addresses.is_empty()
             && let Some(first) = errors.into_iter().next()
@@ -51,7 +51,7 @@ impl ValkeyExecutor {
 
     /// Makes these nodes forget a node ID. Checks all of them first, because any one can veto the step.
     pub(super) async fn forget(&self, id: &NodeId, on: &[Target]) -> Done {
-        let replies = self.facts_of(on).await;
+        let replies = self.query_nodes(on).await;
         let all_empty =
             replies.iter().all(|(_, reply)| reply.as_ref().is_ok_and(|(_, facts)| facts.keys == 0));
         let mut nodes = Vec::new();
@@ -72,17 +72,22 @@ impl ValkeyExecutor {
             }
         }
         for ip in listed_addresses {
-            self.is_gone(id, ip).await?;
+            self.ensure_node_gone(id, ip).await?;
         }
         errors.extend(forget_on_all_nodes(nodes, id).await);
         if errors.is_empty() { Ok(()) } else { Err(StepError::Failed(errors.join("; "))) }
     }
 
     /// Makes these nodes forget a primary whose data is lost, even if they still list slots for it.
-    pub(super) async fn forget_lost_primary(&self, id: &NodeId, at: Option<IpAddr>, on: &[Target]) -> Done {
+    pub(super) async fn forget_lost_primary(
+        &self,
+        id: &NodeId,
+        last_ip: Option<IpAddr>,
+        on: &[Target],
+    ) -> Done {
         let mut nodes = Vec::new();
         let mut errors = Vec::new();
-        for (target, reply) in self.facts_of(on).await {
+        for (target, reply) in self.query_nodes(on).await {
             match reply {
                 Ok((node, facts)) => {
                     let pending =
@@ -94,8 +99,8 @@ impl ValkeyExecutor {
                 Err(StepError::Stale(why) | StepError::Failed(why)) => errors.push(why),
             }
         }
-        if let Some(ip) = at {
-            self.is_gone(id, ip).await?;
+        if let Some(ip) = last_ip {
+            self.ensure_node_gone(id, ip).await?;
         }
         errors.extend(forget_on_all_nodes(nodes, id).await);
         if errors.is_empty() { Ok(()) } else { Err(StepError::Failed(errors.join("; "))) }

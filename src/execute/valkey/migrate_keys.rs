@@ -50,7 +50,7 @@ const SIZES_MAX_AGE: Duration = Duration::from_millis(50);
 
 /// The timeout for a burst (one pipeline of `MIGRATE` commands). It is shorter than the connection
 /// timeout, so that the replies arrive in time.
-const BURST_TIME: Duration = Duration::from_secs(4);
+const BURST_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The expected transfer rate for one large key, in bytes per second. Both nodes are blocked during the
 /// transfer. Measured with Valkey 8.1.1 and incompressible lists: 38 MB/s on a machine loaded to four times
@@ -65,7 +65,7 @@ const MAX_SHOWN_KEY_BYTES: usize = 64;
 
 /// The time budget of one call.
 struct TimeBudget {
-    begun: Instant,
+    start_time: Instant,
     interrupt: Interrupt,
     /// Held while a large key moves. Its nodes may seem lost meanwhile, and the next pass would
     /// restore the client memory limit on the target, which would abort the transfer.
@@ -74,7 +74,7 @@ struct TimeBudget {
 
 impl TimeBudget {
     fn is_within(&self, limit: Duration) -> bool {
-        self.begun.elapsed() < limit && !(self.interrupt)()
+        self.start_time.elapsed() < limit && !(self.interrupt)()
     }
 
     /// Completes when the call must no longer wait for replies.
@@ -99,13 +99,13 @@ struct MigrationPath<'a> {
 
 /// A node, this pass's connection to it, and its report from the start of the step.
 struct MigrationEndpoint<'a> {
-    at: &'a Target,
+    member: &'a Target,
     node: Arc<dyn Connection>,
     facts: guard::NodeFacts,
 }
 
 /// The slots of a step that the source still owns.
-struct SlotsLeft {
+struct RemainingSlots {
     /// Slots that are open on either node, so their keys may be on both.
     open: Vec<u16>,
     closed: Vec<u16>,
@@ -117,7 +117,7 @@ impl ValkeyExecutor {
     pub(super) async fn migrate_by_key(&self, on: &Target, to: &Target, slots: &Slots) -> Done {
         let interrupt = Arc::clone(&self.interrupt);
         let budget =
-            TimeBudget { begun: Instant::now(), interrupt, large_key: tokio::sync::Mutex::default() };
+            TimeBudget { start_time: Instant::now(), interrupt, large_key: tokio::sync::Mutex::default() };
         tokio::select! {
             biased;
             done = Box::pin(self.migrate_groups(on, to, slots, &budget)) => done,
@@ -132,7 +132,7 @@ impl ValkeyExecutor {
         on: &'a Target,
         to: &'a Target,
         slots: &Slots,
-    ) -> Result<Option<(MigrationPath<'a>, SlotsLeft)>, StepError> {
+    ) -> Result<Option<(MigrationPath<'a>, RemainingSlots)>, StepError> {
         let (node, source) = self.facts(on).await?;
         let (target_node, target) = self.facts(to).await?;
         let Some(slots) =
@@ -145,17 +145,17 @@ impl ValkeyExecutor {
         let path = MigrationPath {
             lanes: lanes::lanes_per_node(source.others.len() + 1),
             key_bytes: memory.count("used_memory_dataset") / source.keys.max(1),
-            on: MigrationEndpoint { at: on, node, facts: source },
-            to: MigrationEndpoint { at: to, node: target_node, facts: target },
+            on: MigrationEndpoint { member: on, node, facts: source },
+            to: MigrationEndpoint { member: to, node: target_node, facts: target },
         };
-        Ok(Some((path, SlotsLeft { open, closed })))
+        Ok(Some((path, RemainingSlots { open, closed })))
     }
 
     /// Finishes the open slots, and then opens one group after another.
     async fn migrate_groups(&self, on: &Target, to: &Target, slots: &Slots, budget: &TimeBudget) -> Done {
-        let Some((path, left)) = self.migration_path(on, to, slots).await? else { return Ok(()) };
+        let Some((path, remaining)) = self.migration_path(on, to, slots).await? else { return Ok(()) };
         self.copy_all_libraries(to, path.to.node.as_ref(), &path.to.facts, on, path.on.node.as_ref()).await?;
-        let SlotsLeft { mut open, mut closed } = left;
+        let RemainingSlots { mut open, mut closed } = remaining;
         // Reopens the slots even if both primaries have them open. A replica of the target may have closed
         // them when the source failed over (Valkey 8.1.1), and cannot take over until it has them again.
         for group in open.chunks(path.lanes) {
@@ -166,12 +166,12 @@ impl ValkeyExecutor {
             let group = path.take_group(&mut open).await?;
             self.move_and_close(&path, group, budget).await?;
         }
-        let allowed = path.shortest_node_timeout().await?.min(self.large_key_limit);
-        let mut obstacle = None;
+        let max_blocking_time = path.shortest_node_timeout().await?.min(self.large_key_limit);
+        let mut blocked_reason = None;
         while !closed.is_empty() && budget.is_within(OPEN_LIMIT) {
             let group = path.take_group(&mut closed).await?;
-            let movable = path.movable_slots(&group, allowed).await?;
-            obstacle = obstacle.or(movable.obstacle);
+            let movable = path.movable_slots(&group, max_blocking_time).await?;
+            blocked_reason = blocked_reason.or(movable.blocked_reason);
             if !movable.slots.is_empty() {
                 self.open_slots(&path, &movable.slots).await?;
                 self.move_and_close(&path, movable.slots, budget).await?;
@@ -180,27 +180,31 @@ impl ValkeyExecutor {
         }
         // Only report a blocked slot if nothing moved, because a failed step would delay the other
         // slots.
-        obstacle.filter(|_| !has_advanced).map_or(Ok(()), |why| Err(StepError::Failed(why)))
+        blocked_reason.filter(|_| !has_advanced).map_or(Ok(()), |why| Err(StepError::Failed(why)))
     }
 
     /// Opens the slots on the target first, then on the source. From then on the source redirects
     /// clients to the target, which must expect them.
     async fn open_slots(&self, MigrationPath { on, to, .. }: &MigrationPath<'_>, slots: &[u16]) -> Done {
-        let importing = self.set_slots_concurrently(to.at, slots, SlotState::Importing(&on.at.node)).await?;
-        importing.map_err(|e| refusal_error(to.at, &e))?;
-        let migrating = self.set_slots_concurrently(on.at, slots, SlotState::Migrating(&to.at.node)).await?;
-        migrating.map_err(|e| refusal_error(on.at, &e))
+        let importing =
+            self.set_slots_concurrently(to.member, slots, SlotState::Importing(&on.member.node)).await?;
+        importing.map_err(|e| refusal_error(to.member, &e))?;
+        let migrating =
+            self.set_slots_concurrently(on.member, slots, SlotState::Migrating(&to.member.node)).await?;
+        migrating.map_err(|e| refusal_error(on.member, &e))
     }
 
     /// Assigns the slots on the target first, which claims them with new epochs, then on the
     /// source. If the target fails before it claims them, the source still owns them.
     async fn close_slots(&self, MigrationPath { on, to, .. }: &MigrationPath<'_>, slots: &[u16]) -> Done {
-        let owner = SlotState::Node(&to.at.node);
-        self.set_slots_concurrently(to.at, slots, owner).await?.map_err(|e| refusal_error(to.at, &e))?;
-        match self.set_slots_concurrently(on.at, slots, owner).await? {
+        let owner = SlotState::Node(&to.member.node);
+        self.set_slots_concurrently(to.member, slots, owner)
+            .await?
+            .map_err(|e| refusal_error(to.member, &e))?;
+        match self.set_slots_concurrently(on.member, slots, owner).await? {
             // The source has learned the new owner over the cluster bus already.
             Err(ValkeyError::Server(_)) => Ok(()),
-            other => other.map_err(|e| refusal_error(on.at, &e)),
+            other => other.map_err(|e| refusal_error(on.member, &e)),
         }
     }
 
@@ -212,7 +216,7 @@ impl ValkeyExecutor {
         budget: &TimeBudget,
     ) -> Done {
         while budget.is_within(WORK_LIMIT) {
-            let RemainingKeys { empty, database, keys } = path.left(&open).await?;
+            let RemainingKeys { empty, database, keys } = path.remaining_keys(&open).await?;
             if !empty.is_empty() {
                 self.close_slots(path, &empty).await?;
             }
@@ -233,16 +237,17 @@ impl ValkeyExecutor {
         slots: Vec<Vec<Key>>,
         budget: &TimeBudget,
     ) -> Done {
-        let MigrationPath { on: MigrationEndpoint { at, node, .. }, to, .. } = path;
+        let MigrationPath { on: MigrationEndpoint { member, node, .. }, to, .. } = path;
         let (mut has_sent, mut large) = (false, None);
         for chunk in batches::into_chunks(slots) {
             let keys: Vec<&Key> = chunk.iter().flatten().collect();
             let sizes = commands::memory_usage(node.as_ref(), database, &keys).await;
-            let (sizes, measured) = (sizes.map_err(|e| refusal_error(at, &e))?, Instant::now());
+            let (sizes, measured) = (sizes.map_err(|e| refusal_error(member, &e))?, Instant::now());
             large = keys.first().map(|key| (*key).clone()).zip(sizes.first().copied());
             for burst in batches::into_bursts(chunk, &sizes) {
-                let moved = self.migrate_keys(node.as_ref(), database, &burst, BURST_TIME, to.at).await;
-                moved.map_err(|e| refusal_error(at, &e))?;
+                let moved =
+                    self.migrate_keys(node.as_ref(), database, &burst, BURST_TIMEOUT, to.member).await;
+                moved.map_err(|e| refusal_error(member, &e))?;
                 has_sent = true;
                 if !budget.is_within(WORK_LIMIT) {
                     return Ok(());
@@ -254,41 +259,47 @@ impl ValkeyExecutor {
         }
         let Some((key, bytes)) = large.filter(|_| !has_sent) else { return Ok(()) };
         let _uninterrupted = budget.large_key.lock().await;
-        self.send_alone(path, database, &key, bytes).await
+        self.send_large_key(path, database, &key, bytes).await
     }
 
     /// Sends one large key, which blocks both nodes until it has arrived. The transfer must finish
     /// within `cluster-node-timeout`, or the node is marked as failed and its replica takes over with
     /// the key's old value (measured with Valkey 8.1.1).
-    async fn send_alone(&self, path: &MigrationPath<'_>, database: u32, key: &[u8], bytes: u64) -> Done {
+    async fn send_large_key(&self, path: &MigrationPath<'_>, database: u32, key: &[u8], bytes: u64) -> Done {
         let MigrationPath { on, to, .. } = path;
         let blocking_time = transfer_time(bytes);
         let shortest_timeout = path.shortest_node_timeout().await?;
-        let allowed = shortest_timeout.min(self.large_key_limit);
-        if blocking_time > allowed {
-            return Err(StepError::Failed(too_large(on.at, key, bytes, blocking_time, allowed)));
+        let max_blocking_time = shortest_timeout.min(self.large_key_limit);
+        if blocking_time > max_blocking_time {
+            return Err(StepError::Failed(key_too_large_message(
+                on.member,
+                key,
+                bytes,
+                blocking_time,
+                max_blocking_time,
+            )));
         }
         // Lift the client memory limit, because the target receives the key in a client buffer and
         // would evict that client. The next pass restores the limit.
         let unlimited = [(CLIENT_MEMORY.to_owned(), "0".to_owned())].into();
-        commands::config_set(to.node.as_ref(), &unlimited).await.map_err(|e| refusal_error(to.at, &e))?;
-        let limit = shortest_timeout.max(BURST_TIME);
+        commands::config_set(to.node.as_ref(), &unlimited).await.map_err(|e| refusal_error(to.member, &e))?;
+        let limit = shortest_timeout.max(BURST_TIMEOUT);
         let limits = CommandTimeouts { long_reply: limit + Duration::from_secs(1), ..self.access.limits };
-        let connection = self.own_connection(on.at, limits).await?;
+        let connection = self.dedicated_connection(on.member, limits).await?;
         let moved =
-            self.migrate_keys(connection.as_ref(), database, &[vec![key.to_vec()]], limit, to.at).await;
-        moved.map_err(|e| refusal_error(on.at, &e))
+            self.migrate_keys(connection.as_ref(), database, &[vec![key.to_vec()]], limit, to.member).await;
+        moved.map_err(|e| refusal_error(on.member, &e))
     }
 
     /// Opens a dedicated connection with its own timeouts.
-    async fn own_connection(
+    async fn dedicated_connection(
         &self,
-        at: &Target,
+        member: &Target,
         limits: CommandTimeouts,
     ) -> Result<Box<dyn Connection>, StepError> {
         let access = ConnectOptions { limits, ..self.access.clone() };
-        let addr = SocketAddr::new(at.ip, self.ports.client);
-        self.connector.connect(addr, &access).await.map_err(|e| refusal_error(at, &e))
+        let addr = SocketAddr::new(member.ip, self.ports.client);
+        self.connector.connect(addr, &access).await.map_err(|e| refusal_error(member, &e))
     }
 
     /// Runs `MIGRATE` for these keys, with the password that the target accepts.
@@ -329,9 +340,9 @@ impl MigrationPath<'_> {
     /// Returns how long both nodes can be blocked before one of them is suspected.
     async fn shortest_node_timeout(&self) -> Result<Duration, StepError> {
         let mut shortest = Duration::MAX;
-        for end in [&self.on, &self.to] {
-            let timeout = node_timeout(end.node.as_ref()).await;
-            shortest = shortest.min(timeout.map_err(|e| refusal_error(end.at, &e))?);
+        for endpoint in [&self.on, &self.to] {
+            let timeout = node_timeout(endpoint.node.as_ref()).await;
+            shortest = shortest.min(timeout.map_err(|e| refusal_error(endpoint.member, &e))?);
         }
         Ok(shortest)
     }
@@ -340,32 +351,32 @@ impl MigrationPath<'_> {
     async fn take_group(&self, slots: &mut Vec<u16>) -> Result<Vec<u16>, StepError> {
         let next = slots.get(..self.lanes).unwrap_or(slots);
         let counts = commands::count_keys_in_slots(self.on.node.as_ref(), next).await;
-        let counts = counts.map_err(|e| refusal_error(self.on.at, &e))?;
+        let counts = counts.map_err(|e| refusal_error(self.on.member, &e))?;
         let size = batches::group_size(&counts, self.key_bytes).min(slots.len());
         Ok(slots.drain(..size).collect())
     }
 
     /// Lists the remaining keys, one database at a time. The source accepts no new keys in an open
     /// slot, so an empty slot stays empty.
-    async fn left(&self, open: &[u16]) -> Result<RemainingKeys, StepError> {
+    async fn remaining_keys(&self, open: &[u16]) -> Result<RemainingKeys, StepError> {
         let keys_per_slot = batches::keys_to_list(open.len());
         let mut next = Some(0);
         while let Some(database) = next {
             let listed = commands::keys_in_slots(self.on.node.as_ref(), database, open, keys_per_slot).await;
-            let listed = listed.map_err(|e| refusal_error(self.on.at, &e))?;
-            if !listed.leads {
-                return Err(stale_error(self.on.at, "it has become a replica"));
+            let listed = listed.map_err(|e| refusal_error(self.on.member, &e))?;
+            if !listed.is_primary {
+                return Err(stale_error(self.on.member, "it has become a replica"));
             }
             next = listed.databases.range(database + 1..).next().copied();
-            let (empty, held): (Vec<_>, Vec<_>) =
+            let (empty, non_empty): (Vec<_>, Vec<_>) =
                 open.iter().copied().zip(listed.keys).partition(|(_, keys)| keys.is_empty());
-            if !held.is_empty() {
+            if !non_empty.is_empty() {
                 // Slots that are empty here may have keys in the databases that follow.
                 let empty = empty.into_iter().filter(|_| next.is_none()).map(|(slot, _)| slot).collect();
                 return Ok(RemainingKeys {
                     empty,
                     database,
-                    keys: held.into_iter().map(|(_, keys)| keys).collect(),
+                    keys: non_empty.into_iter().map(|(_, keys)| keys).collect(),
                 });
             }
         }
@@ -375,9 +386,9 @@ impl MigrationPath<'_> {
 
 /// Returns how long other nodes wait for this node before they suspect it.
 async fn node_timeout(node: &dyn Connection) -> Result<Duration, ValkeyError> {
-    let shown = commands::config_get(node, &[NODE_TIMEOUT]).await?;
-    let ms = shown.get(NODE_TIMEOUT).and_then(|text| text.parse().ok());
-    let missing = || ValkeyError::Protocol(format!("CONFIG GET {NODE_TIMEOUT} is {shown:?}"));
+    let config = commands::config_get(node, &[NODE_TIMEOUT]).await?;
+    let ms = config.get(NODE_TIMEOUT).and_then(|text| text.parse().ok());
+    let missing = || ValkeyError::Protocol(format!("CONFIG GET {NODE_TIMEOUT} is {config:?}"));
     ms.map(Duration::from_millis).ok_or_else(missing)
 }
 
@@ -386,11 +397,17 @@ fn transfer_time(bytes: u64) -> Duration {
     Duration::from_millis(bytes.saturating_mul(1000) / BYTES_PER_SECOND)
 }
 
-fn too_large(on: &Target, key: &[u8], bytes: u64, blocking_time: Duration, allowed: Duration) -> String {
+fn key_too_large_message(
+    on: &Target,
+    key: &[u8],
+    bytes: u64,
+    blocking_time: Duration,
+    max_blocking_time: Duration,
+) -> String {
     let name = String::from_utf8_lossy(key.get(..MAX_SHOWN_KEY_BYTES).unwrap_or(key));
     format!(
         "{}: the key {name:?} is {bytes} bytes and cannot be migrated: Valkey 8 would block both nodes for \
-         about {blocking_time:.1?}, which is longer than the allowed {allowed:.1?}. Set {NODE_TIMEOUT} to {} or \
+         about {blocking_time:.1?}, which is longer than the allowed {max_blocking_time:.1?}. Set {NODE_TIMEOUT} to {} or \
          more in spec.config during the migration, make the key smaller, or upgrade to 9.0 first",
         on.pod,
         (blocking_time.as_millis() * 3 / 2).max(NODE_TIMEOUT_MS.into())

@@ -16,27 +16,27 @@ impl ValkeyExecutor {
     pub(super) async fn migrate_slots(&self, on: &Target, to: &Target, slots: &Slots) -> Done {
         let (node, source) = self.facts(on).await?;
         let (target_node, target) = self.facts(to).await?;
-        let Some(left) =
+        let Some(remaining) =
             guard::check_migrate_slots(&source, &target, slots).map_err(|why| stale_error(on, &why))?
         else {
             return Ok(());
         };
-        for (end, node) in [(on, &node), (to, &target_node)] {
+        for (endpoint, node) in [(on, &node), (to, &target_node)] {
             let info = commands::info(node.as_ref(), &["server", "keyspace"])
                 .await
-                .map_err(|e| refusal_error(end, &e))?;
-            if info.version().map_err(|e| refusal_error(end, &e))? < SLOT_MIGRATION_SINCE {
-                return Err(stale_error(end, "its version does not support atomic slot migration"));
+                .map_err(|e| refusal_error(endpoint, &e))?;
+            if info.version().map_err(|e| refusal_error(endpoint, &e))? < SLOT_MIGRATION_SINCE {
+                return Err(stale_error(endpoint, "its version does not support atomic slot migration"));
             }
             // Writes made during an atomic migration wrongly land in the last database of its snapshot.
             // So do the target's later writes, on its replicas and in the journal (measured with Valkey
             // 9.1.2).
             if info.used_databases().into_iter().any(|number| number > 0) {
-                return self.migrate_by_key(on, to, &left).await;
+                return self.migrate_by_key(on, to, &remaining).await;
             }
         }
         self.copy_all_libraries(to, target_node.as_ref(), &target, on, node.as_ref()).await?;
-        match commands::migrate_slots(node.as_ref(), &left, &to.node).await {
+        match commands::migrate_slots(node.as_ref(), &remaining, &to.node).await {
             // An earlier pass started it, and the reply was lost.
             Err(ValkeyError::Server(text)) if text.contains("already migrating") => {
                 Err(stale_error(on, &text))
@@ -51,14 +51,14 @@ impl ValkeyExecutor {
         &self,
         on: &Target,
         from: &NodeId,
-        at: Option<IpAddr>,
+        source_ip: Option<IpAddr>,
         slots: &Slots,
     ) -> Done {
         let (node, facts) = self.facts(on).await?;
         let missing =
             guard::check_claim_imported_slots(&facts, from, slots).map_err(|why| stale_error(on, &why))?;
-        if let Some(ip) = at {
-            self.is_gone(from, ip).await?;
+        if let Some(ip) = source_ip {
+            self.ensure_node_gone(from, ip).await?;
         }
         let missing: Vec<u16> = missing.iter().collect();
         let owner = SlotState::Node(&on.node);

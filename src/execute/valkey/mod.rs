@@ -87,7 +87,7 @@ pub struct ValkeyExecutor {
     guards: ForkGuards,
     pod_addresses: PodAddresses,
     lanes: Mutex<BTreeMap<NodeId, Arc<Lanes>>>,
-    open: Mutex<BTreeMap<IpAddr, Arc<SharedConnection>>>,
+    connections: Mutex<BTreeMap<IpAddr, Arc<SharedConnection>>>,
 }
 
 /// The connection to one address. The lock makes two lanes share one attempt to connect.
@@ -118,7 +118,7 @@ impl ValkeyExecutor {
             guards: ForkGuards::default(),
             pod_addresses: PodAddresses::default(),
             lanes: Mutex::default(),
-            open: Mutex::default(),
+            connections: Mutex::default(),
         }
     }
 
@@ -247,7 +247,7 @@ impl ValkeyExecutor {
     }
 
     /// Queries several nodes concurrently.
-    pub(super) async fn facts_of<'t>(&self, targets: &'t [Target]) -> Vec<(&'t Target, QueriedNode)> {
+    pub(super) async fn query_nodes<'t>(&self, targets: &'t [Target]) -> Vec<(&'t Target, QueriedNode)> {
         let mut reads: Vec<BoxFuture<'_, QueriedNode>> = Vec::with_capacity(targets.len());
         for target in targets {
             reads.push(self.facts(target).boxed());
@@ -257,12 +257,12 @@ impl ValkeyExecutor {
 
     /// Checks that the node is no longer running at this address. A running node must never be
     /// forgotten, because Valkey 8.1 and later reintroduce it every few seconds.
-    pub(super) async fn is_gone(&self, id: &NodeId, ip: IpAddr) -> Done {
-        let answer = match self.node(ip).await {
+    pub(super) async fn ensure_node_gone(&self, id: &NodeId, ip: IpAddr) -> Done {
+        let id_reply = match self.node(ip).await {
             Ok(node) => commands::my_id(node.as_ref()).await,
             Err(e) => Err(e),
         };
-        match answer {
+        match id_reply {
             Ok(other) if other != *id => Ok(()),
             Ok(_) => Err(StepError::Stale(format!("node {id} is responding at {ip}, so it is alive"))),
             Err(ValkeyError::Loading | ValkeyError::Busy) => {
@@ -290,7 +290,7 @@ impl ValkeyExecutor {
         Ok(facts)
     }
 
-    async fn identified(&self, on: &Target) -> Result<Arc<dyn Connection>, StepError> {
+    async fn connect_verified(&self, on: &Target) -> Result<Arc<dyn Connection>, StepError> {
         let node = self.node(on.ip).await.map_err(|e| unreachable_error(on, &e))?;
         let id = commands::my_id(node.as_ref()).await.map_err(|e| unreachable_error(on, &e))?;
         check_node_id(on, &id).map(|()| node)
@@ -299,16 +299,16 @@ impl ValkeyExecutor {
     /// Returns this pass's connection to an address. Connects lazily, and reconnects after a failure.
     pub(super) async fn node(&self, ip: IpAddr) -> Result<Arc<dyn Connection>, ValkeyError> {
         let slot = {
-            let mut open = lock(&self.open);
-            Arc::clone(open.entry(ip).or_default())
+            let mut connections = lock(&self.connections);
+            Arc::clone(connections.entry(ip).or_default())
         };
-        let mut held = slot.lock().await;
-        if let Some(node) = held.as_ref().filter(|n| n.closed().now_or_never().is_none()) {
+        let mut cached = slot.lock().await;
+        if let Some(node) = cached.as_ref().filter(|n| n.closed().now_or_never().is_none()) {
             return Ok(Arc::clone(node));
         }
         let addr = SocketAddr::new(ip, self.ports.client);
         let node: Arc<dyn Connection> = Arc::from(self.shared_connector.connect(addr, &self.access).await?);
-        *held = Some(Arc::clone(&node));
+        *cached = Some(Arc::clone(&node));
         Ok(node)
     }
 }

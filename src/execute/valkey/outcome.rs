@@ -20,14 +20,14 @@ impl From<StepError> for Outcome {
 
 pub(crate) type Done = Result<(), StepError>;
 
-pub(crate) fn stale_error(on: &Target, why: &str) -> StepError {
-    StepError::Stale(format!("{}: {why}", on.pod))
+pub(crate) fn stale_error(target: &Target, why: &str) -> StepError {
+    StepError::Stale(format!("{}: {why}", target.pod))
 }
 
-pub(crate) fn unreachable_error(on: &Target, e: &ValkeyError) -> StepError {
-    StepError::Stale(format!("{} could not be queried: {e}", on.pod))
+pub(crate) fn unreachable_error(target: &Target, e: &ValkeyError) -> StepError {
+    StepError::Stale(format!("{} could not be queried: {e}", target.pod))
 }
 
-pub(crate) fn refusal_error(on: &Target, e: &ValkeyError) -> StepError {
-    StepError::Failed(format!("{}: {e}", on.pod))
+pub(crate) fn refusal_error(target: &Target, e: &ValkeyError) -> StepError {
+    StepError::Failed(format!("{}: {e}", target.pod))
 }

@@ -13,28 +13,32 @@ use crate::valkey::commands;
 use crate::valkey::protocol::error::ValkeyError;
 
 impl ValkeyExecutor {
-    pub(super) async fn retire(&self, on: &Target) -> Done {
-        let (node, facts) = self.facts(on).await?;
-        guard::check_retire(&facts).map_err(|why| stale_error(on, &why))?;
+    pub(super) async fn retire(&self, target: &Target) -> Done {
+        let (node, facts) = self.facts(target).await?;
+        guard::check_retire(&facts).map_err(|why| stale_error(target, &why))?;
         let settings = BTreeMap::from([(RETIRED.to_owned(), "yes".to_owned())]);
-        commands::config_set(node.as_ref(), &settings).await.map_err(|e| refusal_error(on, &e))
+        commands::config_set(node.as_ref(), &settings).await.map_err(|e| refusal_error(target, &e))
     }
 
-    pub(super) async fn cancel_retirement(&self, on: &Target) -> Done {
-        let node = self.identified(on).await?;
+    pub(super) async fn cancel_retirement(&self, target: &Target) -> Done {
+        let node = self.connect_verified(target).await?;
         let settings = BTreeMap::from([(RETIRED.to_owned(), "no".to_owned())]);
-        commands::config_set(node.as_ref(), &settings).await.map_err(|e| refusal_error(on, &e))
+        commands::config_set(node.as_ref(), &settings).await.map_err(|e| refusal_error(target, &e))
     }
 
     /// Sets the value that the `preStop` hook is waiting for.
-    pub(super) async fn allow_termination(&self, on: &Target, only_if: Option<DeletionPrecondition>) -> Done {
-        let node = self.identified(on).await?;
+    pub(super) async fn allow_termination(
+        &self,
+        target: &Target,
+        only_if: Option<DeletionPrecondition>,
+    ) -> Done {
+        let node = self.connect_verified(target).await?;
         if let Some(only_if) = only_if {
-            self.check_removable(on.ip, only_if).await.map_err(|why| stale_error(on, &why))?;
+            self.check_removable(target.ip, only_if).await.map_err(|why| stale_error(target, &why))?;
         }
-        commands::config_set(node.as_ref(), &commands::release_setting(&on.uid))
+        commands::config_set(node.as_ref(), &commands::release_setting(&target.uid))
             .await
-            .map_err(|e| refusal_error(on, &e))
+            .map_err(|e| refusal_error(target, &e))
     }
 
     /// Checks that the Pod at this address may be deleted, based on what its node reports now.

@@ -23,11 +23,11 @@ use crate::valkey::protocol::error::ValkeyError;
 const FORK_GUARD_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl ValkeyExecutor {
-    pub(super) async fn enable_replication(&self, on: &Target) -> Done {
-        let node = self.identified(on).await?;
+    pub(super) async fn enable_replication(&self, target: &Target) -> Done {
+        let node = self.connect_verified(target).await?;
         let version = commands::info(node.as_ref(), &["server"]).await.and_then(|i| i.version());
-        let version = version.map_err(|e| refusal_error(on, &e))?;
-        if is_replication_enabled(node.as_ref(), on, version).await? {
+        let version = version.map_err(|e| refusal_error(target, &e))?;
+        if is_replication_enabled(node.as_ref(), target, version).await? {
             return Ok(());
         }
         let mut rules = Vec::new();
@@ -37,30 +37,30 @@ impl ValkeyExecutor {
         rules.push("on");
         commands::acl_setuser(node.as_ref(), REPLICATION_USER, &rules)
             .await
-            .map_err(|e| refusal_error(on, &e))?;
-        if is_replication_enabled(node.as_ref(), on, version).await? {
+            .map_err(|e| refusal_error(target, &e))?;
+        if is_replication_enabled(node.as_ref(), target, version).await? {
             return Ok(());
         }
-        Err(StepError::Failed(format!("{}: the user {REPLICATION_USER} is still disabled", on.pod)))
+        Err(StepError::Failed(format!("{}: the user {REPLICATION_USER} is still disabled", target.pod)))
     }
 
-    pub(super) async fn replicate(&self, on: &Target, primary: &NodeId) -> Done {
-        let (node, facts) = self.facts(on).await?;
-        if guard::check_replicate(&facts, primary).map_err(|why| stale_error(on, &why))?.is_none() {
+    pub(super) async fn replicate(&self, target: &Target, primary: &NodeId) -> Done {
+        let (node, facts) = self.facts(target).await?;
+        if guard::check_replicate(&facts, primary).map_err(|why| stale_error(target, &why))?.is_none() {
             return Ok(());
         }
         if facts.keys == 0 {
             // Reject reads until the first sync, because the empty replica would report existing keys
             // as missing.
             let settings = BTreeMap::from([(SERVE_STALE_DATA.to_owned(), "no".to_owned())]);
-            commands::config_set(node.as_ref(), &settings).await.map_err(|e| refusal_error(on, &e))?;
+            commands::config_set(node.as_ref(), &settings).await.map_err(|e| refusal_error(target, &e))?;
         }
-        commands::cluster_replicate(node.as_ref(), primary).await.map_err(|e| refusal_error(on, &e))
+        commands::cluster_replicate(node.as_ref(), primary).await.map_err(|e| refusal_error(target, &e))
     }
 
     /// Sends the order to this primary's fork guard, starting the guard if necessary.
-    pub(super) async fn guard_fork(&self, on: &Target, order: Order) -> Done {
-        let mut accepted = self.guards.renew(&on.uid, order.clone()).await;
+    pub(super) async fn guard_fork(&self, target: &Target, order: Order) -> Done {
+        let mut accepted = self.guards.renew(&target.uid, order.clone()).await;
         if accepted == Err(Refusal::Ended) {
             let limits = CommandTimeouts {
                 reply: FORK_GUARD_TIMEOUT,
@@ -68,47 +68,56 @@ impl ValkeyExecutor {
                 ..self.access.limits
             };
             let access = ConnectOptions { limits, ..self.access.clone() };
-            let addr = SocketAddr::new(on.ip, self.ports.client);
-            let node = self.connector.connect(addr, &access).await.map_err(|e| unreachable_error(on, &e))?;
-            check_node_id(on, &commands::my_id(node.as_ref()).await.map_err(|e| unreachable_error(on, &e))?)?;
+            let addr = SocketAddr::new(target.ip, self.ports.client);
+            let node =
+                self.connector.connect(addr, &access).await.map_err(|e| unreachable_error(target, &e))?;
+            check_node_id(
+                target,
+                &commands::my_id(node.as_ref()).await.map_err(|e| unreachable_error(target, &e))?,
+            )?;
             let primary = Primary { node, connector: Arc::clone(&self.connector), addr, access };
-            accepted = self.guards.start(on, primary, order).await;
+            accepted = self.guards.start(target, primary, order).await;
         }
         accepted.map_err(|refusal| match refusal {
-            Refusal::Failed(why) => StepError::Failed(format!("cannot start a fork on {}: {why}", on.pod)),
-            Refusal::Ended => stale_error(on, "it is no longer a primary, or did not accept the fork guard"),
+            Refusal::Failed(why) => {
+                StepError::Failed(format!("cannot start a fork on {}: {why}", target.pod))
+            }
+            Refusal::Ended => {
+                stale_error(target, "it is no longer a primary, or did not accept the fork guard")
+            }
         })
     }
 
     /// Marks a replica as stale, and disconnects it if it is waiting for a full sync.
-    pub(super) async fn mark_stale(&self, on: &Target, primary: &Target, deposed: bool) -> Done {
+    pub(super) async fn mark_stale(&self, target: &Target, primary: &Target, was_demoted: bool) -> Done {
         // Read the replica first: if it had keys before the primary lists it as waiting, they come
         // from an earlier sync.
-        let (replica, facts) = self.facts(on).await?;
-        let source = self.identified(primary).await?;
+        let (replica, facts) = self.facts(target).await?;
+        let source = self.connect_verified(primary).await?;
         let info = commands::info(source.as_ref(), &["persistence", "replication"]).await;
-        let waits = info.map_err(|e| unreachable_error(primary, &e))?.full_syncs().is_due_for(on.ip);
-        guard::check_mark_stale(&facts, &primary.node, deposed, waits)
-            .map_err(|why| stale_error(on, &why))?;
+        let awaits_full_sync =
+            info.map_err(|e| unreachable_error(primary, &e))?.full_syncs().is_due_for(target.ip);
+        guard::check_mark_stale(&facts, &primary.node, was_demoted, awaits_full_sync)
+            .map_err(|why| stale_error(target, &why))?;
         commands::config_set(replica.as_ref(), &stale_settings(STALE_USER, "yes"))
             .await
-            .map_err(|e| refusal_error(on, &e))?;
-        if waits {
-            let closed = commands::disconnect_replicas(source.as_ref(), |ip| ip == Some(on.ip)).await;
+            .map_err(|e| refusal_error(target, &e))?;
+        if awaits_full_sync {
+            let closed = commands::disconnect_replicas(source.as_ref(), |ip| ip == Some(target.ip)).await;
             closed.map_err(|e| refusal_error(primary, &e))?;
         }
         Ok(())
     }
 
     /// Clears the stale mark on a node that now owns slots.
-    pub(super) async fn accept_stale(&self, on: &Target) -> Done {
-        let (node, facts) = self.facts(on).await?;
+    pub(super) async fn accept_stale(&self, target: &Target) -> Done {
+        let (node, facts) = self.facts(target).await?;
         if facts.own.slots.is_empty() {
-            return Err(stale_error(on, "it owns no slots"));
+            return Err(stale_error(target, "it owns no slots"));
         }
         commands::config_set(node.as_ref(), &stale_settings(REPLICATION_USER, "no"))
             .await
-            .map_err(|e| refusal_error(on, &e))
+            .map_err(|e| refusal_error(target, &e))
     }
 
     /// Shuts down the node with this ID, unless it may legitimately own slots.
@@ -132,14 +141,14 @@ fn stale_settings(user: &str, retired: &str) -> BTreeMap<String, String> {
 /// Whether the replication user is enabled, and may import slots if this version supports that.
 async fn is_replication_enabled(
     node: &dyn Connection,
-    on: &Target,
+    target: &Target,
     version: Version,
 ) -> Result<bool, StepError> {
-    let user = commands::acl_getuser(node, REPLICATION_USER).await.map_err(|e| refusal_error(on, &e))?;
+    let user = commands::acl_getuser(node, REPLICATION_USER).await.map_err(|e| refusal_error(target, &e))?;
     let Some(user) = user else {
         let why = format!(
             "{} has no user {REPLICATION_USER}: it is running with a different configuration",
-            on.pod
+            target.pod
         );
         return Err(StepError::Failed(why));
     };

@@ -15,37 +15,38 @@ impl ValkeyExecutor {
     /// has a single setting, a rejection is recorded too, to avoid endless retries.
     pub(super) async fn configure(
         &self,
-        on: &Target,
+        target: &Target,
         settings: &BTreeMap<String, String>,
         only_empty: bool,
     ) -> Done {
-        let (node, facts) = self.facts(on).await?;
-        guard::check_configure(&facts, only_empty).map_err(|why| stale_error(on, &why))?;
+        let (node, facts) = self.facts(target).await?;
+        guard::check_configure(&facts, only_empty).map_err(|why| stale_error(target, &why))?;
         if settings.get(ENDPOINT_TYPE).is_some_and(|kind| kind == BY_NAME) {
-            guard::check_hostname_redirects(&facts).map_err(|why| stale_error(on, &why))?;
+            guard::check_hostname_redirects(&facts).map_err(|why| stale_error(target, &why))?;
         }
         if let Err(error) = commands::config_set(node.as_ref(), settings).await {
             if let (ValkeyError::Server(why), 1) = (&error, settings.len()) {
-                self.record_applied(on, settings, |_| Some(not_taken(why)));
+                self.record_applied(target, settings, |_| Some(not_taken(why)));
             }
-            return Err(refusal_error(on, &error));
+            return Err(refusal_error(target, &error));
         }
         let keys: Vec<&str> = settings.keys().map(String::as_str).collect();
-        let shown = commands::config_get(node.as_ref(), &keys).await.map_err(|e| refusal_error(on, &e))?;
-        self.record_applied(on, settings, |key| shown.get(key).cloned());
+        let reported_config =
+            commands::config_get(node.as_ref(), &keys).await.map_err(|e| refusal_error(target, &e))?;
+        self.record_applied(target, settings, |key| reported_config.get(key).cloned());
         Ok(())
     }
 
     fn record_applied(
         &self,
-        on: &Target,
+        target: &Target,
         settings: &BTreeMap<String, String>,
         reported: impl Fn(&str) -> Option<String>,
     ) {
         let mut applied = lock(&self.applied);
         for (key, text) in settings {
             if let Some(reported) = reported(key) {
-                applied.insert((on.node.clone(), key.clone()), (text.clone(), reported));
+                applied.insert((target.node.clone(), key.clone()), (text.clone(), reported));
             }
         }
     }

@@ -13,17 +13,17 @@ use crate::valkey::commands;
 use crate::valkey::connection::Connection;
 
 impl ValkeyExecutor {
-    pub(super) async fn switch_tls_mode(&self, on: &[Target], to: TlsMode) -> Done {
+    pub(super) async fn switch_tls_mode(&self, targets: &[Target], mode: TlsMode) -> Done {
         let queried: Vec<QueriedNode> =
-            self.facts_of(on).await.into_iter().map(|(_, queried)| queried).collect();
-        let mut nodes: Vec<(&Target, Arc<dyn Connection>)> = Vec::with_capacity(on.len());
-        for (target, queried) in on.iter().zip(queried) {
+            self.query_nodes(targets).await.into_iter().map(|(_, queried)| queried).collect();
+        let mut nodes: Vec<(&Target, Arc<dyn Connection>)> = Vec::with_capacity(targets.len());
+        for (target, queried) in targets.iter().zip(queried) {
             nodes.push((target, queried?.0));
         }
         let switch_node = |(target, node): (&Target, Arc<dyn Connection>)| {
             let target = target.clone();
             async move {
-                commands::switch_tls_mode(node.as_ref(), to).await.map_err(|e| refusal_error(&target, &e))
+                commands::switch_tls_mode(node.as_ref(), mode).await.map_err(|e| refusal_error(&target, &e))
             }
             .boxed()
         };

@@ -13,45 +13,46 @@ use crate::valkey::protocol::error::ValkeyError;
 impl ValkeyExecutor {
     /// Applies the ACL rules atomically, and records what the node reports back. Rejected rules are
     /// recorded too, to avoid endless retries.
-    pub(super) async fn set_user(&self, on: &Target, user: &str, rules: &[String]) -> Done {
-        let node = self.identified(on).await?;
+    pub(super) async fn set_user(&self, target: &Target, user: &str, rules: &[String]) -> Done {
+        let node = self.connect_verified(target).await?;
         let words: Vec<&str> = rules.iter().map(String::as_str).collect();
         match commands::acl_setuser(node.as_ref(), user, &words).await {
             Ok(()) => {}
             Err(ValkeyError::Server(why)) => {
-                self.remember(on, user, rules, not_taken(&why));
+                self.record_applied_user(target, user, rules, not_taken(&why));
                 return Err(StepError::Failed(format!("the node rejected user {user}: {why}")));
             }
-            Err(other) => return Err(refusal_error(on, &other)),
+            Err(other) => return Err(refusal_error(target, &other)),
         }
-        let mut shown = commands::acl_list(node.as_ref()).await.map_err(|e| refusal_error(on, &e))?;
-        let Some(line) = shown.remove(user) else {
-            return Err(StepError::Failed(format!("{}: the user {user} was not created", on.pod)));
+        let mut reported_config =
+            commands::acl_list(node.as_ref()).await.map_err(|e| refusal_error(target, &e))?;
+        let Some(line) = reported_config.remove(user) else {
+            return Err(StepError::Failed(format!("{}: the user {user} was not created", target.pod)));
         };
         if user == REPLICATION_USER && rules.iter().any(|r| r == "on") && !acl::is_on(&line) {
-            return Err(StepError::Failed(format!("{}: the user {user} is still disabled", on.pod)));
+            return Err(StepError::Failed(format!("{}: the user {user} is still disabled", target.pod)));
         }
-        self.remember(on, user, rules, line);
+        self.record_applied_user(target, user, rules, line);
         Ok(())
     }
 
-    pub(super) async fn remove_user(&self, on: &Target, user: &str) -> Done {
-        let node = self.identified(on).await?;
-        commands::acl_deluser(node.as_ref(), user).await.map_err(|e| refusal_error(on, &e))
+    pub(super) async fn remove_user(&self, target: &Target, user: &str) -> Done {
+        let node = self.connect_verified(target).await?;
+        commands::acl_deluser(node.as_ref(), user).await.map_err(|e| refusal_error(target, &e))
     }
 
     /// Sets `primaryauth`, which takes effect the next time the replica connects to its primary.
-    pub(super) async fn update_replication_password(&self, on: &Target) -> Done {
+    pub(super) async fn update_replication_password(&self, target: &Target) -> Done {
         let Some(password) = &self.replication_password else {
             return Err(StepError::Stale("the replication password is not known yet".to_owned()));
         };
-        let node = self.identified(on).await?;
+        let node = self.connect_verified(target).await?;
         let settings = BTreeMap::from([("primaryauth".to_owned(), password.clone())]);
-        commands::config_set(node.as_ref(), &settings).await.map_err(|e| refusal_error(on, &e))
+        commands::config_set(node.as_ref(), &settings).await.map_err(|e| refusal_error(target, &e))
     }
 
-    fn remember(&self, on: &Target, user: &str, rules: &[String], shown: String) {
+    fn record_applied_user(&self, target: &Target, user: &str, rules: &[String], reported_config: String) {
         let mut applied = lock(&self.applied);
-        applied.insert((on.node.clone(), applied_key(user)), (rules_text(rules), shown));
+        applied.insert((target.node.clone(), applied_key(user)), (rules_text(rules), reported_config));
     }
 }

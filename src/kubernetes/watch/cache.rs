@@ -47,7 +47,7 @@ pub struct Cache<K: Resource<DynamicType = ()> + Clone + 'static> {
     reader: Store<K>,
     scopes: Vec<ScopeState<K>>,
     /// Buffers objects until every scope has completed its initial list.
-    waiting: Option<BTreeMap<ObjectKey, K>>,
+    initial_objects: Option<BTreeMap<ObjectKey, K>>,
 }
 
 struct ScopeState<K> {
@@ -65,7 +65,7 @@ impl<K: Resource<DynamicType = ()> + Clone + Debug + Send + Sync + 'static> Cach
             writer,
             reader,
             scopes: scopes.into_iter().map(state).collect(),
-            waiting: Some(BTreeMap::new()),
+            initial_objects: Some(BTreeMap::new()),
         }
     }
 
@@ -116,36 +116,46 @@ impl<K: Resource<DynamicType = ()> + Clone + Debug + Send + Sync + 'static> Cach
                 scope.listed = true;
                 let listing = std::mem::take(&mut scope.listing);
                 let namespace = scope.namespace.clone();
-                return self.listed(namespace.as_deref(), listing);
+                return self.finish_list(namespace.as_deref(), listing);
             }
-            Event::Apply(object) => match &mut self.waiting {
-                Some(waiting) => drop(waiting.insert(key_of(&object), object)),
-                None => return self.set(object),
+            Event::Apply(object) => match &mut self.initial_objects {
+                Some(initial_objects) => drop(initial_objects.insert(key_of(&object), object)),
+                None => return self.upsert_object(object),
             },
-            Event::Delete(object) => match &mut self.waiting {
-                Some(waiting) => drop(waiting.remove(&key_of(&object))),
-                None => return self.gone(object),
+            Event::Delete(object) => match &mut self.initial_objects {
+                Some(initial_objects) => drop(initial_objects.remove(&key_of(&object))),
+                None => return self.remove_object(object),
             },
         }
         Vec::new()
     }
 
-    fn listed(&mut self, namespace: Option<&str>, listing: BTreeMap<ObjectKey, K>) -> Vec<ObjectChange<K>> {
-        let Some(waiting) = &mut self.waiting else { return self.relisted(namespace, listing) };
-        waiting.retain(|key, _| namespace.is_some_and(|n| n != key.0));
-        waiting.extend(listing);
+    fn finish_list(
+        &mut self,
+        namespace: Option<&str>,
+        listing: BTreeMap<ObjectKey, K>,
+    ) -> Vec<ObjectChange<K>> {
+        let Some(initial_objects) = &mut self.initial_objects else {
+            return self.apply_relist(namespace, listing);
+        };
+        initial_objects.retain(|key, _| namespace.is_some_and(|n| n != key.0));
+        initial_objects.extend(listing);
         if !self.scopes.iter().all(|scope| scope.listed) {
             return Vec::new();
         }
         self.writer.apply_watcher_event(&Event::Init);
-        for object in self.waiting.take().unwrap_or_default().into_values() {
+        for object in self.initial_objects.take().unwrap_or_default().into_values() {
             self.writer.apply_watcher_event(&Event::InitApply(object));
         }
         self.writer.apply_watcher_event(&Event::InitDone);
         self.reader.state().into_iter().map(|new| ObjectChange::Set { old: None, new }).collect()
     }
 
-    fn relisted(&mut self, namespace: Option<&str>, listing: BTreeMap<ObjectKey, K>) -> Vec<ObjectChange<K>> {
+    fn apply_relist(
+        &mut self,
+        namespace: Option<&str>,
+        listing: BTreeMap<ObjectKey, K>,
+    ) -> Vec<ObjectChange<K>> {
         let missing = self.reader.state_filter(|object| {
             let (object_namespace, name) = key_of(object);
             namespace.is_none_or(|n| n == object_namespace)
@@ -153,15 +163,15 @@ impl<K: Resource<DynamicType = ()> + Clone + Debug + Send + Sync + 'static> Cach
         });
         let mut changes = Vec::new();
         for object in missing {
-            changes.extend(self.gone(K::clone(&object)));
+            changes.extend(self.remove_object(K::clone(&object)));
         }
         for object in listing.into_values() {
-            changes.extend(self.set(object));
+            changes.extend(self.upsert_object(object));
         }
         changes
     }
 
-    fn set(&mut self, object: K) -> Vec<ObjectChange<K>> {
+    fn upsert_object(&mut self, object: K) -> Vec<ObjectChange<K>> {
         let at = ObjectRef::from_obj(&object);
         let mut old = self.reader.get(&at);
         if old.as_ref().is_some_and(|old| {
@@ -179,7 +189,7 @@ impl<K: Resource<DynamicType = ()> + Clone + Debug + Send + Sync + 'static> Cach
         changes
     }
 
-    fn gone(&mut self, object: K) -> Vec<ObjectChange<K>> {
+    fn remove_object(&mut self, object: K) -> Vec<ObjectChange<K>> {
         let known = self.reader.get(&ObjectRef::from_obj(&object)).is_some();
         let last = Arc::new(object.clone());
         self.writer.apply_watcher_event(&Event::Delete(object));
@@ -213,7 +223,7 @@ mod tests {
 
     fn text(changes: Vec<ObjectChange<ConfigMap>>) -> Vec<String> {
         let uid = |o: &ConfigMap| format!("{}:{}", o.name_any(), o.uid().unwrap());
-        let one = |change| match change {
+        let describe = |change| match change {
             ObjectChange::Set { old: None, new } => format!("new {}", uid(&new)),
             ObjectChange::Set { old: Some(old), new } => {
                 format!(
@@ -225,7 +235,7 @@ mod tests {
             }
             ObjectChange::Gone(last) => format!("gone {}", uid(&last)),
         };
-        let mut lines: Vec<_> = changes.into_iter().map(one).collect();
+        let mut lines: Vec<_> = changes.into_iter().map(describe).collect();
         lines.sort();
         lines
     }

@@ -79,14 +79,14 @@ pub struct Stores {
     /// Every namespace. Startup does not wait for this store, because a namespace-scoped operator is
     /// not allowed to list namespaces.
     pub namespaces: Store<NamespaceMeta>,
-    full: CancellationToken,
+    synced: CancellationToken,
 }
 
 impl Stores {
     /// Waits for the initial sync of all required stores. Blocks for as long as the API server rejects
     /// a watch, in which case the watch logs the reason.
     pub async fn filled(&self) {
-        self.full.cancelled().await;
+        self.synced.cancelled().await;
     }
 
     /// Waits for the stores. Only one task may call this, because kube only wakes the last waiter and
@@ -101,7 +101,7 @@ impl Stores {
         let _ = self.budgets.wait_until_ready().await;
         let _ = self.policies.wait_until_ready().await;
         let _ = self.secrets.wait_until_ready().await;
-        self.full.cancel();
+        self.synced.cancel();
     }
 }
 
@@ -126,7 +126,7 @@ pub fn start_watches(
     let budgets = Cache::<PodDisruptionBudget>::new(scopes.clone());
     let policies = Cache::<NetworkPolicy>::new(scopes.clone());
     let secrets = Cache::new(scopes.clone());
-    let everywhere = scopes == [None];
+    let is_cluster_wide = scopes == [None];
     let namespaces = Cache::<NamespaceMeta>::new([None]);
     let stores = Stores {
         clusters: clusters.reader(),
@@ -141,38 +141,38 @@ pub fn start_watches(
         policies: policies.reader(),
         secrets: secrets.reader(),
         namespaces: namespaces.reader(),
-        full: CancellationToken::new(),
+        synced: CancellationToken::new(),
     };
     let triggers = ReconcileTriggers::default();
     let (s, w) = (stores.clone(), triggers.clone());
-    let from = Source { client: client.clone(), metrics: metrics.clone() };
+    let source = Source { client: client.clone(), metrics: metrics.clone() };
     let drive = async move {
-        let nodes = vec![from.watch(None, Api::all(from.client.clone()), watcher_config(), strip_worker)];
-        let all =
-            everywhere.then(|| from.watch(None, Api::all(from.client.clone()), watcher_config(), keep_whole));
+        let nodes = vec![source.watch(None, Api::all(source.client.clone()), watcher_config(), strip_worker)];
+        let namespace_watch = is_cluster_wide
+            .then(|| source.watch(None, Api::all(source.client.clone()), watcher_config(), strip_nothing));
         tokio::join!(
             s.wait(),
-            clusters.follow(from.watches(&scopes, &watcher_config(), keep_whole), |c| w
+            clusters.follow(source.watches(&scopes, &watcher_config(), strip_nothing), |c| w
                 .on_cluster(&c, &s.secrets)),
-            pods.follow(from.watches(&scopes, &managed, keep_whole), |c| {
+            pods.follow(source.watches(&scopes, &managed, strip_nothing), |c| {
                 s.worker_pods.update(&c);
                 w.on_pod(&c, &s.clusters, &s.secrets);
             }),
             workers.follow(nodes, |c| w.on_worker(&c, &s.clusters, &s.pods, &s.worker_pods)),
-            services.follow(from.watches(&scopes, &managed, keep_whole), |c| {
+            services.follow(source.watches(&scopes, &managed, strip_nothing), |c| {
                 s.cluster_services.update(&c);
                 w.on_owned(&c);
             }),
-            slices.follow(from.watches(&scopes, &own_slices, keep_whole), |c| {
+            slices.follow(source.watches(&scopes, &own_slices, strip_nothing), |c| {
                 s.endpoint_slices.update(&c);
                 w.on_owned(&c);
             }),
-            config_maps.follow(from.watches(&scopes, &managed, keep_whole), |c| w.on_owned(&c)),
-            budgets.follow(from.watches(&scopes, &managed, keep_whole), |c| w.on_owned(&c)),
-            policies.follow(from.watches(&scopes, &managed, keep_whole), |c| w.on_owned(&c)),
-            secrets.follow(from.watches(&scopes, &watcher_config(), strip_secret), |c| w
+            config_maps.follow(source.watches(&scopes, &managed, strip_nothing), |c| w.on_owned(&c)),
+            budgets.follow(source.watches(&scopes, &managed, strip_nothing), |c| w.on_owned(&c)),
+            policies.follow(source.watches(&scopes, &managed, strip_nothing), |c| w.on_owned(&c)),
+            secrets.follow(source.watches(&scopes, &watcher_config(), strip_secret), |c| w
                 .on_secret(&c, &s.clusters)),
-            namespaces.follow(all.into_iter().collect(), |c| w.on_namespace(&c, &s.clusters)),
+            namespaces.follow(namespace_watch.into_iter().collect(), |c| w.on_namespace(&c, &s.clusters)),
         );
     };
     (stores, triggers, Box::pin(drive))
@@ -194,14 +194,14 @@ impl Source {
     where
         K: Watched + Resource<Scope = NamespaceResourceScope>,
     {
-        let one = |scope: &Scope| {
+        let watch_scope = |scope: &Scope| {
             let api = match scope {
                 Some(namespace) => Api::namespaced(self.client.clone(), namespace),
                 None => Api::all(self.client.clone()),
             };
             self.watch(scope.clone(), api, config.clone(), strip)
         };
-        scopes.iter().map(one).collect()
+        scopes.iter().map(watch_scope).collect()
     }
 
     fn watch<K: Watched>(
@@ -213,7 +213,7 @@ impl Source {
     ) -> Watch<K> {
         let mut reader = Reader::new(self.metrics.clone());
         let items = watch_objects(api, config).backoff(CappedBackoff::default());
-        (scope, items.map_ok(move |event| reader.open(event)).modify(strip).boxed())
+        (scope, items.map_ok(move |event| reader.unwrap_event(event)).modify(strip).boxed())
     }
 }
 
@@ -244,7 +244,7 @@ impl<K> Watched for K where
 }
 
 /// Keeps the whole object.
-fn keep_whole<K>(_: &mut K) {}
+fn strip_nothing<K>(_: &mut K) {}
 
 /// Strips an unmanaged Secret down to its name, namespace, UID and version, because there may be
 /// thousands.

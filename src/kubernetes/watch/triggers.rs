@@ -26,7 +26,7 @@ use crate::util::mutex::lock;
 pub struct ReconcileTriggers {
     clusters: TriggerChannel<ObjectRef<ValkeyCluster>>,
     secrets: TriggerChannel<ObjectRef<SecretMeta>>,
-    gone: TriggerChannel<ClusterKey>,
+    deletions: TriggerChannel<ClusterKey>,
 }
 
 impl ReconcileTriggers {
@@ -42,17 +42,17 @@ impl ReconcileTriggers {
 
     /// Subscribes to cluster triggers.
     pub fn triggered_clusters(&self) -> UnboundedReceiver<ObjectRef<ValkeyCluster>> {
-        self.clusters.open()
+        self.clusters.subscribe()
     }
 
     /// Subscribes to Secret triggers, which drive the cleanup of deleted clusters.
     pub fn triggered_secrets(&self) -> UnboundedReceiver<ObjectRef<SecretMeta>> {
-        self.secrets.open()
+        self.secrets.subscribe()
     }
 
     /// Subscribes to cluster deletions.
     pub fn deleted_clusters(&self) -> UnboundedReceiver<ClusterKey> {
-        self.gone.open()
+        self.deletions.subscribe()
     }
 
     /// Handles a `ValkeyCluster` change. Ignores status-only changes, because the operator writes the
@@ -63,7 +63,7 @@ impl ReconcileTriggers {
             ObjectChange::Set { new, .. } => {
                 self.cluster(ObjectRef::from_obj(&**new));
                 if new.metadata.deletion_timestamp.is_some() {
-                    self.secrets_of(&new.namespace().unwrap_or_default(), &new.name_any(), secrets);
+                    self.trigger_secrets(&new.namespace().unwrap_or_default(), &new.name_any(), secrets);
                 }
             }
             ObjectChange::Gone(last) => {
@@ -71,8 +71,8 @@ impl ReconcileTriggers {
                 // behind.
                 self.cluster(ObjectRef::from_obj(&**last));
                 if let Some(key) = key_of(last) {
-                    self.secrets_of(&key.namespace, &key.name, secrets);
-                    self.gone.send(key);
+                    self.trigger_secrets(&key.namespace, &key.name, secrets);
+                    self.deletions.send(key);
                 }
             }
         }
@@ -89,40 +89,40 @@ impl ReconcileTriggers {
         let pod = changed_object(change);
         // Trigger by name rather than UID, because a recreated cluster may be waiting for this Pod's
         // name to become free.
-        self.owner_of(&**pod);
-        let labelled = || pod.labels().get(labels::CLUSTER_UID).cloned();
-        let Some(uid) = owning_cluster(&**pod).map(|owner| owner.uid.clone()).or_else(labelled) else {
+        self.trigger_owner(&**pod);
+        let from_label = || pod.labels().get(labels::CLUSTER_UID).cloned();
+        let Some(uid) = owning_cluster(&**pod).map(|owner| owner.uid.clone()).or_else(from_label) else {
             return;
         };
-        let stays = |c: &ValkeyCluster| {
+        let is_live_owner = |c: &ValkeyCluster| {
             c.uid().as_deref() == Some(uid.as_str()) && c.metadata.deletion_timestamp.is_none()
         };
-        if clusters.find(stays).is_none() {
+        if clusters.find(is_live_owner).is_none() {
             let name = owning_cluster(&**pod)
                 .map(|owner| owner.name.clone())
                 .or_else(|| pod.labels().get(labels::CLUSTER).cloned());
-            self.secrets_of(&pod.namespace().unwrap_or_default(), &name.unwrap_or_default(), secrets);
+            self.trigger_secrets(&pod.namespace().unwrap_or_default(), &name.unwrap_or_default(), secrets);
         }
     }
 
     /// Handles a change to any other managed object by triggering its owner, which corrects the drift.
     pub fn on_owned<K: Resource<DynamicType = ()>>(&self, change: &ObjectChange<K>) {
-        self.owner_of(&**changed_object(change));
+        self.trigger_owner(&**changed_object(change));
     }
 
     /// Handles a change to a Secret that the operator manages or that a cluster's spec references.
     pub fn on_secret(&self, change: &ObjectChange<SecretMeta>, clusters: &Store<ValkeyCluster>) {
         let secret = changed_object(change);
         if labels::is_managed(&**secret) {
-            self.owner_of(&**secret);
+            self.trigger_owner(&**secret);
             if let ObjectChange::Set { new, .. } = change {
                 self.secrets.send(ObjectRef::from_obj(&**new));
             }
         }
         let (namespace, name) = (secret.namespace(), secret.name_any());
-        let named =
+        let references_secret =
             |c: &ValkeyCluster| c.namespace() == namespace && c.spec.names_secret(&c.name_any(), &name);
-        for cluster in clusters.state_filter(named) {
+        for cluster in clusters.state_filter(references_secret) {
             self.cluster(ObjectRef::from_obj(&*cluster));
         }
     }
@@ -166,18 +166,18 @@ impl ReconcileTriggers {
         }
     }
 
-    fn owner_of<K: Resource<DynamicType = ()>>(&self, child: &K) {
-        let labelled = || child.meta().labels.as_ref().and_then(|l| l.get(labels::CLUSTER));
-        let Some(name) = owning_cluster(child).map(|owner| &owner.name).or_else(labelled) else { return };
+    fn trigger_owner<K: Resource<DynamicType = ()>>(&self, child: &K) {
+        let from_label = || child.meta().labels.as_ref().and_then(|l| l.get(labels::CLUSTER));
+        let Some(name) = owning_cluster(child).map(|owner| &owner.name).or_else(from_label) else { return };
         self.cluster_named(&child.namespace().unwrap_or_default(), name);
     }
 
-    fn secrets_of(&self, namespace: &str, cluster: &str, secrets: &Store<SecretMeta>) {
-        let of_cluster = |s: &SecretMeta| {
+    fn trigger_secrets(&self, namespace: &str, cluster: &str, secrets: &Store<SecretMeta>) {
+        let belongs_to_cluster = |s: &SecretMeta| {
             s.metadata.namespace.as_deref() == Some(namespace)
                 && s.labels().get(labels::CLUSTER).is_some_and(|c| c == cluster)
         };
-        for secret in secrets.state_filter(of_cluster) {
+        for secret in secrets.state_filter(belongs_to_cluster) {
             self.secrets.send(ObjectRef::from_obj(&*secret));
         }
     }
@@ -187,8 +187,8 @@ impl ReconcileTriggers {
 pub fn owning_cluster<K: Resource>(child: &K) -> Option<&OwnerReference> {
     let (group, kind) = (ValkeyCluster::group(&()), ValkeyCluster::kind(&()));
     child.meta().owner_references.as_ref()?.iter().find(|reference| {
-        let of_group = reference.api_version.split_once('/').is_some_and(|(g, _)| g == group);
-        reference.controller == Some(true) && reference.kind == kind && of_group
+        let is_same_group = reference.api_version.split_once('/').is_some_and(|(g, _)| g == group);
+        reference.controller == Some(true) && reference.kind == kind && is_same_group
     })
 }
 
@@ -226,7 +226,7 @@ impl<T> Default for TriggerChannel<T> {
 }
 
 impl<T> TriggerChannel<T> {
-    fn open(&self) -> UnboundedReceiver<T> {
+    fn subscribe(&self) -> UnboundedReceiver<T> {
         let (sender, receiver) = unbounded();
         *lock(&self.0) = Some(sender);
         receiver
@@ -250,13 +250,13 @@ mod tests {
     fn drops_triggers_without_receiver() {
         let channel = TriggerChannel::default();
         channel.send(1);
-        let mut receiver = channel.open();
+        let mut receiver = channel.subscribe();
         channel.send(2);
         assert_eq!(receiver.try_recv(), Ok(2));
         drop(receiver);
         channel.send(3);
         assert!(channel.0.lock().unwrap().is_none());
-        assert!(channel.open().try_recv().is_err());
+        assert!(channel.subscribe().try_recv().is_err());
     }
 
     #[test]

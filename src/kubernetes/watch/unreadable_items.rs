@@ -20,7 +20,7 @@ use crate::telemetry::Metrics;
 #[derive(Clone, Debug)]
 pub struct Item<K> {
     object: K,
-    fault: Option<String>,
+    parse_error: Option<String>,
 }
 
 impl<'de, K: DeserializeOwned + Salvage> Deserialize<'de> for Item<K> {
@@ -32,19 +32,21 @@ impl<'de, K: DeserializeOwned + Salvage> Deserialize<'de> for Item<K> {
         }
         Ok(K::deserialize(&value).map_or_else(
             |_| {
-                let (object, fault) = K::salvage(readable_metadata(&value), &value);
-                Self { object, fault }
+                let (object, parse_error) = K::salvage(readable_metadata(&value), &value);
+                Self { object, parse_error }
             },
-            |object| Self { object, fault: None },
+            |object| Self { object, parse_error: None },
         ))
     }
 }
 
 /// Returns the metadata fields that deserialize successfully.
 fn readable_metadata(object: &Value) -> ObjectMeta {
-    let alone = |name: &str, value: &Value| Value::Object(Map::from_iter([(name.to_owned(), value.clone())]));
+    let single_field_object =
+        |name: &str, value: &Value| Value::Object(Map::from_iter([(name.to_owned(), value.clone())]));
     let fields = object.get("metadata").and_then(Value::as_object).into_iter().flatten();
-    let readable = fields.filter(|(name, value)| lenient::read::<ObjectMeta>(&alone(name, value)).is_ok());
+    let readable =
+        fields.filter(|(name, value)| lenient::read::<ObjectMeta>(&single_field_object(name, value)).is_ok());
     let readable: Map<String, Value> = readable.map(|(name, value)| (name.clone(), value.clone())).collect();
     lenient::read(&Value::Object(readable)).unwrap_or_default()
 }
@@ -96,7 +98,7 @@ impl Reader {
     }
 
     /// Replaces the event's [`Item`] with the object that it wraps.
-    pub fn open<K: Resource<DynamicType = ()>>(&mut self, event: Event<Item<K>>) -> Event<K> {
+    pub fn unwrap_event<K: Resource<DynamicType = ()>>(&mut self, event: Event<Item<K>>) -> Event<K> {
         match event {
             Event::Init => Event::Init,
             Event::InitDone => Event::InitDone,
@@ -109,17 +111,17 @@ impl Reader {
         }
     }
 
-    fn report<K: Resource<DynamicType = ()>>(&mut self, Item { object, fault }: Item<K>) -> K {
+    fn report<K: Resource<DynamicType = ()>>(&mut self, Item { object, parse_error }: Item<K>) -> K {
         let uid = object.uid().unwrap_or_default();
-        match fault {
+        match parse_error {
             None => drop(self.reported.remove(&uid)),
-            Some(fault) if self.reported.get(&uid) == Some(&fault) => {}
-            Some(fault) => {
+            Some(parse_error) if self.reported.get(&uid) == Some(&parse_error) => {}
+            Some(parse_error) => {
                 let (kind, namespace, name) =
                     (K::kind(&()), object.namespace().unwrap_or_default(), object.name_any());
-                tracing::warn!(%kind, namespace, name, error = fault, "failed to read an object; others are not affected");
+                tracing::warn!(%kind, namespace, name, error = parse_error, "failed to read an object; others are not affected");
                 self.metrics.unreadable(&kind);
-                self.reported.insert(uid, fault);
+                self.reported.insert(uid, parse_error);
             }
         }
         object
@@ -135,8 +137,8 @@ mod tests {
     use crate::api::ValkeyCluster;
 
     fn read<K: DeserializeOwned + Salvage>(value: Value) -> (K, String) {
-        let Item { object, fault } = serde_json::from_value(value).unwrap();
-        (object, fault.unwrap_or_default())
+        let Item { object, parse_error } = serde_json::from_value(value).unwrap();
+        (object, parse_error.unwrap_or_default())
     }
 
     #[test]
@@ -167,8 +169,8 @@ mod tests {
             read::<ValkeyCluster>(object(json!({"shards": 3}), json!({"formed": "long ago"})));
         assert_eq!((cluster.spec.shards, cluster.spec.unreadable, cluster.status), (3, None, None));
         assert!(why.starts_with("status.formed: "), "{why}");
-        let odd = json!({"shards": 3, "networking": {"allowedClients": [{"podSelector": {"matchLabels": {"a": true}}}]}});
-        let (cluster, why) = read::<ValkeyCluster>(object(odd, json!({"formed": true})));
+        let invalid_spec = json!({"shards": 3, "networking": {"allowedClients": [{"podSelector": {"matchLabels": {"a": true}}}]}});
+        let (cluster, why) = read::<ValkeyCluster>(object(invalid_spec, json!({"formed": true})));
         let field = "spec.networking.allowedClients[0].podSelector.matchLabels.a: invalid type: boolean";
         assert!(why.starts_with(field), "{why}");
         assert_eq!(cluster.spec.unreadable.as_ref(), Some(&why));

@@ -46,10 +46,10 @@ pub(super) fn affected_clusters(
     };
     let mut affected = [by_worker.group(&worker.metadata.name), by_worker.group(&None)].concat();
     if may_be_newly_schedulable {
-        let (all, mut taken) = (pods.state(), BTreeSet::new());
+        let (all, mut occupied) = (pods.state(), BTreeSet::new());
         for pod in &all {
-            let place = pod.spec.as_ref().and_then(|spec| spec.node_name.as_ref());
-            if !taken.insert((pod.labels().get(labels::CLUSTER_UID), place)) {
+            let worker_name = pod.spec.as_ref().and_then(|spec| spec.node_name.as_ref());
+            if !occupied.insert((pod.labels().get(labels::CLUSTER_UID), worker_name)) {
                 affected.push(Arc::clone(pod));
             }
         }
@@ -61,8 +61,8 @@ pub(super) fn affected_clusters(
 pub(super) fn matters_to(change: &ObjectChange<Node>, cluster: &ValkeyCluster) -> bool {
     let ObjectChange::Set { old: Some(old), new } = change else { return true };
     let differs = |desired: Desired| {
-        let seen = |node: &Node| (runs_linux(node), worker_from_node(node, &desired.template));
-        seen(old) != seen(new)
+        let planner_view = |node: &Node| (runs_linux(node), worker_from_node(node, &desired.template));
+        planner_view(old) != planner_view(new)
     };
     !same_state(old, new) || api::desired(cluster).ok().is_none_or(differs)
 }
@@ -102,8 +102,8 @@ mod tests {
     #[test]
     fn ignores_heartbeats_but_detects_changes() {
         let old = node(&json!({}));
-        let beat = json!({ "status": { "conditions": [{ "type": "Ready", "status": "True", "lastHeartbeatTime": "2026-01-01T00:05:00Z" }] } });
-        assert!(same_worker(&old, &node(&beat)));
+        let heartbeat = json!({ "status": { "conditions": [{ "type": "Ready", "status": "True", "lastHeartbeatTime": "2026-01-01T00:05:00Z" }] } });
+        assert!(same_worker(&old, &node(&heartbeat)));
         for change in [
             json!({ "spec": { "taints": [], "unschedulable": true } }),
             json!({ "spec": { "taints": [{ "key": "k", "effect": "NoSchedule" }] } }),

@@ -2,7 +2,7 @@ use clap::Parser as _;
 
 use super::*;
 use crate::cli::{Command, Flags};
-use crate::valkey::testing::{TinyServer, bulk, recorded};
+use crate::valkey::testing::{MockServer, bulk, recorded};
 
 fn flags(node: &str) -> ExporterFlags {
     let arguments =
@@ -20,7 +20,7 @@ async fn metrics(node: &str) -> String {
 async fn sends_only_auth_and_info() {
     let (info, cluster) =
         (bulk(&recorded("9.1", "everything-replica")), bulk(&recorded("9.1", "cluster-info-formed")));
-    let server = TinyServer::start(move |argv| match argv.join(" ").as_str() {
+    let server = MockServer::start(move |argv| match argv.join(" ").as_str() {
         "AUTH _exporter p" => Some("+OK\r\n".to_owned()),
         "INFO everything" => Some(info.clone()),
         "CLUSTER INFO" => Some(cluster.clone()),
@@ -36,7 +36,7 @@ async fn sends_only_auth_and_info() {
 
 #[tokio::test]
 async fn reports_auth_and_connection_errors() {
-    let server = TinyServer::start(|argv| {
+    let server = MockServer::start(|argv| {
         (argv[0] == "AUTH").then(|| "-WRONGPASS invalid username-password pair\r\n".to_owned())
     })
     .await;
@@ -45,11 +45,11 @@ async fn reports_auth_and_connection_errors() {
         text.contains("redis_up 0\n") && text.contains("the node refuses the login: WRONGPASS"),
         "{text}"
     );
-    let gone = server.addr;
+    let closed_addr = server.addr;
     drop(server);
     // Give the server's task time to close the port.
     tokio::time::sleep(Duration::from_millis(100)).await;
-    let text = metrics(&gone.to_string()).await;
+    let text = metrics(&closed_addr.to_string()).await;
     assert!(text.contains("redis_up 0\n") && text.contains("cannot connect"), "{text}");
 }
 
@@ -57,7 +57,7 @@ async fn reports_auth_and_connection_errors() {
 async fn rejects_truncated_and_malformed_replies() {
     let read = async |text: &str| {
         let stream = std::io::Cursor::new(text.as_bytes().to_vec());
-        read_text_reply(&mut Socket::new(stream, LARGEST_REPLY)).await
+        read_text_reply(&mut Socket::new(stream, MAX_REPLY_BYTES)).await
     };
     assert_eq!(read("$3\r\na\nb\r\n").await.unwrap(), "a\nb");
     for invalid in ["", "$9\r\nshort\r\n", "$99999999999\r\n", "$-1\r\n", "*1\r\n", "é\r\n", "-ERR x\r\n"] {

@@ -13,7 +13,7 @@ struct Clusters {
     all: BTreeMap<Name, Option<Cluster>>,
     loads: BTreeMap<Name, Arc<LoadFacts>>,
     ready: bool,
-    leads: bool,
+    is_leader: bool,
 }
 
 impl Inventory for Clusters {
@@ -21,8 +21,8 @@ impl Inventory for Clusters {
         self.ready
     }
 
-    fn leads(&self) -> bool {
-        self.leads
+    fn is_leader(&self) -> bool {
+        self.is_leader
     }
 
     fn names(&self) -> Vec<Name> {
@@ -44,10 +44,10 @@ impl Inventory for Clusters {
 
 /// Returns endpoints for two clusters: `shop/cache`, whose only node is down, and `shop/new`, whose
 /// credentials are not known yet.
-fn pages(leads: bool, detail: Option<Detail>) -> NodePages<Clusters> {
+fn pages(is_leader: bool, detail: Option<Detail>) -> NodePages<Clusters> {
     let name = |name: &str| ("shop".to_owned(), name.to_owned());
     let all = BTreeMap::from([(name("cache"), Some(cluster(&[None]))), (name("new"), None)]);
-    NodePages::new(Clusters { all, loads: BTreeMap::new(), ready: true, leads }, detail)
+    NodePages::new(Clusters { all, loads: BTreeMap::new(), ready: true, is_leader }, detail)
 }
 
 async fn get(pages: &NodePages<Clusters>, path: &str) -> (u16, String) {
@@ -60,13 +60,13 @@ async fn get(pages: &NodePages<Clusters>, path: &str) -> (u16, String) {
 #[tokio::test]
 async fn standby_serves_only_per_cluster_metrics() {
     let series = r#"valkey_namespace="shop",valkey_cluster="cache",valkey_pod="valkey-cache-0-0",worker="worker-0"} 0"#;
-    for leads in [true, false] {
-        let pages = pages(leads, Some(Detail::Basic));
+    for is_leader in [true, false] {
+        let pages = pages(is_leader, Some(Detail::Basic));
         let (status, text) = get(&pages, "/metrics/nodes/shop/cache").await;
         assert!(status == 200 && text.contains(series), "{status} {text}");
         let (status, text) = get(&pages, "/metrics/nodes").await;
-        assert_eq!((status, text.contains(series)), (200, leads), "{text}");
-        assert!(text.lines().all(|line| leads || line.starts_with('#')), "{text}");
+        assert_eq!((status, text.contains(series)), (200, is_leader), "{text}");
+        assert!(text.lines().all(|line| is_leader || line.starts_with('#')), "{text}");
     }
 }
 

@@ -3,14 +3,14 @@ use std::net::Ipv4Addr;
 
 use super::*;
 use crate::valkey::FredConnector;
-use crate::valkey::testing::{SILENCE, TinyServer, bulk, recorded};
+use crate::valkey::testing::{MockServer, SILENCE, bulk, recorded};
 
 /// Starts a mock node that serves recorded replies.
-async fn node(fixture: &str) -> TinyServer {
+async fn node(fixture: &str) -> MockServer {
     node_at("127.0.0.1:0", fixture).await
 }
 
-async fn node_at(address: &str, fixture: &str) -> TinyServer {
+async fn node_at(address: &str, fixture: &str) -> MockServer {
     let text = recorded("9.1", fixture);
     let is_basic = |section: &&str| {
         let title = section.lines().next().unwrap_or_default().trim().to_lowercase();
@@ -18,7 +18,7 @@ async fn node_at(address: &str, fixture: &str) -> TinyServer {
     };
     let basic: String = text.split("# ").filter(is_basic).flat_map(|section| ["# ", section]).collect();
     let (basic, text, cluster) = (bulk(&basic), bulk(&text), bulk(&recorded("9.1", "cluster-info-formed")));
-    TinyServer::start_at(address.parse().unwrap(), move |argv| {
+    MockServer::start_at(address.parse().unwrap(), move |argv| {
         match argv.iter().map(String::as_str).collect::<Vec<_>>().as_slice() {
             ["INFO", "everything"] => Some(text.clone()),
             ["INFO", _, _, ..] => Some(basic.clone()),
@@ -42,25 +42,26 @@ pub(crate) fn cluster(addresses: &[Option<SocketAddr>]) -> Cluster {
         connected: address.is_some(),
     };
     let nodes = addresses.iter().enumerate().map(node).collect();
-    Cluster { nodes, access: ConnectOptions::default(), kept: ConnectionPool::default() }
+    Cluster { nodes, access: ConnectOptions::default(), pool: ConnectionPool::default() }
 }
 
-fn up(text: &str, value: &str) -> usize {
+fn count_up_series(text: &str, value: &str) -> usize {
     text.lines().filter(|line| line.starts_with("redis_up{") && line.ends_with(value)).count()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reports_unresponsive_nodes_down_without_blocking() {
     let (primary, replica) = (node("everything-primary").await, node("everything-replica").await);
-    let hangs =
-        TinyServer::start(|argv| (argv.len() > 2 && argv[0] == "INFO").then(|| SILENCE.to_owned())).await;
-    let gone = TinyServer::start(|_| None).await.addr;
-    let all = cluster(&[Some(primary.addr), Some(replica.addr), Some(hangs.addr), Some(gone), None]);
+    let hung_server =
+        MockServer::start(|argv| (argv.len() > 2 && argv[0] == "INFO").then(|| SILENCE.to_owned())).await;
+    let closed_addr = MockServer::start(|_| None).await.addr;
+    let all =
+        cluster(&[Some(primary.addr), Some(replica.addr), Some(hung_server.addr), Some(closed_addr), None]);
     for _ in 0..2 {
         let began = Instant::now();
         let text = scrape_nodes(std::slice::from_ref(&all), &FredConnector, Detail::Basic).await;
         assert!(began.elapsed() < Duration::from_millis(2500), "{:?}", began.elapsed());
-        assert_eq!((up(&text, " 1"), up(&text, " 0")), (2, 3), "{text}");
+        assert_eq!((count_up_series(&text, " 1"), count_up_series(&text, " 0")), (2, 3), "{text}");
         let role = |role: &str| text.matches(&format!("redis_up{{{}", identity(role))).count();
         assert_eq!((role("master"), role("slave")), (1, 0), "{text}");
         assert!(text.contains(r#"pod="valkey-cache-0-1",role="slave""#), "{text}");
@@ -68,9 +69,9 @@ async fn reports_unresponsive_nodes_down_without_blocking() {
 }
 
 fn identity(role: &str) -> String {
-    let usual = r#"namespace="shop",cluster="cache",shard="0",pod="valkey-cache-0-0""#;
-    let own = r#"valkey_namespace="shop",valkey_cluster="cache",valkey_pod="valkey-cache-0-0""#;
-    format!(r#"{usual},{own},role="{role}""#)
+    let standard_labels = r#"namespace="shop",cluster="cache",shard="0",pod="valkey-cache-0-0""#;
+    let prefixed_labels = r#"valkey_namespace="shop",valkey_cluster="cache",valkey_pod="valkey-cache-0-0""#;
+    format!(r#"{standard_labels},{prefixed_labels},role="{role}""#)
 }
 
 /// Returns this process's CPU time in seconds, including the mock nodes.
@@ -98,22 +99,22 @@ async fn scrapes_many_nodes() {
     };
     let all = cluster(&(0..count).map(address).collect::<Vec<_>>());
     for detail in [Detail::Basic, Detail::All] {
-        let mut seen = 0;
+        let mut nodes_up = 0;
         // The first scrapes open the connections.
         for round in 0..8 {
             let (began, used) = (Instant::now(), cpu_seconds());
             let text = scrape_nodes(std::slice::from_ref(&all), &FredConnector, detail).await;
-            seen = up(&text, " 1");
+            nodes_up = count_up_series(&text, " 1");
             println!(
-                "{detail:?} {round}: {seen} of {count} nodes, {} series, {:.2} MB, {:.2} s, {:.2} s of CPU time",
+                "{detail:?} {round}: {nodes_up} of {count} nodes, {} series, {:.2} MB, {:.2} s, {:.2} s of CPU time",
                 text.lines().filter(|line| !line.starts_with('#')).count(),
                 text.len() as f64 / 1e6,
                 began.elapsed().as_secs_f64(),
                 cpu_seconds() - used,
             );
             assert!(began.elapsed() < Duration::from_secs(5), "{:?}", began.elapsed());
-            assert!(seen < count || text.len() / count < 100_000, "{} bytes", text.len());
+            assert!(nodes_up < count || text.len() / count < 100_000, "{} bytes", text.len());
         }
-        assert!(seen > 0);
+        assert!(nodes_up > 0);
     }
 }

@@ -103,7 +103,7 @@ impl Prober<'_> {
 
     /// Returns the ID of the node that answers at `ip`, using the ports and TLS settings of this Pod.
     async fn node_at(&self, ip: IpAddr, pod: SocketAddr) -> Option<NodeId> {
-        let (access, ports) = self.access.towards(pod);
+        let (access, ports) = self.access.for_address(pod);
         for port in ports.iter().map(SocketAddr::port) {
             let addr = SocketAddr::new(ip, port);
             if let Ok(id) = commands::my_id_at(self.ctx.connector.as_ref(), addr, &access).await {

@@ -20,7 +20,7 @@ struct Pair {
     servers: [Server; 2],
     _subnet: Subnet,
     access: ConnectOptions,
-    watched: LibraryWatch,
+    cache: LibraryWatch,
     agreed: Libraries,
 }
 
@@ -35,12 +35,12 @@ impl Pair {
             servers,
             _subnet: subnet,
             access,
-            watched: LibraryWatch::default(),
+            cache: LibraryWatch::default(),
             agreed: Libraries::new(),
         };
-        let begun = Instant::now();
+        let start_time = Instant::now();
         while pair.reports().await.len() < 2 {
-            assert!(begun.elapsed() < Duration::from_secs(10), "the servers did not start");
+            assert!(start_time.elapsed() < Duration::from_secs(10), "the servers did not start");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         for (i, [first, last]) in [["0", "8191"], ["8192", "16383"]].into_iter().enumerate() {
@@ -54,26 +54,27 @@ impl Pair {
         node.call(argv).await.unwrap().text().unwrap().to_owned()
     }
 
-    async fn load(&self, i: usize, answer: &str) {
-        self.call(i, &["FUNCTION", "LOAD", "REPLACE", &library(answer)]).await;
+    async fn load(&self, i: usize, reply: &str) {
+        self.call(i, &["FUNCTION", "LOAD", "REPLACE", &library(reply)]).await;
     }
 
     async fn reports(&self) -> Vec<(IpAddr, NodeReport)> {
         let probe = |s: &Server| Probe { uid: PodUid::new(s.ip.to_string()), addr: s.addr(), silent: false };
         let probes: Vec<Probe> = self.servers.iter().map(probe).collect();
-        let seen = observe_nodes(&probes, &[], &self.access, &FredConnector, &ProbeLimits::default()).await;
+        let observed =
+            observe_nodes(&probes, &[], &self.access, &FredConnector, &ProbeLimits::default()).await;
         let ip = |uid: &PodUid| uid.as_str().parse().unwrap();
-        seen.iter().filter_map(|(uid, seen)| Some((ip(uid), seen.reported()?.clone()))).collect()
+        observed.iter().filter_map(|(uid, observed)| Some((ip(uid), observed.reported()?.clone()))).collect()
     }
 
     /// Runs an observation at time `ms` and remembers the agreed libraries, as the status would.
     async fn observe_at(&mut self, ms: i64) -> Functions {
-        let seen = self.reports().await;
-        let owners: Vec<_> = seen.iter().map(|(ip, n)| (*ip, n)).collect();
+        let observed = self.reports().await;
+        let owners: Vec<_> = observed.iter().map(|(ip, n)| (*ip, n)).collect();
         let options =
             OwnerAccess { access: &self.access, connector: &FredConnector, port: REAL_PORTS.client };
         let found =
-            observe_libraries(&owners, self.agreed.clone(), Moment(ms), &options, &mut self.watched).await;
+            observe_libraries(&owners, self.agreed.clone(), Moment(ms), &options, &mut self.cache).await;
         self.agreed = found.agreement();
         found
     }
@@ -89,8 +90,8 @@ impl Pair {
     }
 }
 
-fn library(answer: &str) -> String {
-    format!("#!lua name=lib\nserver.register_function('f', function(keys) return '{answer}' end)")
+fn library(reply: &str) -> String {
+    format!("#!lua name=lib\nserver.register_function('f', function(keys) return '{reply}' end)")
 }
 
 fn changes(f: &Functions) -> Vec<(&str, Newest<'_>)> {
@@ -105,7 +106,7 @@ async fn detects_library_changes_on_real_servers() {
         assert_eq!(pair.observe_at(0).await, Functions::default());
         assert_eq!(pair.reads().await, 0, "a cluster without functions should not be queried");
 
-        let [one, two] = ["one", "two"].map(|answer| library_digest(library(answer).as_bytes()));
+        let [one, two] = ["one", "two"].map(|reply| library_digest(library(reply).as_bytes()));
         pair.load(0, "one").await;
         pair.load(1, "one").await;
         pair.observe_at(10_000).await;
@@ -119,13 +120,17 @@ async fn detects_library_changes_on_real_servers() {
         // On one node, replace the library with different code of the same length.
         pair.load(0, "two").await;
         for (ms, settled) in [(50_000, false), (54_999, false), (56_000, true)] {
-            let seen = pair.observe_at(ms).await;
-            assert_eq!((changes(&seen), seen.settled), (vec![("lib", Newest::Is(&two))], settled), "{ms}");
+            let observed = pair.observe_at(ms).await;
+            assert_eq!(
+                (changes(&observed), observed.settled),
+                (vec![("lib", Newest::Is(&two))], settled),
+                "{ms}"
+            );
         }
         // A restarted operator waits again, and knows from the status which library is newer.
-        pair.watched = LibraryWatch::default();
-        let seen = pair.observe_at(60_000).await;
-        assert_eq!((changes(&seen), seen.settled), (vec![("lib", Newest::Is(&two))], false));
+        pair.cache = LibraryWatch::default();
+        let observed = pair.observe_at(60_000).await;
+        assert_eq!((changes(&observed), observed.settled), (vec![("lib", Newest::Is(&two))], false));
 
         // The client updates the second node, then deletes the library from it.
         pair.load(1, "two").await;

@@ -45,7 +45,7 @@ struct Cluster {
     shared_counters: ClusterCounters,
     silent: BTreeSet<u16>,
     /// Per-node overrides of the cluster counters.
-    late: BTreeMap<u16, ClusterCounters>,
+    lagging: BTreeMap<u16, ClusterCounters>,
 }
 
 impl Cluster {
@@ -73,7 +73,7 @@ impl Cluster {
                 slots_assigned: 16384,
             },
             silent: BTreeSet::new(),
-            late: BTreeMap::new(),
+            lagging: BTreeMap::new(),
         }
     }
 
@@ -90,8 +90,8 @@ impl Cluster {
         }
     }
 
-    fn answer(&self, n: u16, whole: bool) -> ProbeResult {
-        let shared_counters = self.late.get(&n).copied().unwrap_or(self.shared_counters);
+    fn probe_result(&self, n: u16, whole: bool) -> ProbeResult {
+        let shared_counters = self.lagging.get(&n).copied().unwrap_or(self.shared_counters);
         if self.silent.contains(&n) {
             ProbeResult::Silent(ProbeFailure::Timeout)
         } else if whole {
@@ -122,18 +122,25 @@ impl Cluster {
 
     /// Runs one observation. Returns the nodes that gave full reports in each of the two rounds, and
     /// all reports.
-    fn observe(&mut self, long: bool) -> (BTreeSet<PodUid>, BTreeSet<PodUid>, Vec<NodeReport>) {
+    fn observe(
+        &mut self,
+        is_long_unreachable: bool,
+    ) -> (BTreeSet<PodUid>, BTreeSet<PodUid>, Vec<NodeReport>) {
         let first = self.sampler.first_round(&all(), SAMPLING, Moment(0)).unwrap();
-        let numbered = |n: u16| (uid(n), self.answer(n, first.whole.contains(&uid(n))));
+        let numbered = |n: u16| (uid(n), self.probe_result(n, first.whole.contains(&uid(n))));
         let answers = (0..SHARDS * COPIES).map(numbered).collect();
         let shards = Self::shards();
-        let second = self.sampler.second_round(&first, &answers, &shards, |_| long);
-        let asked = (0..SHARDS * COPIES).filter(|n| second.whole.contains(&uid(*n)));
-        let more = asked.map(|n| (uid(n), self.answer(n, true))).collect();
+        let second = self.sampler.second_round(&first, &answers, &shards, |_| is_long_unreachable);
+        let queried = (0..SHARDS * COPIES).filter(|n| second.whole.contains(&uid(*n)));
+        let follow_up = queried.map(|n| (uid(n), self.probe_result(n, true))).collect();
         let second_round_nodes = second.whole.clone();
-        let seen = self.sampler.finish(second, answers, more);
-        assert_eq!(seen.len(), usize::from(SHARDS * COPIES));
-        (first.whole, second_round_nodes, seen.into_values().filter_map(|s| s.reported().cloned()).collect())
+        let reports = self.sampler.finish(second, answers, follow_up);
+        assert_eq!(reports.len(), usize::from(SHARDS * COPIES));
+        (
+            first.whole,
+            second_round_nodes,
+            reports.into_values().filter_map(|s| s.reported().cloned()).collect(),
+        )
     }
 }
 
@@ -146,14 +153,14 @@ fn small_cluster_is_not_sampled() {
 #[test]
 fn queries_all_nodes_then_rotates() {
     let mut c = Cluster::new();
-    let (first, more, _) = c.observe(false);
-    assert_eq!((first, more.len()), (all(), 0));
+    let (first, follow_up, _) = c.observe(false);
+    assert_eq!((first, follow_up.len()), (all(), 0));
     let mut whole = BTreeSet::new();
     for _ in 0..60 {
-        let (first, more, seen) = c.observe(false);
-        assert!(first.len() <= 4 && more.is_empty(), "{first:?} {more:?}");
-        assert!(seen.iter().all(|n| n.peers.len() == 59), "every peer list should be complete");
-        assert_eq!(seen.iter().filter(|n| n.peers.is_inferred()).count(), 60 - first.len());
+        let (first, follow_up, reports) = c.observe(false);
+        assert!(first.len() <= 4 && follow_up.is_empty(), "{first:?} {follow_up:?}");
+        assert!(reports.iter().all(|n| n.peers.len() == 59), "every peer list should be complete");
+        assert_eq!(reports.iter().filter(|n| n.peers.is_inferred()).count(), 60 - first.len());
         whole.extend(first);
     }
     assert_eq!(whole, all(), "the rotation should cover every node");
@@ -164,9 +171,9 @@ fn unreachable_member_triggers_full_shard_reports() {
     let mut c = Cluster::new();
     c.observe(false);
     c.silent.insert(21);
-    let (_, more, seen) = c.observe(false);
-    assert_eq!(more, BTreeSet::from([uid(20)]));
-    assert!(seen.iter().any(|n| n.id == id(20) && !n.peers.is_inferred()));
+    let (_, follow_up, reports) = c.observe(false);
+    assert_eq!(follow_up, BTreeSet::from([uid(20)]));
+    assert!(reports.iter().any(|n| n.id == id(20) && !n.peers.is_inferred()));
 }
 
 #[test]
@@ -179,14 +186,14 @@ fn only_unknown_counters_need_full_report() {
     // seen before.
     c.lines.remove(&id(59));
     c.shared_counters.known_nodes = 59;
-    c.late = BTreeMap::from([(30, before), (34, before), (38, ClusterCounters { size: 3, ..before })]);
+    c.lagging = BTreeMap::from([(30, before), (34, before), (38, ClusterCounters { size: 3, ..before })]);
     c.silent.insert(59);
-    let (first, more, seen) = c.observe(false);
+    let (first, follow_up, reports) = c.observe(false);
     assert!(!first.contains(&uid(30)) && !first.contains(&uid(38)), "{first:?}");
-    assert_eq!(more, BTreeSet::from([uid(38), uid(39), uid(58)]));
-    let late = seen.iter().find(|n| n.id == id(30)).unwrap();
+    assert_eq!(follow_up, BTreeSet::from([uid(38), uid(39), uid(58)]));
+    let lagging = reports.iter().find(|n| n.id == id(30)).unwrap();
     assert!(
-        late.peers.is_inferred() && !late.peers.contains_key(&id(59)),
+        lagging.peers.is_inferred() && !lagging.peers.contains_key(&id(59)),
         "an inferred list should omit the forgotten node"
     );
 }
@@ -197,10 +204,10 @@ fn suspected_death_queries_majority() {
     c.observe(false);
     c.silent.insert(40);
     c.lines.get_mut(&id(40)).unwrap().suspected = true;
-    let (_, _, seen) = c.observe(false);
-    let own = seen.iter().filter(|n| !n.slots().is_empty() && !n.peers.is_inferred());
-    assert!(own.count() > 15, "a majority of the 30 slot owners should give full reports");
-    let inferred = seen.iter().filter(|n| n.peers.is_inferred());
+    let (_, _, reports) = c.observe(false);
+    let first_hand = reports.iter().filter(|n| !n.slots().is_empty() && !n.peers.is_inferred());
+    assert!(first_hand.count() > 15, "a majority of the 30 slot owners should give full reports");
+    let inferred = reports.iter().filter(|n| n.peers.is_inferred());
     assert!(inferred.into_iter().all(|n| n.peers.get(&id(40)).is_some_and(|p| !p.suspected)));
     // A failed replica only needs to be proven dead once it has been unreachable for a long time.
     let mut c = Cluster::new();
@@ -243,7 +250,7 @@ fn unsettled_shards_give_full_reports() {
     c.observe(false);
     let first = c.sampler.first_round(&all(), SAMPLING, Moment(0)).unwrap();
     let answers: BTreeMap<PodUid, ProbeResult> =
-        (0..SHARDS * COPIES).map(|n| (uid(n), c.answer(n, first.whole.contains(&uid(n))))).collect();
+        (0..SHARDS * COPIES).map(|n| (uid(n), c.probe_result(n, first.whole.contains(&uid(n))))).collect();
     let second = c.sampler.second_round(&first, &answers, &shards, |_| false);
     assert_eq!(second.whole, BTreeSet::from([uid(10), uid(11)]));
 }

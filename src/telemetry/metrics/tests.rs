@@ -12,7 +12,7 @@ fn page(metrics: &Metrics) -> String {
 }
 
 /// Returns the series of the cluster `a`.
-fn series_of_a(metrics: &Metrics) -> Vec<String> {
+fn cluster_a_series(metrics: &Metrics) -> Vec<String> {
     page(metrics).lines().filter(|line| line.contains(r#"cluster="a""#)).map(str::to_owned).collect()
 }
 
@@ -59,7 +59,7 @@ fn replaces_and_removes_cluster_gauges() {
     metrics.forget_cluster("ns", "a");
     metrics.forget_cluster("ns", "never-seen");
     let text = page(&metrics);
-    assert_eq!(series_of_a(&metrics), DELETED);
+    assert_eq!(cluster_a_series(&metrics), DELETED);
     assert!(text.contains(r#"valkey_operator_shards{cluster="b",namespace="ns",state="ok"} 3"#), "{text}");
 }
 
@@ -95,7 +95,7 @@ fn initializes_and_removes_cluster_counters() {
     metrics.init_cluster("ns", "a");
     assert!(page(&metrics).contains(&format!("{} 1\n", series("shards_lost"))));
     metrics.forget_cluster("ns", "a");
-    assert_eq!(series_of_a(&metrics), DELETED);
+    assert_eq!(cluster_a_series(&metrics), DELETED);
 }
 
 #[test]
@@ -103,7 +103,7 @@ fn follows_prometheus_conventions() {
     let metrics = Metrics::new().unwrap();
     metrics.reconciled(Duration::from_millis(3), None);
     metrics.reconciled(Duration::from_millis(3), Some("api_conflict"));
-    metrics.part_timer().finish(Part::Plan);
+    metrics.phase_timer().finish(Part::Plan);
     metrics.step("Meet", "join", "done");
     metrics.link_lost();
     metrics.set_leader(true);
@@ -158,12 +158,12 @@ fn condition_series_mirror_status() {
     let line = |name: &str, value: u8| {
         format!(r#"valkey_operator_condition{{cluster="a",condition="{name}",namespace="ns"}} {value}"#)
     };
-    metrics.show_conditions("ns", "a", &[("Ready", "False"), ("Paused", "True")].map(condition));
-    assert_eq!(series_of_a(&metrics), [line("Paused", 1), line("Ready", 0)]);
-    metrics.show_conditions("ns", "a", &[("Ready", "True"), ("SlotsAssigned", "Unknown")].map(condition));
-    assert_eq!(series_of_a(&metrics), [line("Ready", 1), line("SlotsAssigned", 0)]);
+    metrics.set_conditions("ns", "a", &[("Ready", "False"), ("Paused", "True")].map(condition));
+    assert_eq!(cluster_a_series(&metrics), [line("Paused", 1), line("Ready", 0)]);
+    metrics.set_conditions("ns", "a", &[("Ready", "True"), ("SlotsAssigned", "Unknown")].map(condition));
+    assert_eq!(cluster_a_series(&metrics), [line("Ready", 1), line("SlotsAssigned", 0)]);
     metrics.forget_cluster("ns", "a");
-    assert_eq!(series_of_a(&metrics), DELETED);
+    assert_eq!(cluster_a_series(&metrics), DELETED);
 }
 
 #[tokio::test(start_paused = true)]
@@ -172,9 +172,9 @@ async fn deletion_marker_ends_on_expiry_or_recreation() {
     metrics.forget_cluster("ns", "a");
     tokio::time::advance(Duration::from_mins(14)).await;
     metrics.init_cluster("ns", "b");
-    assert_eq!(series_of_a(&metrics), DELETED);
+    assert_eq!(cluster_a_series(&metrics), DELETED);
     tokio::time::advance(Duration::from_mins(1)).await;
-    assert_eq!(series_of_a(&metrics), [""; 0]);
+    assert_eq!(cluster_a_series(&metrics), [""; 0]);
     metrics.forget_cluster("ns", "a");
     metrics.init_cluster("ns", "a");
     assert!(!page(&metrics).contains("cluster_deleted"));

@@ -48,7 +48,7 @@ const CONFIRMATION_TIMEOUT: Duration = Duration::from_millis(2 * TRIPS_AFTER_MS)
 const LATE_RENEWAL_AGE: Duration = Duration::from_millis(TRIPS_AFTER_MS - 500);
 
 /// Maximum reply size in bytes. All expected replies are short lines.
-const LONGEST_REPLY: usize = 512;
+const MAX_REPLY_BYTES: usize = 512;
 
 /// An authenticated connection. Dropping it sends a TCP reset.
 struct Session {
@@ -117,7 +117,7 @@ impl Login for Session {
         access: &ConnectOptions,
         tls: Option<&Arc<ClientConfig>>,
     ) -> Result<Self, ValkeyError> {
-        let mut socket = Socket::connect(addr, tls, None, LONGEST_REPLY).await?;
+        let mut socket = Socket::connect(addr, tls, None, MAX_REPLY_BYTES).await?;
         let opened_at = Instant::now();
         let auth = access.password.as_deref().map(|password| vec!["AUTH", access.user(), password]);
         socket.send(&encode(auth.iter().chain([&vec!["CLIENT", "ID"]]))).await?;

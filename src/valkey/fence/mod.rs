@@ -45,7 +45,7 @@ impl std::fmt::Debug for Fences {
 impl Fences {
     /// Renews the fence of each Pod mapped to `Some`, lets the fence trip for Pods mapped to `None`,
     /// and disarms all other fences.
-    pub fn keep(&mut self, orders: BTreeMap<PodUid, Option<Renewal>>) {
+    pub fn update(&mut self, orders: BTreeMap<PodUid, Option<Renewal>>) {
         self.0.retain(|pod, _| orders.contains_key(pod));
         for (pod, order) in orders {
             if let Some(task) = self.0.get(&pod) {

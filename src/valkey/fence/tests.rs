@@ -62,7 +62,7 @@ impl Node {
             ..ConnectOptions::default()
         };
         let mut fences = Fences::default();
-        fences.keep([(pod(), Some(Renewal { addr: self.server.addr(), access, fence, permit }))].into());
+        fences.update([(pod(), Some(Renewal { addr: self.server.addr(), access, fence, permit }))].into());
         wait_until("the fence is armed", async || self.info().await.get("cmdstat_client|kill").is_some())
             .await;
         fences
@@ -81,9 +81,9 @@ fn always() -> Permit {
     Arc::new(|| true)
 }
 
-async fn wait_until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
+async fn wait_until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
     let began = Instant::now();
-    while !holds().await {
+    while !condition().await {
         assert!(began.elapsed() < Duration::from_mins(1), "timed out waiting until {what}");
         sleep(Duration::from_millis(20)).await;
     }
@@ -158,7 +158,7 @@ async fn tripped_fence_requires_responsive_replica() {
 async fn expiring_fence_resets_itself() {
     on_each_version(async |primary, _replica| {
         let mut fences = primary.arm(Fence { expires_after_ms: Some(2000), ..fence() }, always()).await;
-        fences.keep([(pod(), None)].into());
+        fences.update([(pod(), None)].into());
         let has_run_both = async || {
             primary.info().await.get("cmdstat_config|set").is_some_and(|s| s.starts_with("calls=2,"))
         };
@@ -179,7 +179,7 @@ async fn fenced_replica_rejects_writes_after_promotion() {
         sleep(PAST_TRIP_TIME).await;
         assert!(!replica.has_tripped().await);
 
-        fences.keep([(pod(), None)].into());
+        fences.update([(pod(), None)].into());
         wait_until("the fence has tripped", async || replica.has_tripped().await).await;
         primary.server.signal("STOP");
         replica.client.call(&["CLUSTER", "FAILOVER", "TAKEOVER"]).unwrap();

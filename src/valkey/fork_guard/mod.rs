@@ -61,24 +61,24 @@ impl ForkGuards {
     ///
     /// # Errors
     /// If no guard is running, or there is not enough memory for the fork.
-    pub async fn renew(&self, on: &PodUid, order: Order) -> Result<(), Refusal> {
-        let (reply, answer) = oneshot::channel();
-        let requests = lock(&self.0).get(on).map(|guard| guard.requests.clone()).ok_or(Refusal::Ended)?;
+    pub async fn renew(&self, target: &PodUid, order: Order) -> Result<(), Refusal> {
+        let (reply, response) = oneshot::channel();
+        let requests = lock(&self.0).get(target).map(|guard| guard.requests.clone()).ok_or(Refusal::Ended)?;
         requests.send((order, reply)).map_err(|_| Refusal::Ended)?;
-        answer.await.map_err(|_| Refusal::Ended)?.map_err(Refusal::Failed)
+        response.await.map_err(|_| Refusal::Ended)?.map_err(Refusal::Failed)
     }
 
     /// Starts a guard on a dedicated connection and waits for the order to take effect.
     ///
     /// # Errors
     /// If the node is unresponsive or not a primary, or there is not enough memory for the fork.
-    pub async fn start(&self, on: &Target, primary: Primary, order: Order) -> Result<(), Refusal> {
+    pub async fn start(&self, target: &Target, primary: Primary, order: Order) -> Result<(), Refusal> {
         let (requests, inbox) = mpsc::unbounded_channel();
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         // Keep reporting the last failure until a fork completes successfully.
-        let failure = lock(&self.0).get(&on.uid).and_then(|guard| guard.shared.current_state().failure);
+        let failure = lock(&self.0).get(&target.uid).and_then(|guard| guard.shared.current_state().failure);
         let state = GuardState {
-            shard: on.shard,
+            shard: target.shard,
             is_running: true,
             allows_sync: false,
             slows_writers: false,
@@ -87,9 +87,9 @@ impl ForkGuards {
         let state = Mutex::new((state, Instant::now()));
         let shared =
             Arc::new(Shared { state, unpause_lock: Arc::default(), is_stopping: AtomicBool::new(false) });
-        lock(&self.0).insert(on.uid.clone(), Guard { requests, shared: Arc::clone(&shared) });
-        tokio::spawn(task::guard_until_copied(on.pod.clone(), primary, shared, (order, reply), inbox));
-        answer.await.map_err(|_| Refusal::Ended)?.map_err(Refusal::Failed)
+        lock(&self.0).insert(target.uid.clone(), Guard { requests, shared: Arc::clone(&shared) });
+        tokio::spawn(task::run_fork_guard(target.pod.clone(), primary, shared, (order, reply), inbox));
+        response.await.map_err(|_| Refusal::Ended)?.map_err(Refusal::Failed)
     }
 
     /// Stops all guards at shutdown, and waits for their tasks to exit.
@@ -105,8 +105,8 @@ impl ForkGuards {
 
     /// Prevents a Pod's fork guard from unpausing writes until the returned lock is dropped. Returns
     /// `None` if no guard is running.
-    pub async fn suspend(&self, on: &PodUid) -> Option<OwnedMutexGuard<()>> {
-        let shared = lock(&self.0).get(on).map(|guard| Arc::clone(&guard.shared))?;
+    pub async fn suspend(&self, target: &PodUid) -> Option<OwnedMutexGuard<()>> {
+        let shared = lock(&self.0).get(target).map(|guard| Arc::clone(&guard.shared))?;
         let held = Arc::clone(&shared.unpause_lock).lock_owned().await;
         if shared.current_state().is_running { Some(held) } else { None }
     }

@@ -81,7 +81,7 @@ struct Task {
 }
 
 /// Guards a primary until its fork is over, and publishes the result.
-pub(super) async fn guard_until_copied(
+pub(super) async fn run_fork_guard(
     pod: PodName,
     primary: Primary,
     shared: Arc<Shared>,
@@ -112,7 +112,7 @@ pub(super) async fn guard_until_copied(
     // guard inherits the pause.
     if error.is_some() && !task.guard.has_fork() {
         let actions = task.guard.leave();
-        if let Err(error) = task.carry_out(actions).await {
+        if let Err(error) = task.execute_all(actions).await {
             tracing::debug!(%pod, %error, "fork guard could not restore the node");
         }
     }
@@ -155,7 +155,7 @@ impl Task {
                     state.failure = None;
                 }
             });
-            self.carry_out(actions).await?;
+            self.execute_all(actions).await?;
         }
         Ok(())
     }
@@ -174,17 +174,17 @@ impl Task {
         Ok(reading)
     }
 
-    async fn carry_out(&mut self, actions: Vec<Action>) -> Result<(), ValkeyError> {
+    async fn execute_all(&mut self, actions: Vec<Action>) -> Result<(), ValkeyError> {
         for action in actions {
-            let lifts = matches!(action, Action::Lift | Action::Admit { .. } | Action::AdmitBatch(_));
+            let unpauses = matches!(action, Action::Lift | Action::Admit { .. } | Action::AdmitBatch(_));
             let _held =
-                if lifts { Some(Arc::clone(&self.shared.unpause_lock).lock_owned().await) } else { None };
-            self.act(action).await?;
+                if unpauses { Some(Arc::clone(&self.shared.unpause_lock).lock_owned().await) } else { None };
+            self.execute(action).await?;
         }
         Ok(())
     }
 
-    async fn act(&mut self, action: Action) -> Result<(), ValkeyError> {
+    async fn execute(&mut self, action: Action) -> Result<(), ValkeyError> {
         let node = self.primary.node.as_ref();
         match action {
             Action::Sleep(ms) => sleep(Duration::from_millis(ms)).await,

@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::time::Instant;
 
 use super::*;
-use crate::valkey::testing::{CLOSE, SILENCE, TinyServer, access, answers};
+use crate::valkey::testing::{CLOSE, MockServer, SILENCE, access, scripted_replies};
 
 fn unbound_port() -> SocketAddr {
     // Use an unbound port, because a listening socket completes TCP handshakes even if it never
@@ -22,7 +22,7 @@ fn code<T>(result: Result<T, ValkeyError>) -> &'static str {
 
 #[tokio::test]
 async fn converts_every_reply_type() {
-    let server = TinyServer::start(answers(&[
+    let server = MockServer::start(scripted_replies(&[
         ("A", "_\r\n"),
         ("B", ":12\r\n"),
         ("C", "=8\r\ntxt:text\r\n"),
@@ -49,9 +49,12 @@ async fn converts_every_reply_type() {
 
 #[tokio::test]
 async fn pipeline_returns_one_result_per_command() {
-    let server =
-        TinyServer::start(answers(&[("A", ":1\r\n"), ("B", "-LOADING wait\r\n"), ("C", "*1\r\n:3\r\n")]))
-            .await;
+    let server = MockServer::start(scripted_replies(&[
+        ("A", ":1\r\n"),
+        ("B", "-LOADING wait\r\n"),
+        ("C", "*1\r\n:3\r\n"),
+    ]))
+    .await;
     let node = connect(server.addr).await.unwrap();
     let pipeline = [vec!["A"], vec!["B"], vec!["C"]];
     assert_eq!(
@@ -74,25 +77,25 @@ async fn wrong_credentials_return_auth_error() {
         (argv[0] == "HELLO")
             .then(|| "-WRONGPASS invalid username-password pair or user is disabled.\r\n".to_owned())
     };
-    let server = TinyServer::start(refuse).await;
+    let server = MockServer::start(refuse).await;
     assert_eq!(code(connect(server.addr).await), "Auth");
 }
 
 #[tokio::test]
 async fn unresponsive_server_times_out() {
-    let server = TinyServer::start(|_| Some(SILENCE.to_owned())).await;
-    let begun = Instant::now();
+    let server = MockServer::start(|_| Some(SILENCE.to_owned())).await;
+    let start_time = Instant::now();
     assert_eq!(code(connect(server.addr).await), "Timeout");
-    assert!(begun.elapsed() < Duration::from_secs(1), "{:?}", begun.elapsed());
+    assert!(start_time.elapsed() < Duration::from_secs(1), "{:?}", start_time.elapsed());
 }
 
 #[tokio::test]
 async fn command_timeout_closes_connection() {
-    let server = TinyServer::start(answers(&[("STOP", SILENCE)])).await;
+    let server = MockServer::start(scripted_replies(&[("STOP", SILENCE)])).await;
     let node = connect(server.addr).await.unwrap();
-    let begun = Instant::now();
+    let start_time = Instant::now();
     assert_eq!(code(node.call(&["STOP"]).await), "Timeout");
-    assert!(begun.elapsed() < Duration::from_millis(800), "{:?}", begun.elapsed());
+    assert!(start_time.elapsed() < Duration::from_millis(800), "{:?}", start_time.elapsed());
     // After a timeout, further calls fail immediately.
     assert_eq!(code(node.call(&["PING"]).await), "Reset");
     assert_eq!(
@@ -109,7 +112,7 @@ async fn command_timeout_closes_connection() {
 
 #[tokio::test]
 async fn closed_connection_fails_immediately() {
-    let server = TinyServer::start(answers(&[("DIE", CLOSE)])).await;
+    let server = MockServer::start(scripted_replies(&[("DIE", CLOSE)])).await;
     let node = connect(server.addr).await.unwrap();
     assert_eq!(code(node.call(&["DIE"]).await), "Reset");
     tokio::time::timeout(Duration::from_millis(200), node.closed()).await.unwrap();
@@ -119,7 +122,7 @@ async fn closed_connection_fails_immediately() {
 
 #[tokio::test]
 async fn idle_connection_detects_server_exit() {
-    let server = TinyServer::start(|_| None).await;
+    let server = MockServer::start(|_| None).await;
     let node = connect(server.addr).await.unwrap();
     drop(server);
     tokio::time::timeout(Duration::from_secs(1), node.closed()).await.unwrap();
@@ -128,19 +131,19 @@ async fn idle_connection_detects_server_exit() {
 
 #[tokio::test]
 async fn drop_and_cancellation_close_sockets() {
-    let mut server = TinyServer::start(|_| None).await;
+    let mut server = MockServer::start(|_| None).await;
     let nodes = futures::future::join_all((0..50).map(|_| connect(server.addr))).await;
     let failed: Vec<_> = nodes.iter().filter_map(|n| n.as_ref().err()).collect();
     assert!(failed.is_empty(), "{failed:?}");
-    server.until_open(50).await;
+    server.wait_for_connections(50).await;
     drop(nodes);
-    server.until_open(0).await;
+    server.wait_for_connections(0).await;
 
-    let mut mute = TinyServer::start(|_| Some(SILENCE.to_owned())).await;
+    let mut hung_server = MockServer::start(|_| Some(SILENCE.to_owned())).await;
     let access = access();
     for _ in 0..20 {
-        let attempt = FredConnector.connect(mute.addr, &access);
+        let attempt = FredConnector.connect(hung_server.addr, &access);
         assert!(tokio::time::timeout(Duration::from_millis(10), attempt).await.is_err());
     }
-    mute.until_open(0).await;
+    hung_server.wait_for_connections(0).await;
 }

@@ -44,14 +44,16 @@ pub struct LinkSettings {
     /// Replies that take at least this long count as slow. An `INFO` during a 500 ms command waits
     /// 250 ms on average.
     pub slow: Duration,
-    /// Initial reconnect delay. It doubles after each attempt, up to `retry_soon` or `retry_late`.
-    pub retry_first: Duration,
+    /// Initial reconnect delay. It doubles after each attempt, up to `max_startup_retry_delay` or
+    /// `max_retry_delay`.
+    pub initial_retry_delay: Duration,
     /// Maximum reconnect delay while the node may still be starting.
-    pub retry_soon: Duration,
-    /// How long `retry_soon` applies, counted from the connection loss or the first attempt.
-    pub soon: Duration,
-    /// Maximum reconnect delay once `soon` has elapsed.
-    pub retry_late: Duration,
+    pub max_startup_retry_delay: Duration,
+    /// How long `max_startup_retry_delay` applies, counted from the connection loss or the first
+    /// attempt.
+    pub startup_period: Duration,
+    /// Maximum reconnect delay once `startup_period` has elapsed.
+    pub max_retry_delay: Duration,
 }
 
 impl Default for LinkSettings {
@@ -62,18 +64,22 @@ impl Default for LinkSettings {
             ack_timeout: Duration::from_millis(250),
             timeout: Duration::from_secs(2),
             slow: Duration::from_millis(250),
-            retry_first: Duration::from_millis(20),
-            retry_soon: Duration::from_millis(100),
-            soon: Duration::from_secs(15),
-            retry_late: Duration::from_secs(2),
+            initial_retry_delay: Duration::from_millis(20),
+            max_startup_retry_delay: Duration::from_millis(100),
+            startup_period: Duration::from_secs(15),
+            max_retry_delay: Duration::from_secs(2),
         }
     }
 }
 
 impl LinkSettings {
-    fn retry_delay(&self, attempt: u32, trying: Duration) -> Duration {
-        let longest = if trying < self.soon { self.retry_soon } else { self.retry_late };
-        doubled_delay(self.retry_first, attempt, longest)
+    fn retry_delay(&self, attempt: u32, retrying_for: Duration) -> Duration {
+        let max_delay = if retrying_for < self.startup_period {
+            self.max_startup_retry_delay
+        } else {
+            self.max_retry_delay
+        };
+        doubled_delay(self.initial_retry_delay, attempt, max_delay)
     }
 }
 
@@ -148,7 +154,7 @@ pub(crate) struct HealthMonitor {
     /// Records each `INFO` reply.
     pub(super) contact: Arc<Mutex<ContactLog>>,
     /// Limits concurrent connection attempts across all monitors.
-    pub(crate) opening: Arc<Semaphore>,
+    pub(crate) connect_permits: Arc<Semaphore>,
     /// The start of the polling schedule, shared by all monitors in a batch.
     pub(crate) first_tick: Instant,
 }
@@ -175,17 +181,17 @@ impl HealthMonitor {
     }
 
     async fn open(&self) -> Session {
-        let begun = Instant::now();
+        let start_time = Instant::now();
         let mut attempt = 0;
         loop {
             // The semaphore is never closed. If it were, connecting without a permit would be
             // correct.
-            let permit = self.opening.acquire().await;
+            let permit = self.connect_permits.acquire().await;
             let outcome = login::try_all(self.addr, &self.access()).await;
             drop(permit);
             match outcome {
                 Ok(node) => return node,
-                Err(_) => sleep(self.settings.retry_delay(attempt, begun.elapsed())).await,
+                Err(_) => sleep(self.settings.retry_delay(attempt, start_time.elapsed())).await,
             }
             attempt += 1;
         }
@@ -223,7 +229,7 @@ impl HealthMonitor {
             let reply = check(node, &INFO).await?;
             let info = HealthInfo::parse(&reply.lossy_text().unwrap_or_default());
             drop(reply);
-            lock(&self.contact).read(&info, Instant::now());
+            lock(&self.contact).record_reply(&info, Instant::now());
             if info.needs_pass(previous.as_ref()) {
                 report(Change::Unsettled);
             }

@@ -18,7 +18,7 @@ pub(super) struct ContactLog {
 
 impl ContactLog {
     /// Records a reply.
-    pub(super) fn read(&mut self, info: &HealthInfo, now: Instant) {
+    pub(super) fn record_reply(&mut self, info: &HealthInfo, now: Instant) {
         let Some(changes) = info.changes else { return };
         if self.renewals.replace(info.renewals.clone()).is_some_and(|before| before != info.renewals) {
             self.renewed_at = Some(now);
@@ -39,7 +39,7 @@ mod tests {
             let info = format!(
                 "blocked_clients:{blocked}\r\nrdb_changes_since_last_save:7\r\ncmdstat_client|kill:calls={kills}\r\n"
             );
-            log.read(&HealthInfo::parse(&info), start + Duration::from_secs(second));
+            log.record_reply(&HealthInfo::parse(&info), start + Duration::from_secs(second));
             log.last.unwrap().was_armed
         };
         assert!(!is_armed(0, 5, 1), "a blocked client alone should not count as armed");

@@ -36,7 +36,7 @@ pub type Interrupt = Arc<dyn Fn() -> bool + Send + Sync>;
 /// Runs one monitor per member. `C` identifies a cluster, and `M` a member within it.
 pub struct HealthMonitors<C, M> {
     settings: LinkSettings,
-    opening: Arc<Semaphore>,
+    connect_permits: Arc<Semaphore>,
     started: Instant,
     events: mpsc::UnboundedSender<Event<C, M>>,
     handles: Mutex<BTreeMap<C, BTreeMap<M, MonitorHandle>>>,
@@ -90,7 +90,7 @@ impl Drop for MonitorHandle {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct LinkCounts {
     /// Number of monitored nodes.
-    pub wanted: usize,
+    pub monitored: usize,
     /// Number of connected monitors.
     pub up: usize,
     /// Connections lost since startup, by [`ValkeyError::code`].
@@ -105,9 +105,9 @@ where
     /// Creates an empty set of monitors. Every change is sent to `events`; a closed receiver is
     /// ignored.
     pub fn new(settings: LinkSettings, events: mpsc::UnboundedSender<Event<C, M>>) -> Self {
-        let opening = Arc::new(Semaphore::new(MAX_CONCURRENT_CONNECTS));
+        let connect_permits = Arc::new(Semaphore::new(MAX_CONCURRENT_CONNECTS));
         let (handles, counts, losses) = (Mutex::default(), Arc::default(), Arc::default());
-        Self { settings, opening, started: Instant::now(), events, handles, counts, losses }
+        Self { settings, connect_permits, started: Instant::now(), events, handles, counts, losses }
     }
 
     /// Reconciles the cluster's monitors with `members`: starts missing monitors, stops obsolete ones,
@@ -136,7 +136,7 @@ where
     }
 
     /// Returns the connections to the members of this cluster.
-    pub fn reserve(&self, cluster: &C) -> BTreeMap<SocketAddr, SharedConnection> {
+    pub fn shared_connections(&self, cluster: &C) -> BTreeMap<SocketAddr, SharedConnection> {
         let all = lock(&self.handles);
         let monitors = all.get(cluster).into_iter().flat_map(BTreeMap::values);
         monitors.filter_map(|handle| Some((handle.addr, lock(&handle.link).connection.clone()?))).collect()
@@ -154,7 +154,7 @@ where
     }
 
     /// Returns a predicate that becomes true the next time this cluster loses a connection.
-    pub fn lost_since(&self, cluster: &C) -> Interrupt
+    pub fn interrupt_on_loss(&self, cluster: &C) -> Interrupt
     where
         C: Sync,
     {
@@ -191,7 +191,7 @@ where
 
     /// Returns a predicate that is true while any member not in `known` has a host that is not
     /// acknowledging packets.
-    pub fn unacknowledged_beyond(&self, cluster: &C, known: &BTreeSet<M>) -> Interrupt {
+    pub fn interrupt_on_new_host_loss(&self, cluster: &C, known: &BTreeSet<M>) -> Interrupt {
         let all = lock(&self.handles);
         let others = all.get(cluster).into_iter().flatten().filter(|(member, _)| !known.contains(member));
         let states: Vec<_> = others.map(|(_, handle)| Arc::clone(&handle.state)).collect();
@@ -211,7 +211,7 @@ where
         let links = || all.values().flat_map(BTreeMap::values);
         let lost = lock(&self.counts).lost.clone();
         LinkCounts {
-            wanted: links().count(),
+            monitored: links().count(),
             up: links().filter(|handle| lock(&handle.state).is_up()).count(),
             lost,
         }
@@ -232,7 +232,7 @@ where
             addr,
             link: Arc::clone(&link),
             settings: self.settings,
-            opening: Arc::clone(&self.opening),
+            connect_permits: Arc::clone(&self.connect_permits),
             first_tick,
         };
         let state = Arc::new(Mutex::new(State::default()));

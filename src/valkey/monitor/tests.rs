@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::*;
-use crate::valkey::testing::{SILENCE, TinyServer, access, answers, bulk};
+use crate::valkey::testing::{MockServer, SILENCE, access, bulk, scripted_replies};
 use crate::valkey::{Connection, Reply, ValkeyError};
 
 type Events = mpsc::UnboundedReceiver<Event<&'static str, u8>>;
@@ -33,23 +33,23 @@ async fn detects_exit_and_restart_without_polling() {
     let never = Duration::from_hours(1);
     let settings = LinkSettings { interval: never, heartbeat: never, ..LinkSettings::default() };
     let monitors = HealthMonitors::new(settings, sender);
-    let server = TinyServer::start(|_| None).await;
+    let server = MockServer::start(|_| None).await;
     let addr = server.addr;
     monitors.keep(&"a", &[(1, addr)], &access());
     let up = next(&mut events).await;
     assert_eq!((up.cluster, up.member, up.change), ("a", 1, Change::Up));
     assert!(monitors.is_up(&"a", &1));
-    let (lost_here, lost_elsewhere) = (monitors.lost_since(&"a"), monitors.lost_since(&"b"));
+    let (lost_here, lost_elsewhere) = (monitors.interrupt_on_loss(&"a"), monitors.interrupt_on_loss(&"b"));
     assert!(!lost_here());
 
     drop(server);
     let lost = next(&mut events).await;
     assert_eq!(lost.change, Change::Lost(ValkeyError::Reset));
     let counts = monitors.counts();
-    assert_eq!((counts.wanted, counts.up, counts.lost), (1, 0, BTreeMap::from([("Reset", 1)])));
-    assert!(lost_here() && !lost_elsewhere() && !monitors.lost_since(&"a")());
+    assert_eq!((counts.monitored, counts.up, counts.lost), (1, 0, BTreeMap::from([("Reset", 1)])));
+    assert!(lost_here() && !lost_elsewhere() && !monitors.interrupt_on_loss(&"a")());
 
-    let _again = TinyServer::start_at(addr, |_| None).await;
+    let _again = MockServer::start_at(addr, |_| None).await;
     assert_eq!(next(&mut events).await.change, Change::Up);
     assert_eq!(monitors.counts().up, 1);
 }
@@ -57,18 +57,18 @@ async fn detects_exit_and_restart_without_polling() {
 #[tokio::test]
 async fn unresponsive_node_is_lost_after_timeout() {
     let (monitors, mut events) = monitors();
-    let mute = Arc::new(std::sync::atomic::AtomicBool::new(false));
+    let is_hung = Arc::new(std::sync::atomic::AtomicBool::new(false));
     let script = {
-        let mute = Arc::clone(&mute);
+        let is_hung = Arc::clone(&is_hung);
         move |argv: &[String]| {
-            let stuck = is_poll(argv) && mute.load(std::sync::atomic::Ordering::SeqCst);
+            let stuck = is_poll(argv) && is_hung.load(std::sync::atomic::Ordering::SeqCst);
             stuck.then(|| SILENCE.to_owned())
         }
     };
-    let server = TinyServer::start(script).await;
+    let server = MockServer::start(script).await;
     monitors.keep(&"a", &[(1, server.addr)], &access());
     assert_eq!(next(&mut events).await.change, Change::Up);
-    mute.store(true, std::sync::atomic::Ordering::SeqCst);
+    is_hung.store(true, std::sync::atomic::Ordering::SeqCst);
     let stuck = Instant::now();
     let lost = next(&mut events).await;
     assert_eq!(lost.change, Change::Lost(ValkeyError::Timeout));
@@ -88,7 +88,7 @@ async fn primary_with_replica_gets_heartbeats() {
         let _ = commands.send(argv[0].clone());
         is_poll(argv).then(|| bulk("slave0:ip=10.0.0.2,state=online\r\n"))
     };
-    let server = TinyServer::start(primary).await;
+    let server = MockServer::start(primary).await;
     monitors.keep(&"a", &[(1, server.addr)], &access());
     let three_pings_in_a_row = async {
         let mut pings = 0;
@@ -110,7 +110,7 @@ fn host_stays_lost_until_reconnected() {
 async fn loading_server_counts_as_up() {
     let (monitors, mut events) = monitors();
     let loading = |argv: &[String]| is_poll(argv).then(|| "-LOADING wait\r\n".to_owned());
-    let server = TinyServer::start(loading).await;
+    let server = MockServer::start(loading).await;
     monitors.keep(&"a", &[(1, server.addr)], &access());
     assert_eq!(next(&mut events).await.change, Change::Up);
     // Wait for several polling intervals.
@@ -121,29 +121,29 @@ async fn loading_server_counts_as_up() {
 #[tokio::test]
 async fn closes_only_obsolete_connections() {
     let (monitors, mut events) = monitors();
-    let (mut one, mut two) = (TinyServer::start(|_| None).await, TinyServer::start(|_| None).await);
+    let (mut one, mut two) = (MockServer::start(|_| None).await, MockServer::start(|_| None).await);
     monitors.keep(&"a", &[(1, one.addr), (2, two.addr)], &access());
     monitors.keep(&"b", &[(1, two.addr)], &access());
     for _ in 0..3 {
         assert_eq!(next(&mut events).await.change, Change::Up);
     }
     monitors.keep(&"a", &[(1, one.addr)], &access());
-    two.until_open(1).await;
-    one.until_open(1).await;
+    two.wait_for_connections(1).await;
+    one.wait_for_connections(1).await;
     assert!(monitors.is_up(&"a", &1) && !monitors.is_up(&"a", &2));
 
     // A new address causes a reconnect, but new credentials do not.
     monitors.keep(&"a", &[(1, two.addr)], &access());
     assert_eq!(next(&mut events).await.member, 1);
-    one.until_open(0).await;
+    one.wait_for_connections(0).await;
     let other = ConnectOptions { password: Some("new".to_owned()), ..access() };
     monitors.keep(&"a", &[(1, two.addr)], &other);
     assert!(monitors.is_up(&"a", &1));
 
     monitors.forget(&"a");
     monitors.keep(&"b", &[], &access());
-    two.until_open(0).await;
-    assert_eq!(monitors.counts().wanted, 0);
+    two.wait_for_connections(0).await;
+    assert_eq!(monitors.counts().monitored, 0);
     assert!(events.try_recv().is_err(), "closing a connection deliberately should not report a loss");
 }
 
@@ -153,14 +153,14 @@ async fn reports_only_slow_minority() {
     let (interval, slow) = (Duration::from_millis(20), Duration::from_millis(100));
     let settings = LinkSettings { interval, slow, ..LinkSettings::default() };
     let monitors = HealthMonitors::new(settings, sender);
-    let late = |argv: &[String]| {
+    let slow_script = |argv: &[String]| {
         if is_poll(argv) {
             std::thread::sleep(Duration::from_millis(150));
         }
         None
     };
-    let servers = [TinyServer::start(late).await, TinyServer::start(|_| None).await];
-    let third = TinyServer::start(|_| None).await;
+    let servers = [MockServer::start(slow_script).await, MockServer::start(|_| None).await];
+    let third = MockServer::start(|_| None).await;
     monitors.keep(&"a", &[(1, servers[0].addr), (2, servers[1].addr), (3, third.addr)], &access());
     for _ in 0..3 {
         assert_eq!(next(&mut events).await.change, Change::Up);
@@ -179,13 +179,13 @@ async fn reports_waiting_sync_once() {
     let (monitors, mut events) = monitors();
     let polls = Arc::new(tokio::sync::Semaphore::new(0));
     let count = Arc::clone(&polls);
-    let waits = move |argv: &[String]| {
+    let waiting_sync_script = move |argv: &[String]| {
         is_poll(argv).then(|| {
             count.add_permits(1);
             bulk("slave0:ip=10.0.0.2,port=6379,state=wait_bgsave,offset=0,lag=0\r\n")
         })
     };
-    let server = TinyServer::start(waits).await;
+    let server = MockServer::start(waiting_sync_script).await;
     monitors.keep(&"a", &[(1, server.addr)], &access());
     assert_eq!(next(&mut events).await.change, Change::Up);
     assert_eq!(next(&mut events).await.change, Change::Unsettled);
@@ -203,7 +203,7 @@ async fn reports_command_run_by_hand() {
             bulk(&format!("cmdstat_config|set:calls={calls}\r\n"))
         })
     };
-    let server = TinyServer::start(changes).await;
+    let server = MockServer::start(changes).await;
     monitors.keep(&"a", &[(1, server.addr)], &access());
     assert_eq!(next(&mut events).await.change, Change::Up);
     assert_eq!(next(&mut events).await.change, Change::Unsettled);
@@ -213,10 +213,11 @@ async fn reports_command_run_by_hand() {
 async fn shared_connection_keeps_replies_in_order() {
     let (monitors, mut events) = monitors();
     let server =
-        TinyServer::start(answers(&[("A", ":1\r\n"), ("B", "-BUSY script\r\n"), ("STOP", SILENCE)])).await;
+        MockServer::start(scripted_replies(&[("A", ":1\r\n"), ("B", "-BUSY script\r\n"), ("STOP", SILENCE)]))
+            .await;
     monitors.keep(&"a", &[(1, server.addr)], &access());
     assert_eq!(next(&mut events).await.change, Change::Up);
-    let shared = monitors.reserve(&"a").remove(&server.addr).unwrap();
+    let shared = monitors.shared_connections(&"a").remove(&server.addr).unwrap();
     // A command that is cancelled while it is queued must not be sent.
     assert!(futures::poll!(shared.call(&["STOP"])).is_pending());
     assert_eq!(shared.call_many(&[vec!["B"], vec!["A"]]).await, [Err(ValkeyError::Busy), Ok(Reply::Int(1))]);
@@ -230,7 +231,7 @@ async fn shared_connection_keeps_replies_in_order() {
 async fn logs_in_with_previous_password() {
     let (monitors, mut events) = monitors();
     let server =
-        TinyServer::start(|argv| argv.contains(&"new".into()).then(|| "-WRONGPASS no\r\n".into())).await;
+        MockServer::start(|argv| argv.contains(&"new".into()).then(|| "-WRONGPASS no\r\n".into())).await;
     let rotating = ConnectOptions { password: Some("new".into()), former: Some("old".into()), ..access() };
     monitors.keep(&"a", &[(1, server.addr)], &rotating);
     assert_eq!(next(&mut events).await.change, Change::Up);

@@ -5,13 +5,13 @@ use std::sync::atomic::AtomicUsize;
 
 use super::*;
 use crate::valkey::FredConnector;
-use crate::valkey::testing::{SILENCE, TinyServer, access};
+use crate::valkey::testing::{MockServer, SILENCE, access};
 
 /// Returns a server that counts connections by their `HELLO` commands.
-async fn counting_server() -> (TinyServer, Arc<AtomicUsize>) {
+async fn counting_server() -> (MockServer, Arc<AtomicUsize>) {
     let opened = Arc::new(AtomicUsize::new(0));
     let count = Arc::clone(&opened);
-    let server = TinyServer::start(move |argv| {
+    let server = MockServer::start(move |argv| {
         if argv.first().is_some_and(|w| w.eq_ignore_ascii_case("HELLO")) {
             count.fetch_add(1, Ordering::Relaxed);
         }
@@ -67,12 +67,12 @@ async fn evicts_on_new_credentials_or_removed_pod() {
     let former = ConnectOptions { former: Some("before".to_owned()), ..access() };
     call_pooled(&pool, server.addr, &former, "PING").await.unwrap();
     assert_eq!((pool.len(), opened.load(Ordering::Relaxed)), (1, 2));
-    server.until_open(1).await;
+    server.wait_for_connections(1).await;
     pool.retain(&BTreeSet::from([server.addr]));
     assert_eq!(pool.len(), 1);
     pool.retain(&BTreeSet::new());
     assert!(pool.is_empty());
-    server.until_open(0).await;
+    server.wait_for_connections(0).await;
 }
 
 #[tokio::test]
@@ -83,18 +83,18 @@ async fn evicts_failed_and_closed_connections() {
     assert!(pool.is_empty());
     call_pooled(&pool, server.addr, &access(), "PING").await.unwrap();
     assert_eq!((pool.len(), opened.load(Ordering::Relaxed)), (1, 2));
-    server.until_open(1).await;
+    server.wait_for_connections(1).await;
     let addr = server.addr;
     drop(server);
-    let answer = tokio::time::timeout(std::time::Duration::from_secs(5), async {
+    let response = tokio::time::timeout(std::time::Duration::from_secs(5), async {
         loop {
             match call_pooled(&pool, addr, &access(), "PING").await {
                 // The connection was reused just before its closure was detected.
                 Err(ValkeyError::Reset) | Ok(_) => tokio::task::yield_now().await,
-                answer => return answer,
+                response => return response,
             }
         }
     });
-    assert_eq!(answer.await.unwrap(), Err(ValkeyError::Refused));
+    assert_eq!(response.await.unwrap(), Err(ValkeyError::Refused));
     assert!(pool.is_empty());
 }

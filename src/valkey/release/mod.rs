@@ -18,13 +18,13 @@ use std::net::SocketAddr;
 
 use super::commands;
 use super::connection::{ConnectOptions, Connection, Connector, words};
-use super::held_burst::{Carrier, HOLD, HeldBurst};
+use super::held_burst::{BurstConnection, HOLD, HeldBurst};
 use super::protocol::error::ValkeyError;
 
 /// The two connections that release the writers of one node.
 pub struct Releaser {
-    pauser: Carrier,
-    lifter: Carrier,
+    pauser: BurstConnection,
+    unpauser: BurstConnection,
 }
 
 impl Releaser {
@@ -35,19 +35,19 @@ impl Releaser {
         addr: SocketAddr,
         access: &ConnectOptions,
     ) -> Result<Self, ValkeyError> {
-        let pauser = Carrier::new(connector.connect(addr, access).await?, node).await?;
-        let lifter = Carrier::new(connector.connect(addr, access).await?, node).await?;
+        let pauser = BurstConnection::new(connector.connect(addr, access).await?, node).await?;
+        let unpauser = BurstConnection::new(connector.connect(addr, access).await?, node).await?;
         // A node set up by an earlier operator release lacks this permission while its cluster's
         // reconciliation is paused.
         if let Err(ValkeyError::Denied(_)) = node.call(&["CLIENT", "UNBLOCK", pauser.id()]).await {
             commands::acl_setuser(node, access.user(), &["+client|unblock"]).await?;
         }
-        Ok(Self { pauser, lifter })
+        Ok(Self { pauser, unpauser })
     }
 
     /// Whether both connections can still be used.
     pub fn is_open(&self) -> bool {
-        self.pauser.is_open() && self.lifter.is_open()
+        self.pauser.is_open() && self.unpauser.is_open()
     }
 
     /// Runs the waiting writes and replaces the pause with one of `pause_ms` milliseconds. If a planned
@@ -56,20 +56,21 @@ impl Releaser {
     /// # Errors
     /// If a connection fails. The releaser must then be dropped, and the node stays paused.
     pub async fn release(&mut self, node: &dyn Connection, pause_ms: u64) -> Result<(), ValkeyError> {
-        let (pauser_id, lifter_id) = (self.pauser.id().to_owned(), self.lifter.id().to_owned());
+        let (pauser_id, unpauser_id) = (self.pauser.id().to_owned(), self.unpauser.id().to_owned());
         let pause_ms = pause_ms.to_string();
         let pauser = self.pauser.hold(vec![
-            words(&["CLIENT", "UNBLOCK", &lifter_id]),
+            words(&["CLIENT", "UNBLOCK", &unpauser_id]),
             words(&HOLD),
             words(&["CLIENT", "PAUSE", &pause_ms, "WRITE"]),
         ]);
-        let lifter =
-            self.lifter.hold(vec![words(&["CLIENT", "UNPAUSE"]), words(&["CLIENT", "UNBLOCK", &pauser_id])]);
+        let unpauser = self
+            .unpauser
+            .hold(vec![words(&["CLIENT", "UNPAUSE"]), words(&["CLIENT", "UNBLOCK", &pauser_id])]);
         let begin = async {
-            tokio::try_join!(until_arrived(&pauser, node), until_arrived(&lifter, node))?;
+            tokio::try_join!(wait_until_received(&pauser, node), wait_until_received(&unpauser, node))?;
             pauser.unblock(node).await
         };
-        tokio::try_join!(send(&pauser), send(&lifter), begin).map(drop)
+        tokio::try_join!(send(&pauser), send(&unpauser), begin).map(drop)
     }
 }
 
@@ -78,7 +79,7 @@ async fn send(burst: &HeldBurst<'_>) -> Result<(), ValkeyError> {
     burst.send().await.pop().ok_or(ValkeyError::Reset)?.map(drop)
 }
 
-async fn until_arrived(burst: &HeldBurst<'_>, node: &dyn Connection) -> Result<(), ValkeyError> {
+async fn wait_until_received(burst: &HeldBurst<'_>, node: &dyn Connection) -> Result<(), ValkeyError> {
     while !burst.has_arrived(node).await? {}
     Ok(())
 }

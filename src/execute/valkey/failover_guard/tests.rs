@@ -112,14 +112,15 @@ fn promotes_only_in_sync_replica() {
     let behind = ReplicationLink { offset: 49, ..DOWN };
     assert!(rejection(&FailoverFacts { link: Some(behind), ..valid.clone() }).contains("has been replaced"));
     assert!(rejection(&FailoverFacts { link: None, ..valid.clone() }).contains("replication"));
-    let elsewhere = facts(9, &["b2 slave:d", "d4 master 10-19"]);
+    let other_shard_replica = facts(9, &["b2 slave:d", "d4 master 10-19"]);
     assert!(
-        rejection(&FailoverFacts { candidate: elsewhere, ..valid.clone() }).contains("no longer replicates")
+        rejection(&FailoverFacts { candidate: other_shard_replica, ..valid.clone() })
+            .contains("no longer replicates")
     );
-    let done = facts(9, &["b2 master 0-9", "d4 master 10-19"]);
+    let promoted = facts(9, &["b2 master 0-9", "d4 master 10-19"]);
     assert_eq!(
         check_forced_failover(
-            &FailoverFacts { candidate: done, ..valid },
+            &FailoverFacts { candidate: promoted, ..valid },
             request(&dead, FailoverBasis::ConnectionRefused)
         ),
         Ok(None)
@@ -167,8 +168,8 @@ fn unreachable_host_needs_unanswered_pings() {
     let open = OpenSlot { slot: 10, direction: Direction::Migrating, other: dead.clone() };
     migrating.others[1].0.own.open_slots.push(open);
     assert!(check(&migrating).unwrap_err().starts_with("slots are migrating"));
-    let is_back = FailoverFacts { address_owner: AddressOwner::Itself, ..with_waits([500; 4]) };
-    assert!(check(&is_back).unwrap_err().ends_with("it is alive"));
+    let recovered = FailoverFacts { address_owner: AddressOwner::Itself, ..with_waits([500; 4]) };
+    assert!(check(&recovered).unwrap_err().ends_with("it is alive"));
 }
 
 #[test]

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use testkit::valkey::server_binaries;
 
 use super::*;
-use crate::execute::valkey::tests::{World, form};
+use crate::execute::valkey::tests::{TestCluster, form};
 use crate::model::valkey_config::SLOT_MIGRATION_SINCE;
 use crate::model::{NodeId, NodeStep, Outcome, Slots};
 use crate::valkey::{ConnectOptions, Connector, FredConnector};
@@ -18,23 +18,23 @@ use crate::valkey::{ConnectOptions, Connector, FredConnector};
 const KEYS: [&str; 2] = ["{b}", "{a}"];
 
 /// Returns a library with a function that returns this text.
-fn library(answer: &str) -> String {
-    format!("#!lua name=lib\nserver.register_function('f', function(keys) return '{answer}' end)")
+fn library(reply: &str) -> String {
+    format!("#!lua name=lib\nserver.register_function('f', function(keys) return '{reply}' end)")
 }
 
-async fn client(w: &World, i: usize) -> Box<dyn Connection> {
+async fn client(w: &TestCluster, i: usize) -> Box<dyn Connection> {
     FredConnector.connect(w.servers[i].addr(), &ConnectOptions::default()).await.unwrap()
 }
 
 /// Calls the function with `key` on server `i`. Retries on `CLUSTERDOWN`, which a new primary returns
 /// for 2 s.
-async fn call_function(w: &World, i: usize, key: &str) -> String {
-    let begun = Instant::now();
+async fn call_function(w: &TestCluster, i: usize, key: &str) -> String {
+    let start_time = Instant::now();
     loop {
         match client(w, i).await.call(&["FCALL", "f", "1", key]).await {
-            Ok(answer) => return answer.text().unwrap().to_owned(),
+            Ok(reply) => return reply.text().unwrap().to_owned(),
             Err(ValkeyError::Server(why)) if why.starts_with("CLUSTERDOWN") => {
-                assert!(begun.elapsed() < Duration::from_secs(10), "{why}");
+                assert!(start_time.elapsed() < Duration::from_secs(10), "{why}");
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
             Err(why) => return why.to_string(),
@@ -43,16 +43,17 @@ async fn call_function(w: &World, i: usize, key: &str) -> String {
 }
 
 /// Adds an empty server and introduces it to all others.
-async fn add_empty_server(w: &mut World, known: &[usize]) -> usize {
+async fn add_empty_server(w: &mut TestCluster, known: &[usize]) -> usize {
     w.add(1);
     let new = w.servers.len() - 1;
-    let nodes = w.until("the new node responds", |_| true).await;
+    let nodes = w.wait_until("the new node responds", |_| true).await;
     w.ids.push(nodes.iter().find(|n| !w.ids.contains(&n.id)).unwrap().id.clone());
-    w.done(NodeStep::EnableReplication { on: w.on(new) }).await;
-    w.done(NodeStep::Meet { on: w.on(new), with: known.iter().map(|i| w.on(*i)).collect() }).await;
-    let all = known.len();
-    let met = |n: &crate::model::NodeReport| n.peers.len() == all && n.peers.values().all(|p| !p.handshake);
-    w.until("all nodes know the new node", |n| n.iter().all(met)).await;
+    w.run_ok(NodeStep::EnableReplication { on: w.target(new) }).await;
+    w.run_ok(NodeStep::Meet { on: w.target(new), with: known.iter().map(|i| w.target(*i)).collect() }).await;
+    let peer_count = known.len();
+    let knows_all_peers =
+        |n: &crate::model::NodeReport| n.peers.len() == peer_count && n.peers.values().all(|p| !p.handshake);
+    w.wait_until("all nodes know the new node", |n| n.iter().all(knows_all_peers)).await;
     new
 }
 
@@ -60,11 +61,11 @@ async fn add_empty_server(w: &mut World, known: &[usize]) -> usize {
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn functions_load_before_slots_on_real_servers() {
     for program in server_binaries() {
-        let mut w = World::new(&program);
+        let mut w = TestCluster::new(&program);
         w.add(2);
-        let nodes = w.until("two nodes respond", |n| n.len() == 2).await;
+        let nodes = w.wait_until("two nodes respond", |n| n.len() == 2).await;
         w.ids = nodes.iter().map(|n| n.id.clone()).collect();
-        w.until("all nodes are 3 s old", |n| n.iter().all(|n| n.uptime_ms >= 3000)).await;
+        w.wait_until("all nodes are 3 s old", |n| n.iter().all(|n| n.uptime_ms >= 3000)).await;
         form(&w, 1).await;
         client(&w, 0).await.call(&["FUNCTION", "LOAD", &library("one")]).await.unwrap();
         let new = add_empty_server(&mut w, &[0, 1]).await;
@@ -75,18 +76,19 @@ async fn functions_load_before_slots_on_real_servers() {
             .unwrap();
 
         let slots: Slots = "3300".parse().unwrap();
-        let (on, to) = (w.on(0), w.on(new));
+        let (on, to) = (w.target(0), w.target(new));
         let is_atomic = nodes[0].version >= SLOT_MIGRATION_SINCE;
         let step = if is_atomic {
             NodeStep::MigrateSlots { on, to, slots }
         } else {
             NodeStep::MigrateSlotsByKey { on, to, slots }
         };
-        w.done(step).await;
-        w.until("the slot has moved", |n| !n[new].slots().is_empty() && n[0].slots().len() == 16383).await;
+        w.run_ok(step).await;
+        w.wait_until("the slot has moved", |n| !n[new].slots().is_empty() && n[0].slots().len() == 16383)
+            .await;
         assert_eq!(call_function(&w, new, KEYS[0]).await, "one", "{program}");
-        let left = functions::list_libraries(client(&w, new).await.as_ref()).await.unwrap();
-        assert_eq!(left.into_keys().collect::<Vec<_>>(), ["lib"], "extra libraries should be deleted");
+        let remaining = functions::list_libraries(client(&w, new).await.as_ref()).await.unwrap();
+        assert_eq!(remaining.into_keys().collect::<Vec<_>>(), ["lib"], "extra libraries should be deleted");
 
         check_changed_library(&w, new).await;
         check_lost_shard(&mut w, new).await;
@@ -94,32 +96,37 @@ async fn functions_load_before_slots_on_real_servers() {
 }
 
 /// Replaces and deletes a library on one primary, and then on the other.
-async fn check_changed_library(w: &World, new: usize) {
+async fn check_changed_library(w: &TestCluster, new: usize) {
     let was = Some(library_digest(library("one").as_bytes()));
-    let step = |was, from| NodeStep::Library { on: w.on(0), name: "lib".to_owned(), was, from };
+    let step = |was, from| NodeStep::Library { on: w.target(0), name: "lib".to_owned(), was, from };
     client(w, new).await.call(&["FUNCTION", "LOAD", "REPLACE", &library("two")]).await.unwrap();
-    w.done(step(was.clone(), Some(w.on(new)))).await;
+    w.run_ok(step(was.clone(), Some(w.target(new)))).await;
     assert_eq!(call_function(w, 0, KEYS[1]).await, "two");
     // A step planned before the change must not overwrite the newer library.
-    assert!(matches!(w.executor.run(&step(was, Some(w.on(new)))).await, Outcome::Stale(_)));
-    let now = Some(library_digest(library("two").as_bytes()));
-    w.done(step(now, None)).await;
+    assert!(matches!(w.executor.run(&step(was, Some(w.target(new)))).await, Outcome::Stale(_)));
+    let new_digest = Some(library_digest(library("two").as_bytes()));
+    w.run_ok(step(new_digest, None)).await;
     assert!(call_function(w, 0, KEYS[1]).await.contains("not found"));
-    w.done(step(None, Some(w.on(new)))).await;
+    w.run_ok(step(None, Some(w.target(new)))).await;
     assert_eq!(call_function(w, 0, KEYS[1]).await, "two");
 }
 
 /// Kills all copies of a shard and reassigns its slots to an empty server.
-async fn check_lost_shard(w: &mut World, left: usize) {
+async fn check_lost_shard(w: &mut TestCluster, remaining: usize) {
     let dead: Vec<NodeId> = w.ids[..2].to_vec();
-    let slots = w.until("all nodes respond", |n| n.len() == 3).await[0].slots().clone();
+    let slots = w.wait_until("all nodes respond", |n| n.len() == 3).await[0].slots().clone();
     w.servers[0].kill();
     w.servers[1].kill();
     let at = [w.servers[0].ip, w.servers[1].ip];
-    w.done(NodeStep::Forget { id: dead[1].clone(), on: [w.on(left)].into() }).await;
-    w.done(NodeStep::ForgetLostPrimary { id: dead[0].clone(), at: Some(at[0]), on: vec![w.on(left)] }).await;
-    let new = add_empty_server(w, &[left]).await;
-    w.done(NodeStep::ReassignLostSlots { on: w.on(new), slots }).await;
+    w.run_ok(NodeStep::Forget { id: dead[1].clone(), on: [w.target(remaining)].into() }).await;
+    w.run_ok(NodeStep::ForgetLostPrimary {
+        id: dead[0].clone(),
+        at: Some(at[0]),
+        on: vec![w.target(remaining)],
+    })
+    .await;
+    let new = add_empty_server(w, &[remaining]).await;
+    w.run_ok(NodeStep::ReassignLostSlots { on: w.target(new), slots }).await;
     assert_eq!(call_function(w, new, KEYS[1]).await, "two");
 }
 

@@ -21,24 +21,24 @@ pub fn check_migrate_by_key(
     if let Some(primary) = &target.own.primary {
         return Err(format!("its target has become a replica of {primary}"));
     }
-    let left = slots.minus(&target.own.slots);
-    if left.is_empty() {
+    let remaining = slots.minus(&target.own.slots);
+    if remaining.is_empty() {
         return Ok(None);
     }
-    if !left.is_subset(&source.own.slots) {
-        return Err(format!("it no longer owns slots {}", left.minus(&source.own.slots)));
+    if !remaining.is_subset(&source.own.slots) {
+        return Err(format!("it no longer owns slots {}", remaining.minus(&source.own.slots)));
     }
-    let (Some(listed), Some(_)) = (source.knows(&target.own.id), target.knows(&source.own.id)) else {
+    let (Some(listed), Some(_)) = (source.find_peer(&target.own.id), target.find_peer(&source.own.id)) else {
         return Err("the two nodes do not know each other".to_owned());
     };
     if listed.has_flag(Flag::Replica) || listed.has_flag(Flag::Failed) {
         return Err("it does not see its target as a running primary".to_owned());
     }
-    let unowned = target.known().fold(left.clone(), |rest, node| rest.minus(&node.slots));
+    let unowned = target.known_peers().fold(remaining.clone(), |rest, node| rest.minus(&node.slots));
     if !unowned.is_empty() {
         return Err(format!("its target does not list an owner for slots {unowned} yet"));
     }
-    Ok(Some(left))
+    Ok(Some(remaining))
 }
 
 /// Checks that the slots' migration state may be cleared: the primary must not be importing them, or
@@ -47,8 +47,10 @@ pub fn check_clear_migration_state(primary: &NodeFacts, slots: &Slots) -> Result
     if let Some(other) = &primary.own.primary {
         return Err(format!("it has become a replica of {other}"));
     }
-    let mut named = primary.own.open_slots.iter().filter(|open| slots.contains(open.slot));
-    match named.find(|open| open.direction == Direction::Importing || primary.own.slots.contains(open.slot)) {
+    let mut matching = primary.own.open_slots.iter().filter(|open| slots.contains(open.slot));
+    match matching
+        .find(|open| open.direction == Direction::Importing || primary.own.slots.contains(open.slot))
+    {
         Some(open) => Err(format!("its own slot {} is still open", open.slot)),
         None => Ok(()),
     }

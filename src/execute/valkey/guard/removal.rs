@@ -61,7 +61,7 @@ pub fn check_retired(facts: &NodeFacts) -> Result<(NodeId, IpAddr), String> {
 pub fn check_replica(facts: &NodeFacts) -> Result<(NodeId, IpAddr), String> {
     let Some(primary) = &facts.own.primary else { return Err("its node has become a primary".to_owned()) };
     let listed =
-        facts.knows(primary).ok_or_else(|| format!("its node does not know its primary {primary}"))?;
+        facts.find_peer(primary).ok_or_else(|| format!("its node does not know its primary {primary}"))?;
     let ip = listed.ip.ok_or_else(|| format!("its node has lost the address of its primary {primary}"))?;
     Ok((primary.clone(), ip))
 }

@@ -28,11 +28,11 @@ pub(crate) fn facts(keys: u64, view: &[&str]) -> NodeFacts {
             Some((flags, primary)) => (flags, primary.repeat(40)),
             None => (role, "-".to_owned()),
         };
-        let me = if i == 0 { "myself," } else { "" };
+        let myself_flag = if i == 0 { "myself," } else { "" };
         let mut slots: Vec<&str> = words.collect();
         let link = if slots.pop_if(|w| *w == "!").is_some() { "disconnected" } else { "connected" };
         format!(
-            "{} 10.0.0.{last}:6379@16379 {me}{flags} {primary} 0 0 0 {link} {}\n",
+            "{} 10.0.0.{last}:6379@16379 {myself_flag}{flags} {primary} 0 0 0 {link} {}\n",
             name.repeat(40),
             slots.join(" ")
         )
@@ -40,8 +40,8 @@ pub(crate) fn facts(keys: u64, view: &[&str]) -> NodeFacts {
     NodeFacts::new(parse_cluster_nodes(&lines.collect::<String>()).unwrap(), keys).unwrap()
 }
 
-pub(crate) fn recorded_facts(line: &str, what: &str, keys: u64) -> NodeFacts {
-    NodeFacts::new(parse_cluster_nodes(&recorded(line, what)).unwrap(), keys).unwrap()
+pub(crate) fn recorded_facts(version: &str, fixture: &str, keys: u64) -> NodeFacts {
+    NodeFacts::new(parse_cluster_nodes(&recorded(version, fixture)).unwrap(), keys).unwrap()
 }
 
 pub(crate) fn slots(text: &str) -> Slots {

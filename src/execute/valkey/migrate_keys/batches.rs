@@ -5,14 +5,14 @@ use crate::valkey::commands::Key;
 
 /// Maximum number of keys in a group. Clients may have to retry multi-key commands on an open slot, so
 /// slots with many keys are opened one at a time.
-const GROUP_KEYS: u64 = 4000;
+const MAX_GROUP_KEYS: u64 = 4000;
 
 /// Maximum size of a group in bytes. Closing a slot waits for the target's replicas, so this also
 /// limits their lag.
-const GROUP_BYTES: u64 = 8 << 20;
+const MAX_GROUP_BYTES: u64 = 8 << 20;
 
 /// Maximum number of keys to list from one slot at a time.
-const LISTED_KEYS: usize = 1000;
+const MAX_LISTED_KEYS: usize = 1000;
 
 /// Maximum number of keys per burst. A burst blocks both nodes (measured: 1.3 ms for 100 keys of 100
 /// bytes, 7 ms for 1000).
@@ -31,7 +31,7 @@ pub(super) type Burst = Vec<Vec<Key>>;
 /// Returns how many of the next slots to open together (at least one). `counts` holds each slot's key
 /// count, and `key_bytes` is the mean key size.
 pub(super) fn group_size(counts: &[u64], key_bytes: u64) -> usize {
-    let mut free = GROUP_KEYS.min(GROUP_BYTES / key_bytes.max(1));
+    let mut free = MAX_GROUP_KEYS.min(MAX_GROUP_BYTES / key_bytes.max(1));
     let fitting = counts.iter().map_while(|count| free.checked_sub(*count).map(|rest| free = rest));
     fitting.count().max(1)
 }
@@ -39,8 +39,8 @@ pub(super) fn group_size(counts: &[u64], key_bytes: u64) -> usize {
 /// Returns how many keys to list per slot when `slots` slots are open. This is enough to list a typical
 /// slot in one call.
 pub(super) fn keys_to_list(slots: usize) -> usize {
-    let total = usize::try_from(2 * GROUP_KEYS).unwrap_or(usize::MAX);
-    (total / slots.max(1)).clamp(1, LISTED_KEYS)
+    let total = usize::try_from(2 * MAX_GROUP_KEYS).unwrap_or(usize::MAX);
+    (total / slots.max(1)).clamp(1, MAX_LISTED_KEYS)
 }
 
 /// Splits the slots' keys into chunks whose sizes are queried together. A chunk of small keys fits into
@@ -83,7 +83,7 @@ mod tests {
 
     /// Returns the number of keys in each `MIGRATE`, grouped by burst. `counts` holds the number of
     /// small keys in each slot.
-    fn shape_of_bursts(counts: &[usize]) -> Vec<Vec<usize>> {
+    fn burst_sizes(counts: &[usize]) -> Vec<Vec<usize>> {
         let slots = counts.iter().map(|count| vec![key("k"); *count]).collect();
         let bursts = into_chunks(slots);
         bursts.iter().map(|burst| burst.iter().map(Vec::len).collect()).collect()
@@ -109,8 +109,8 @@ mod tests {
 
     #[test]
     fn limits_keys_and_slots_per_burst() {
-        assert_eq!(shape_of_bursts(&[BURST_KEYS + 1, 2]), [vec![BURST_KEYS], vec![1, 2]]);
-        assert_eq!(shape_of_bursts(&[2; BURST_SLOTS + 1]), [vec![2; BURST_SLOTS], vec![2]]);
+        assert_eq!(burst_sizes(&[BURST_KEYS + 1, 2]), [vec![BURST_KEYS], vec![1, 2]]);
+        assert_eq!(burst_sizes(&[2; BURST_SLOTS + 1]), [vec![2; BURST_SLOTS], vec![2]]);
     }
 
     #[test]

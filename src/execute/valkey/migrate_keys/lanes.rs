@@ -42,15 +42,15 @@ impl ValkeyExecutor {
     /// outer error means that no command was sent.
     pub(super) async fn set_slots_concurrently(
         &self,
-        at: &Target,
+        target: &Target,
         slots: &[u16],
         state: SlotState<'_>,
     ) -> Result<Result<(), ValkeyError>, StepError> {
-        let lanes = Arc::clone(lock(&self.lanes).entry(at.node.clone()).or_default());
+        let lanes = Arc::clone(lock(&self.lanes).entry(target.node.clone()).or_default());
         let mut lanes = lanes.lock().await;
         lanes.retain(|lane| lane.closed().now_or_never().is_none());
         let missing = slots.len().saturating_sub(lanes.len());
-        lanes.extend(self.open_lanes(at, missing).await?);
+        lanes.extend(self.open_lanes(target, missing).await?);
         let mut calls = Vec::with_capacity(slots.len());
         for (slot, lane) in slots.chunks(1).zip(lanes.iter()) {
             calls.push(commands::set_slots(lane.as_ref(), slot, state));
@@ -59,19 +59,19 @@ impl ValkeyExecutor {
     }
 
     /// Takes connections from the pool or opens new ones, and verifies the node's identity on each.
-    async fn open_lanes(&self, at: &Target, count: usize) -> Result<Vec<Box<dyn Connection>>, StepError> {
+    async fn open_lanes(&self, target: &Target, count: usize) -> Result<Vec<Box<dyn Connection>>, StepError> {
         let connector = self.migration_pool.connector(self.connector.as_ref());
-        let addr = SocketAddr::new(at.ip, self.ports.client);
+        let addr = SocketAddr::new(target.ip, self.ports.client);
         let opening = (0..count).map(|_| connector.connect(addr, &self.access)).collect();
         let opened: Result<Vec<_>, _> =
             parallel::join_limited(opening, MAX_CONCURRENT_CONNECTS).await.into_iter().collect();
-        let lanes = opened.map_err(|e| refusal_error(at, &e))?;
+        let lanes = opened.map_err(|e| refusal_error(target, &e))?;
         let mut queries = Vec::with_capacity(count);
         for lane in &lanes {
             queries.push(commands::my_id(lane.as_ref()));
         }
         for id in join_all(queries).await {
-            check_node_id(at, &id.map_err(|e| refusal_error(at, &e))?)?;
+            check_node_id(target, &id.map_err(|e| refusal_error(target, &e))?)?;
         }
         Ok(lanes)
     }

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use super::{MigrationPath, batches, too_large, transfer_time};
+use super::{MigrationPath, batches, key_too_large_message, transfer_time};
 use crate::execute::valkey::outcome::{StepError, refusal_error};
 use crate::valkey::commands::{self, Key};
 
@@ -23,32 +23,41 @@ struct SlotContent {
 }
 
 /// The slots in a group that can be migrated completely.
-pub(super) struct Movable {
+pub(super) struct MovableSlots {
     pub slots: Vec<u16>,
     /// Why another slot in the group cannot be migrated, and how to fix it.
-    pub obstacle: Option<String>,
+    pub blocked_reason: Option<String>,
 }
 
 impl MigrationPath<'_> {
     /// Returns the slots in `group` that fit on the target and have no key that takes longer than
-    /// `allowed` to migrate.
-    pub(super) async fn movable_slots(&self, group: &[u16], allowed: Duration) -> Result<Movable, StepError> {
+    /// `max_blocking_time` to migrate.
+    pub(super) async fn movable_slots(
+        &self,
+        group: &[u16],
+        max_blocking_time: Duration,
+    ) -> Result<MovableSlots, StepError> {
         let contents = self.measure(group).await?;
         let info = commands::info(self.to.node.as_ref(), &["memory", "keyspace"]).await;
-        let memory = info.map_err(|e| refusal_error(self.to.at, &e))?.memory();
+        let memory = info.map_err(|e| refusal_error(self.to.member, &e))?.memory();
         let bounded = memory.filter(|memory| memory.limit > 0 && !memory.evicts);
         let mut free = bounded.map_or(u64::MAX, |memory| memory.limit.saturating_sub(memory.used));
-        let mut movable = Movable { slots: Vec::new(), obstacle: None };
+        let mut movable = MovableSlots { slots: Vec::new(), blocked_reason: None };
         for (slot, SlotContent { bytes, largest_key, largest_bytes }) in group.iter().zip(contents) {
             let blocking_time = transfer_time(largest_bytes);
-            if largest_bytes > batches::BURST_BYTES && blocking_time > allowed {
-                movable.obstacle =
-                    Some(too_large(self.on.at, &largest_key, largest_bytes, blocking_time, allowed));
+            if largest_bytes > batches::BURST_BYTES && blocking_time > max_blocking_time {
+                movable.blocked_reason = Some(key_too_large_message(
+                    self.on.member,
+                    &largest_key,
+                    largest_bytes,
+                    blocking_time,
+                    max_blocking_time,
+                ));
             } else if bytes > free {
-                movable.obstacle = Some(format!(
+                movable.blocked_reason = Some(format!(
                     "{}: slot {slot} cannot be migrated because its keys do not fit within maxmemory on \
                      shard {}. Raise spec.resources.limits.memory, or delete keys",
-                    self.on.at.pod, self.to.at.shard
+                    self.on.member.pod, self.to.member.shard
                 ));
             } else {
                 free -= bytes;
@@ -59,18 +68,18 @@ impl MigrationPath<'_> {
     }
 
     async fn measure(&self, group: &[u16]) -> Result<Vec<SlotContent>, StepError> {
-        let (node, refused) = (self.on.node.as_ref(), |e| refusal_error(self.on.at, &e));
+        let (node, to_step_error) = (self.on.node.as_ref(), |e| refusal_error(self.on.member, &e));
         let mut contents = vec![SlotContent::default(); group.len()];
         let keys_per_slot = MEASURED_KEYS / group.len().max(1);
         for (database, listed) in
-            commands::keys_in_all_databases(node, group, keys_per_slot).await.map_err(refused)?
+            commands::keys_in_all_databases(node, group, keys_per_slot).await.map_err(to_step_error)?
         {
             let by_slot = listed.iter().enumerate();
             let (indexes, keys): (Vec<usize>, Vec<&Key>) =
                 by_slot.flat_map(|(index, keys)| keys.iter().map(move |key| (index, key))).unzip();
             let mut sizes = Vec::with_capacity(keys.len());
             for burst in keys.chunks(BURST_KEYS) {
-                sizes.extend(commands::memory_usage(node, database, burst).await.map_err(refused)?);
+                sizes.extend(commands::memory_usage(node, database, burst).await.map_err(to_step_error)?);
             }
             for ((index, key), bytes) in indexes.into_iter().zip(keys).zip(sizes) {
                 let Some(content) = contents.get_mut(index) else { continue };

@@ -38,7 +38,7 @@ const PIPELINE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long the slot can be assumed to stay closed on the target. If the operator stalls for longer, a
 /// new leader may have reopened it.
-const CLOSED_FOR: Duration = Duration::from_secs(3);
+const MAX_CLOSE_DURATION: Duration = Duration::from_secs(3);
 
 /// A key that has moved to the target.
 struct MovedKey {
@@ -60,14 +60,14 @@ impl ValkeyExecutor {
         slots: &Slots,
         max_bytes: u64,
     ) -> Done {
-        let Some((path, left)) = self.migration_path(on, to, slots).await? else { return Ok(()) };
+        let Some((path, remaining)) = self.migration_path(on, to, slots).await? else { return Ok(()) };
         if self.guards.suspend(&to.uid).await.is_some() {
             return Err(stale_error(to, "its writes are throttled for a fork"));
         }
-        let begun = Instant::now();
+        let start_time = Instant::now();
         self.set_rollback_permissions(&path, '+').await?;
         let mut done = Ok(());
-        for slot in left.open.into_iter().take_while(|_| begun.elapsed() < WORK_LIMIT) {
+        for slot in remaining.open.into_iter().take_while(|_| start_time.elapsed() < WORK_LIMIT) {
             done = done.and(self.roll_back_slot(&path, slot, max_bytes).await);
         }
         done.and(self.set_rollback_permissions(&path, '-').await)
@@ -76,10 +76,11 @@ impl ValkeyExecutor {
     async fn set_rollback_permissions(&self, path: &MigrationPath<'_>, sign: char) -> Done {
         let user = self.access.user();
         let rules = PERMISSIONS.map(|permission| format!("{sign}{permission}"));
-        for end in [&path.on, &path.to] {
+        for endpoint in [&path.on, &path.to] {
             let set =
-                commands::acl_setuser(end.node.as_ref(), user, &rules.each_ref().map(String::as_str)).await;
-            set.map_err(|e| refusal_error(end.at, &e))?;
+                commands::acl_setuser(endpoint.node.as_ref(), user, &rules.each_ref().map(String::as_str))
+                    .await;
+            set.map_err(|e| refusal_error(endpoint.member, &e))?;
         }
         Ok(())
     }
@@ -88,27 +89,27 @@ impl ValkeyExecutor {
         let MigrationPath { on, to, .. } = path;
         self.open_slots(path, &[slot]).await?;
         let count = count_keys(path, slot, max_bytes).await?;
-        let readers = (0..=count / KEYS_PER_READER).map(|_| self.bulk_connection(to.at));
-        let (readers, writer) = (try_join_all(readers).await?, self.bulk_connection(on.at).await?);
-        let returned = return_keys(path, slot, readers, writer).await;
+        let readers = (0..=count / KEYS_PER_READER).map(|_| self.bulk_connection(to.member));
+        let (readers, writer) = (try_join_all(readers).await?, self.bulk_connection(on.member).await?);
+        let returned = copy_keys_back(path, slot, readers, writer).await;
         if returned.is_err() {
             // Reopen the slot: it may be closed on the target, which may have the only copy of the
             // migrated keys.
-            let lifted = pause::lift_pause(to.node.as_ref()).await.map_err(|e| refusal_error(to.at, &e));
+            let lifted = pause::lift_pause(to.node.as_ref()).await.map_err(|e| refusal_error(to.member, &e));
             self.open_slots(path, &[slot]).await.and(lifted)?;
         }
-        let keys = returned.map_err(|e| refusal_error(on.at, &e))?;
-        let writer = self.bulk_connection(to.at).await?;
-        delete_copies(path, slot, &keys, writer).await.map_err(|e| refusal_error(to.at, &e))
+        let keys = returned.map_err(|e| refusal_error(on.member, &e))?;
+        let writer = self.bulk_connection(to.member).await?;
+        delete_copies(path, slot, &keys, writer).await.map_err(|e| refusal_error(to.member, &e))
     }
 
     /// Opens a connection for large pipelines. It has a long timeout and is exempt from
     /// `maxmemory-clients` eviction.
-    async fn bulk_connection(&self, at: &Target) -> Result<Box<dyn Connection>, StepError> {
+    async fn bulk_connection(&self, member: &Target) -> Result<Box<dyn Connection>, StepError> {
         let limits =
             CommandTimeouts { reply: PIPELINE_TIMEOUT, long_reply: PIPELINE_TIMEOUT, ..self.access.limits };
-        let node = self.own_connection(at, limits).await?;
-        node.call(&["CLIENT", "NO-EVICT", "on"]).await.map_err(|e| refusal_error(at, &e))?;
+        let node = self.dedicated_connection(member, limits).await?;
+        node.call(&["CLIENT", "NO-EVICT", "on"]).await.map_err(|e| refusal_error(member, &e))?;
         Ok(node)
     }
 }
@@ -119,8 +120,8 @@ impl ValkeyExecutor {
 /// Fails if the keys are too numerous or too large to restore in one pipeline.
 async fn count_keys(path: &MigrationPath<'_>, slot: u16, max_bytes: u64) -> Result<usize, StepError> {
     let to = &path.to;
-    let (node, refused) = (to.node.as_ref(), |e| refusal_error(to.at, &e));
-    let keys = keys_of(node, slot).await.map_err(refused)?;
+    let (node, to_step_error) = (to.node.as_ref(), |e| refusal_error(to.member, &e));
+    let keys = list_slot_keys(node, slot).await.map_err(to_step_error)?;
     let mut bytes = 0;
     for chunk in keys.chunks(KEYS_PER_READER) {
         let sizes = chunk.iter().flat_map(|(database, key)| {
@@ -129,7 +130,7 @@ async fn count_keys(path: &MigrationPath<'_>, slot: u16, max_bytes: u64) -> Resu
         let replies = node.call_many_bytes(&sizes.chain([words(&["SELECT", "0"])]).collect::<Vec<_>>()).await;
         for size in replies.into_iter().skip(2).step_by(3) {
             // A deleted key has no size.
-            bytes += size.map_err(refused)?.int().map_or(0, i64::unsigned_abs);
+            bytes += size.map_err(to_step_error)?.int().map_or(0, i64::unsigned_abs);
         }
     }
     if bytes <= max_bytes && keys.len() <= MAX_KEYS {
@@ -138,13 +139,13 @@ async fn count_keys(path: &MigrationPath<'_>, slot: u16, max_bytes: u64) -> Resu
     Err(StepError::Failed(format!(
         "slot {slot} stays open because {} already holds more than {max_bytes} bytes or {MAX_KEYS} keys \
          from it",
-        to.at.pod
+        to.member.pod
     )))
 }
 
 /// Copies the slot's keys from the target back to the source, and closes the slot on both. `readers`
 /// are connected to the target, and `writer` to the source.
-async fn return_keys(
+async fn copy_keys_back(
     path: &MigrationPath<'_>,
     slot: u16,
     readers: Vec<Box<dyn Connection>>,
@@ -201,7 +202,7 @@ async fn dump_and_watch(
     slot: u16,
 ) -> Result<Vec<MovedKey>, ValkeyError> {
     pause::pause_writes(target, PAUSE_MS).await?;
-    let (keys, mut moved) = (keys_of(target, slot).await?, Vec::new());
+    let (keys, mut moved) = (list_slot_keys(target, slot).await?, Vec::new());
     for (reader, chunk) in readers.iter().zip(keys.chunks(keys.len().div_ceil(readers.len()).max(1))) {
         pause::pause_writes(target, PAUSE_MS).await?;
         let mut pipeline = Vec::new();
@@ -232,29 +233,29 @@ async fn close_target(
     readers: &[Box<dyn Connection>],
     keys: &[MovedKey],
 ) -> Result<(), ValkeyError> {
-    let (target, number, begun) = (path.to.node.as_ref(), slot.to_string(), Instant::now());
+    let (target, number, start_time) = (path.to.node.as_ref(), slot.to_string(), Instant::now());
     // `SETSLOT` would queue behind the paused writers, whereas `DELSLOTS` makes the node reject this
     // slot's writers immediately.
     let reject_writers = [vec!["CLUSTER", "DELSLOTS", &number], vec!["CLIENT", "UNPAUSE"]];
     target.call_many(&reject_writers).await.pop().ok_or(ValkeyError::Reset)??;
     let closed = commands::set_slots(target, &[slot], SlotState::Stable).await;
-    closed.and(commands::set_slots(target, &[slot], SlotState::Node(&path.on.at.node)).await)?;
+    closed.and(commands::set_slots(target, &[slot], SlotState::Node(&path.on.member.node)).await)?;
 
     let known: BTreeSet<_> = keys.iter().map(|key| (&key.database, &key.name)).collect();
     let has_new_keys =
-        keys_of(target, slot).await?.iter().any(|(database, key)| !known.contains(&(database, key)));
-    let touched = try_join_all(readers.iter().map(|reader| has_touched_keys(reader.as_ref()))).await?;
+        list_slot_keys(target, slot).await?.iter().any(|(database, key)| !known.contains(&(database, key)));
+    let touched = try_join_all(readers.iter().map(|reader| has_modified_keys(reader.as_ref()))).await?;
     if has_new_keys || touched.contains(&true) {
         return Err(ValkeyError::Server(format!("the keys in slot {slot} changed while being read")));
     }
-    if begun.elapsed() >= CLOSED_FOR {
+    if start_time.elapsed() >= MAX_CLOSE_DURATION {
         return Err(ValkeyError::Server(format!("closing slot {slot} took too long")));
     }
     Ok(())
 }
 
 /// Whether any key watched by this connection has changed.
-async fn has_touched_keys(reader: &dyn Connection) -> Result<bool, ValkeyError> {
+async fn has_modified_keys(reader: &dyn Connection) -> Result<bool, ValkeyError> {
     let id = commands::client_id(reader).await?;
     let line = commands::client_line(reader, &id).await?;
     Ok(client_field(&line, "flags=").is_none_or(|flags| flags.contains('d')))
@@ -269,7 +270,7 @@ async fn delete_copies(
     writer: Box<dyn Connection>,
 ) -> Result<(), ValkeyError> {
     let number = slot.to_string();
-    let mut pipeline = vec![words(&["CLUSTER", "SETSLOT", &number, "IMPORTING", on.at.node.as_str()])];
+    let mut pipeline = vec![words(&["CLUSTER", "SETSLOT", &number, "IMPORTING", on.member.node.as_str()])];
     for MovedKey { database, name, .. } in keys {
         pipeline.extend([words(&["SELECT", database]), words(&["ASKING"]), vec![b"UNLINK", name]]);
     }
@@ -280,7 +281,7 @@ async fn delete_copies(
 
 /// Lists a slot's keys with their databases. Lists one key beyond [`MAX_KEYS`] per database, so that
 /// callers can detect an oversized slot.
-async fn keys_of(node: &dyn Connection, slot: u16) -> Result<Vec<(String, Key)>, ValkeyError> {
+async fn list_slot_keys(node: &dyn Connection, slot: u16) -> Result<Vec<(String, Key)>, ValkeyError> {
     let mut keys = Vec::new();
     for (database, listed) in commands::keys_in_all_databases(node, &[slot], MAX_KEYS + 1).await? {
         keys.extend(listed.into_iter().flatten().map(|key| (database.to_string(), key)));

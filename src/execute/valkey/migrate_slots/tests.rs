@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use testkit::valkey::server_binaries;
 use tokio::time::timeout;
 
-use crate::execute::valkey::tests::World;
+use crate::execute::valkey::tests::TestCluster;
 use crate::model::valkey_config::SLOT_MIGRATION_SINCE;
 use crate::model::{MigrationState, NodeReport, NodeStep, Outcome, Slots};
 use crate::valkey::protocol::client_list::is_blocked;
@@ -23,15 +23,15 @@ const KEYS: usize = 3000;
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn slots_move_on_real_servers() {
     for program in server_binaries() {
-        let (mut w, version) = World::formed(&program, &[]).await;
+        let (mut w, version) = TestCluster::formed(&program, &[]).await;
         write(&w).await;
         let slots: Slots = "0-99 3290-3310 5000".parse().unwrap();
         let is_atomic = version >= SLOT_MIGRATION_SINCE;
-        let begun = Instant::now();
+        let start_time = Instant::now();
         move_all(&w, &slots, is_atomic).await;
-        eprintln!("{version}: {} slots moved in {:?}", slots.len(), begun.elapsed());
+        eprintln!("{version}: {} slots moved in {:?}", slots.len(), start_time.elapsed());
         let nodes = w
-            .until("the slots have moved", |n| {
+            .wait_until("the slots have moved", |n| {
                 slots.is_subset(n[1].slots())
                     && n[0].slots().and(&slots).is_empty()
                     && n[0].keys + n[1].keys == total()
@@ -39,9 +39,9 @@ async fn slots_move_on_real_servers() {
             .await;
         assert!(nodes.iter().all(|n| n.open_slots.is_empty()), "{nodes:#?}");
         assert!(nodes[1].keys >= KEYS as u64, "{} keys arrived", nodes[1].keys);
-        w.until("the replicas catch up", |n| n[3].keys == n[1].keys && n[2].keys == n[0].keys).await;
+        w.wait_until("the replicas catch up", |n| n[3].keys == n[1].keys && n[2].keys == n[0].keys).await;
         // Repeating a completed step is a no-op.
-        w.done(step(&w, &slots, is_atomic)).await;
+        w.run_ok(step(&w, &slots, is_atomic)).await;
         check_rejections(&w, is_atomic).await;
         check_slot_open_on_replica(&w).await;
         check_dead_source(&mut w).await;
@@ -50,28 +50,28 @@ async fn slots_move_on_real_servers() {
 
 /// Kills the source and its replica during a key-by-key migration. The keys that have arrived must
 /// stay on the target and its replica.
-async fn check_dead_source(w: &mut World) {
+async fn check_dead_source(w: &mut TestCluster) {
     let access = ConnectOptions { username: None, password: None, ..ConnectOptions::default() };
     let target_node = FredConnector.connect(w.servers[1].addr(), &access).await.unwrap();
-    let owned = w.until("all nodes respond", |n| n.len() == 4).await[0].slots().clone();
+    let owned = w.wait_until("all nodes respond", |n| n.len() == 4).await[0].slots().clone();
     let (slot, key) = key_in(target_node.as_ref(), &owned).await;
     let open = ["CLUSTER", "SETSLOT", &slot.to_string(), "IMPORTING", w.ids[0].as_str()];
     target_node.call(&open).await.unwrap().ok().unwrap();
     let replies = target_node.call_many(&[vec!["ASKING"], vec!["SET", &key, "came"]]).await;
     assert!(replies.iter().all(Result::is_ok), "{replies:?}");
-    let keys = w.until("the replica has the key", |n| n[1].keys == n[3].keys).await[1].keys;
+    let keys = w.wait_until("the replica has the key", |n| n[1].keys == n[3].keys).await[1].keys;
     let slots: Slots = slot.to_string().parse().unwrap();
     let (from, at) = (w.ids[0].clone(), Some(w.servers[0].ip));
-    let step = NodeStep::ClaimImportedSlots { on: w.on(1), from, at, slots: slots.clone() };
+    let step = NodeStep::ClaimImportedSlots { on: w.target(1), from, at, slots: slots.clone() };
     match w.executor.run(&step).await {
         Outcome::Failed(why) | Outcome::Stale(why) => assert!(why.contains("it is alive"), "{why}"),
         Outcome::Done => panic!("the step should be rejected while the source is alive"),
     }
     w.servers[0].kill();
     w.servers[2].kill();
-    w.done(step).await;
+    w.run_ok(step).await;
     let nodes = w
-        .until("the target owns the slot", |n| {
+        .wait_until("the target owns the slot", |n| {
             n.len() == 2 && slots.is_subset(n[0].slots()) && n[0].keys == n[1].keys
         })
         .await;
@@ -92,7 +92,7 @@ async fn key_in(node: &dyn Connection, slots: &Slots) -> (u16, String) {
 
 /// Closes a slot that only a replica has open. This happens when the client of `CLUSTER SETSLOT`
 /// disconnects while the primary waits for the replica.
-async fn check_slot_open_on_replica(w: &World) {
+async fn check_slot_open_on_replica(w: &TestCluster) {
     let connect = || FredConnector.connect(w.servers[1].addr(), &w.executor.access);
     let (client, primary) = (connect().await.unwrap(), connect().await.unwrap());
     let id = commands::client_id(client.as_ref()).await.unwrap();
@@ -109,23 +109,24 @@ async fn check_slot_open_on_replica(w: &World) {
         timeout(Duration::from_secs(20), both).await.expect("SETSLOT should block on the replica");
     assert_eq!(reply, Err(ValkeyError::Reset));
     w.servers[3].signal("CONT");
-    let seen = w.until("the replica opens the slot", |n| n.len() == 4 && !n[3].open_slots.is_empty()).await;
-    assert!(seen[1].open_slots.is_empty(), "{seen:#?}");
+    let observations =
+        w.wait_until("the replica opens the slot", |n| n.len() == 4 && !n[3].open_slots.is_empty()).await;
+    assert!(observations[1].open_slots.is_empty(), "{observations:#?}");
     let slots: Slots = "200".parse().unwrap();
-    match w.executor.run(&NodeStep::ClearMigrationState { on: w.on(3), slots: slots.clone() }).await {
+    match w.executor.run(&NodeStep::ClearMigrationState { on: w.target(3), slots: slots.clone() }).await {
         Outcome::Stale(why) if why.contains("become a replica") => {}
         other => panic!("{other:?}"),
     }
-    w.done(NodeStep::ClearMigrationState { on: w.on(1), slots }).await;
-    w.until("the replica closes the slot", |n| n.len() == 4 && n[3].open_slots.is_empty()).await;
+    w.run_ok(NodeStep::ClearMigrationState { on: w.target(1), slots }).await;
+    w.wait_until("the replica closes the slot", |n| n.len() == 4 && n[3].open_slots.is_empty()).await;
 }
 
 fn total() -> u64 {
     KEYS as u64 + 2
 }
 
-fn step(w: &World, slots: &Slots, is_atomic: bool) -> NodeStep {
-    let (on, to, slots) = (w.on(0), w.on(1), slots.clone());
+fn step(w: &TestCluster, slots: &Slots, is_atomic: bool) -> NodeStep {
+    let (on, to, slots) = (w.target(0), w.target(1), slots.clone());
     if is_atomic {
         NodeStep::MigrateSlots { on, to, slots }
     } else {
@@ -135,21 +136,21 @@ fn step(w: &World, slots: &Slots, is_atomic: bool) -> NodeStep {
 
 /// Writes many keys to slot 3300 (hash tag `{b}`), including a key with a non-UTF-8 name and a key that
 /// is larger than a burst.
-async fn write(w: &World) {
+async fn write(w: &TestCluster) {
     let access = ConnectOptions { username: None, password: None, ..ConnectOptions::default() };
     let node = FredConnector.connect(w.servers[0].addr(), &access).await.unwrap();
     let names: Vec<String> = (0..KEYS).map(|n| format!("{{b}}{n}")).collect();
     let burst: Vec<Vec<&str>> = names.iter().map(|n| vec!["SET", n, "x"]).collect();
     assert!(node.call_many(&burst).await.iter().all(Result::is_ok));
     let large = vec![b'y'; 4 << 20];
-    let odd: Vec<Vec<&[u8]>> =
+    let unusual_writes: Vec<Vec<&[u8]>> =
         vec![vec![b"SET", b"{b}\xff\x00\xfe", b"z"], vec![b"SET", b"{b}large", &large]];
-    let answers = node.call_many_bytes(&odd).await;
-    assert!(answers.iter().all(Result::is_ok), "{answers:?}");
-    w.until("the replica has the keys", |n| n[2].keys == total()).await;
+    let results = node.call_many_bytes(&unusual_writes).await;
+    assert!(results.iter().all(Result::is_ok), "{results:?}");
+    w.wait_until("the replica has the keys", |n| n[2].keys == total()).await;
 }
 
-async fn move_all(w: &World, slots: &Slots, is_atomic: bool) {
+async fn move_all(w: &TestCluster, slots: &Slots, is_atomic: bool) {
     if is_atomic {
         // Start the second migration before the first has finished. The server runs them sequentially.
         let (first, second) = (
@@ -157,13 +158,13 @@ async fn move_all(w: &World, slots: &Slots, is_atomic: bool) {
             Slots::from_ranges(slots.ranges()[1..].iter().copied()),
         );
         for part in [&first, &second] {
-            w.done(step(w, part, true)).await;
+            w.run_ok(step(w, part, true)).await;
         }
         let ended = |n: &[NodeReport]| {
             n[0].slot_migrations.len() == 2
                 && n[0].slot_migrations.iter().all(|j| j.state != MigrationState::Running)
         };
-        let nodes = w.until("both migrations have ended", ended).await;
+        let nodes = w.wait_until("both migrations have ended", ended).await;
         let migrations: Vec<_> = nodes[0].slot_migrations.iter().map(|j| (&j.slots, j.state)).collect();
         assert_eq!(
             migrations,
@@ -177,21 +178,22 @@ async fn move_all(w: &World, slots: &Slots, is_atomic: bool) {
     let target_node = FredConnector.connect(w.servers[1].addr(), &w.executor.access).await.unwrap();
     let open = ["CLUSTER", "SETSLOT", "3300", "IMPORTING", w.ids[0].as_str()];
     target_node.call(&open).await.unwrap().ok().unwrap();
-    let seen = w.until("the target opens the slot", |n| !n[1].open_slots.is_empty()).await;
-    assert_eq!(seen[1].open_slots.incoming[&w.ids[0]].to_string(), "3300");
+    let observations = w.wait_until("the target opens the slot", |n| !n[1].open_slots.is_empty()).await;
+    assert_eq!(observations[1].open_slots.incoming[&w.ids[0]].to_string(), "3300");
     for _ in 0..100 {
-        w.done(step(w, slots, false)).await;
-        if w.until("all nodes respond", |n| n.len() == 4).await[0].slots().and(slots).is_empty() {
+        w.run_ok(step(w, slots, false)).await;
+        if w.wait_until("all nodes respond", |n| n.len() == 4).await[0].slots().and(slots).is_empty() {
             return;
         }
     }
     panic!("the slots have not moved after 100 steps");
 }
 
-async fn check_rejections(w: &World, is_atomic: bool) {
-    for (on, to, slots, because) in
-        [(w.on(1), w.on(2), "0-9", "become a replica"), (w.on(3), w.on(0), "0-9", "become a replica")]
-    {
+async fn check_rejections(w: &TestCluster, is_atomic: bool) {
+    for (on, to, slots, expected_message) in [
+        (w.target(1), w.target(2), "0-9", "become a replica"),
+        (w.target(3), w.target(0), "0-9", "become a replica"),
+    ] {
         let slots: Slots = slots.parse().unwrap();
         let text = format!("{slots} of {} to {}", on.pod, to.pod);
         let step = if is_atomic {
@@ -200,8 +202,8 @@ async fn check_rejections(w: &World, is_atomic: bool) {
             NodeStep::MigrateSlotsByKey { on, to, slots }
         };
         match w.executor.run(&step).await {
-            Outcome::Stale(why) if why.contains(because) => {}
-            other => panic!("{text}: expected Stale with {because:?}, got {other:?}"),
+            Outcome::Stale(why) if why.contains(expected_message) => {}
+            other => panic!("{text}: expected Stale with {expected_message:?}, got {other:?}"),
         }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use testkit::valkey::server_binaries;
 
-use crate::execute::valkey::tests::World;
+use crate::execute::valkey::tests::TestCluster;
 use crate::execute::valkey::{AppliedValues, ConnectOptions};
 use crate::model::valkey_config::{
     CLUSTER_DATABASES, is_in_effect, is_live, is_live_on, is_reported_immutable, stored_refusal,
@@ -45,9 +45,10 @@ const REJECTED: &[(&str, &str, &str)] = &[
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn setting_comparison_matches_real_servers() {
     for program in server_binaries() {
-        let mut w = World::new(&program);
+        let mut w = TestCluster::new(&program);
         w.add(1);
-        w.ids = w.until("the node responds", |n| n.len() == 1).await.iter().map(|n| n.id.clone()).collect();
+        w.ids =
+            w.wait_until("the node responds", |n| n.len() == 1).await.iter().map(|n| n.id.clone()).collect();
         for (key, value) in ACCEPTED.iter().flat_map(|(key, values)| values.iter().map(move |v| (*key, *v))) {
             assert_eq!(set(&w, key, value).await, Outcome::Done, "{key} {value:?}");
             let node = report_with(&w, &[key]).await;
@@ -55,13 +56,13 @@ async fn setting_comparison_matches_real_servers() {
             let is_set = is_in_effect(&node, key, value, &AppliedValues::new());
             assert!(is_set, "{}: {key} {value:?} is shown as {:?}", node.version, node.config[key]);
         }
-        for (key, value, words) in REJECTED {
+        for (key, value, expected_error) in REJECTED {
             let outcome = set(&w, key, value).await;
             assert!(matches!(outcome, Outcome::Failed(_)), "{key} {value:?}: {outcome:?}");
             let (node, applied) = (report_with(&w, &[key]).await, w.executor.applied.lock().unwrap().clone());
             let why = stored_refusal(&node, key, value, &applied).unwrap_or_default();
             assert!(
-                why.contains(words) && !is_in_effect(&node, key, value, &applied),
+                why.contains(expected_error) && !is_in_effect(&node, key, value, &applied),
                 "{key} {value:?}: {why}"
             );
         }
@@ -71,68 +72,68 @@ async fn setting_comparison_matches_real_servers() {
     }
 }
 
-async fn set(w: &World, key: &str, value: &str) -> Outcome {
+async fn set(w: &TestCluster, key: &str, value: &str) -> Outcome {
     let settings = BTreeMap::from([(key.to_owned(), value.to_owned())]);
-    w.executor.run(&NodeStep::Configure { on: w.on(0), settings, only_empty: false }).await
+    w.executor.run(&NodeStep::Configure { on: w.target(0), settings, only_empty: false }).await
 }
 
-async fn report_with(w: &World, keys: &[&str]) -> NodeReport {
-    let asked: Vec<String> = keys.iter().map(|k| (*k).to_owned()).collect();
+async fn report_with(w: &TestCluster, keys: &[&str]) -> NodeReport {
+    let setting_names: Vec<String> = keys.iter().map(|k| (*k).to_owned()).collect();
     let node = w.executor.node(w.servers[0].ip).await.unwrap();
-    read_report(node.as_ref(), &asked).await.unwrap()
+    read_report(node.as_ref(), &setting_names).await.unwrap()
 }
 
 /// Sets each live setting in the golden table to its current value in uppercase.
-async fn check_uppercase_values(w: &World) {
+async fn check_uppercase_values(w: &TestCluster) {
     let table = include_str!("../../../../core/tests/golden/config-set.txt");
     let names = table.lines().filter(|l| !l.starts_with('#')).filter_map(|l| l.split_whitespace().next());
-    let mut seen = 0;
+    let mut checked = 0;
     for key in names
         .filter(|key| matches!(crate::api::config_keys::owner(key), crate::api::config_keys::Owner::Live))
     {
-        let Some(now) = report_with(w, &[key]).await.config.remove(key) else { continue };
-        if set(w, key, &now.to_uppercase()).await == Outcome::Done {
+        let Some(current) = report_with(w, &[key]).await.config.remove(key) else { continue };
+        if set(w, key, &current.to_uppercase()).await == Outcome::Done {
             let node = report_with(w, &[key]).await;
             assert_eq!(
-                is_in_effect(&node, key, &now, &AppliedValues::new()),
-                node.config[key] == now || now.to_uppercase() == now,
-                "{key}: {now:?} is shown as {:?}",
+                is_in_effect(&node, key, &current, &AppliedValues::new()),
+                node.config[key] == current || current.to_uppercase() == current,
+                "{key}: {current:?} is shown as {:?}",
                 node.config[key]
             );
-            seen += 1;
+            checked += 1;
         }
-        assert_eq!(set(w, key, &now).await, Outcome::Done, "{key}");
+        assert_eq!(set(w, key, &current).await, Outcome::Done, "{key}");
     }
-    assert!(seen > 50, "{seen}");
+    assert!(checked > 50, "{checked}");
 }
 
-async fn check_startup_only_settings(w: &World) {
+async fn check_startup_only_settings(w: &TestCluster) {
     for (key, value) in [("databases", "4"), ("io-threads", "2"), (CLUSTER_DATABASES, "4")] {
         let outcome = set(w, key, value).await;
         let (node, applied) = (report_with(w, &[key]).await, w.executor.applied.lock().unwrap().clone());
         assert_eq!(outcome == Outcome::Done, is_live_on(key, node.version), "{key}: {outcome:?}");
         let is_known = key != CLUSTER_DATABASES || node.version >= Version::new(9, 0, 0);
         assert_eq!(node.config.contains_key(key), is_known, "{key}");
-        let once = is_known && !is_live_on(key, node.version);
-        assert_eq!(is_reported_immutable(&node, key, &applied), once, "{key}");
+        let is_startup_only = is_known && !is_live_on(key, node.version);
+        assert_eq!(is_reported_immutable(&node, key, &applied), is_startup_only, "{key}");
         assert!(!is_live(key));
     }
 }
 
-async fn check_full_server(w: &World) {
+async fn check_full_server(w: &TestCluster) {
     let memory = async || report_with(w, &[]).await.memory.unwrap();
-    w.done(NodeStep::AssignSlots { on: w.on(0), slots: Slots::all() }).await;
-    w.until("the cluster state is ok", |n| n[0].state_ok).await;
-    let room = memory().await.used + (2 << 20);
-    assert_eq!(set(w, "maxmemory", &room.to_string()).await, Outcome::Done);
+    w.run_ok(NodeStep::AssignSlots { on: w.target(0), slots: Slots::all() }).await;
+    w.wait_until("the cluster state is ok", |n| n[0].state_ok).await;
+    let memory_limit = memory().await.used + (2 << 20);
+    assert_eq!(set(w, "maxmemory", &memory_limit.to_string()).await, Outcome::Done);
     let access = ConnectOptions { username: None, password: None, ..w.executor.access.clone() };
     let client = FredConnector.connect(w.servers[0].addr(), &access).await.unwrap();
     let value = "x".repeat(100_000);
-    let mut answers = Vec::new();
+    let mut accepted = Vec::new();
     for n in 0..40 {
-        answers.push(client.call(&["SET", &n.to_string(), &value]).await.is_ok());
+        accepted.push(client.call(&["SET", &n.to_string(), &value]).await.is_ok());
     }
-    assert!(answers[0] && !answers[39], "{answers:?}");
+    assert!(accepted[0] && !accepted[39], "{accepted:?}");
     drop(client);
     let full: Memory = memory().await;
     assert!(full.is_full(false) && full.refused > 0 && full.databases == 1, "{full:?}");

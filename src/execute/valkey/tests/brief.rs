@@ -21,7 +21,7 @@ fn comparable(n: &NodeReport) -> NodeReport {
     NodeReport { role, peers, uptime_ms: 0, memory: None, ..n.clone() }
 }
 
-pub(super) async fn assert_sampled_matches_full(w: &World) {
+pub(super) async fn assert_sampled_matches_full(w: &TestCluster) {
     let uid = |i: usize| PodUid::new(i.to_string());
     let probes: Vec<Probe> = w
         .servers
@@ -41,11 +41,11 @@ pub(super) async fn assert_sampled_matches_full(w: &World) {
     };
     let context =
         ProbeContext { now: Moment(0), shards: &ShardMembership::default(), long_silent: &BTreeSet::new() };
-    let begun = Instant::now();
+    let start_time = Instant::now();
     loop {
         let seen = observe_sampled(&probes, &mut sampler, &context, &options).await;
         let brief: Vec<NodeReport> = seen.into_values().filter_map(|s| s.reported().cloned()).collect();
-        let full = w.until("all nodes respond", |n| n.len() == probes.len()).await;
+        let full = w.wait_until("all nodes respond", |n| n.len() == probes.len()).await;
         let inferred = brief.iter().filter(|n| n.peers.is_inferred()).count();
         let same = brief.iter().map(comparable).eq(full.iter().map(comparable));
         if inferred + 1 == probes.len() && same {
@@ -53,7 +53,7 @@ pub(super) async fn assert_sampled_matches_full(w: &World) {
             return;
         }
         // Gossip may still be in transit.
-        assert!(begun.elapsed() < Duration::from_secs(20), "{inferred} inferred, {brief:#?} {full:#?}");
+        assert!(start_time.elapsed() < Duration::from_secs(20), "{inferred} inferred, {brief:#?} {full:#?}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }

@@ -20,7 +20,7 @@ use crate::valkey::commands::Failover;
 use crate::valkey::testing::{REAL_PORTS, start_server};
 use crate::valkey::{Change, FredConnector, HealthMonitors, LinkSettings};
 
-pub(in crate::execute) struct World {
+pub(in crate::execute) struct TestCluster {
     pub(in crate::execute) servers: Vec<Server>,
     program: String,
     subnet: Subnet,
@@ -29,7 +29,7 @@ pub(in crate::execute) struct World {
     pub(in crate::execute) ids: Vec<NodeId>,
 }
 
-impl World {
+impl TestCluster {
     pub(in crate::execute) fn new(program: &str) -> Self {
         let credentials =
             Credentials::new("operator0123456789", "replication0123456789", "exporter0123456789");
@@ -63,9 +63,9 @@ impl World {
     pub(in crate::execute) async fn formed(program: &str, settings: &[&str]) -> (Self, Version) {
         let mut w = Self::new(program);
         w.add_with(4, settings);
-        let nodes = w.until("four nodes respond", |n| n.len() == 4).await;
+        let nodes = w.wait_until("four nodes respond", |n| n.len() == 4).await;
         w.ids = nodes.iter().map(|n| n.id.clone()).collect();
-        w.until("all nodes are 3 s old", |n| n.iter().all(|n| n.uptime_ms >= 3000)).await;
+        w.wait_until("all nodes are 3 s old", |n| n.iter().all(|n| n.uptime_ms >= 3000)).await;
         form(&w, 2).await;
         (w, nodes[0].version)
     }
@@ -89,33 +89,37 @@ impl World {
             .enumerate()
             .map(|(i, s)| Probe { uid: uid(i), addr: s.addr(), silent: false })
             .collect();
-        let asked = ["cluster-node-timeout".to_owned(), RETIRED.to_owned()];
+        let setting_names = ["cluster-node-timeout".to_owned(), RETIRED.to_owned()];
         let e = &self.executor;
-        let seen =
-            observe_nodes(&probes, &asked, &e.access, e.connector.as_ref(), &ProbeLimits::default()).await;
-        (0..probes.len()).map(|i| seen[&uid(i)].clone()).collect()
+        let observations =
+            observe_nodes(&probes, &setting_names, &e.access, e.connector.as_ref(), &ProbeLimits::default())
+                .await;
+        (0..probes.len()).map(|i| observations[&uid(i)].clone()).collect()
     }
 
     /// Polls until every running server replies and the condition holds, then returns the reports. All
     /// replies are required because callers index the reports by position.
-    pub(in crate::execute) async fn until(
+    pub(in crate::execute) async fn wait_until(
         &self,
         what: &str,
         condition: impl Fn(&[NodeReport]) -> bool,
     ) -> Vec<NodeReport> {
-        let begun = Instant::now();
+        let start_time = Instant::now();
         loop {
-            let seen = self.observe().await;
-            let now: Vec<NodeReport> = seen.iter().filter_map(Observed::reported).cloned().collect();
+            let observations = self.observe().await;
+            let now: Vec<NodeReport> = observations.iter().filter_map(Observed::reported).cloned().collect();
             if now.len() == self.servers.iter().filter(|s| !s.has_ended()).count() && condition(&now) {
                 return now;
             }
-            assert!(begun.elapsed() < Duration::from_secs(20), "timed out waiting until {what}: {seen:#?}");
+            assert!(
+                start_time.elapsed() < Duration::from_secs(20),
+                "timed out waiting until {what}: {observations:#?}"
+            );
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
 
-    pub(in crate::execute) fn on(&self, i: usize) -> Target {
+    pub(in crate::execute) fn target(&self, i: usize) -> Target {
         Target {
             pod: PodName::new(format!("pod-{i}")),
             uid: PodUid::new(i.to_string()),
@@ -125,21 +129,21 @@ impl World {
         }
     }
 
-    pub(in crate::execute) async fn done(&self, step: NodeStep) {
+    pub(in crate::execute) async fn run_ok(&self, step: NodeStep) {
         let outcome = self.executor.run(&step).await;
         assert_eq!(outcome, Outcome::Done, "{step}");
     }
 
-    async fn stale(&self, step: NodeStep, because: &str) {
+    async fn assert_stale(&self, step: NodeStep, expected_message: &str) {
         match self.executor.run(&step).await {
-            Outcome::Stale(why) if why.contains(because) => {}
-            other => panic!("{step}: expected Stale with {because:?}, got {other:?}"),
+            Outcome::Stale(why) if why.contains(expected_message) => {}
+            other => panic!("{step}: expected Stale with {expected_message:?}, got {other:?}"),
         }
     }
 
     fn timeout(&self, i: usize, ms: &str) -> NodeStep {
         let settings = BTreeMap::from([("cluster-node-timeout".to_owned(), ms.to_owned())]);
-        NodeStep::Configure { on: self.on(i), settings, only_empty: true }
+        NodeStep::Configure { on: self.target(i), settings, only_empty: true }
     }
 
     async fn write(&self, i: usize, keys: usize) {
@@ -156,13 +160,13 @@ impl World {
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn cluster_lifecycle_on_real_servers() {
     for program in server_binaries() {
-        let mut w = World::new(&program);
+        let mut w = TestCluster::new(&program);
         w.add(4);
-        let nodes = w.until("four nodes respond", |n| n.len() == 4).await;
+        let nodes = w.wait_until("four nodes respond", |n| n.len() == 4).await;
         w.ids = nodes.iter().map(|n| n.id.clone()).collect();
         assert!(nodes.iter().all(|n| !n.replication_enabled && n.is_isolated() && n.keys == 0));
         // A primary never reports the cluster as ok during its first 2 s (hard-coded in Valkey).
-        w.until("all nodes are 3 s old", |n| n.iter().all(|n| n.uptime_ms >= 3000)).await;
+        w.wait_until("all nodes are 3 s old", |n| n.iter().all(|n| n.uptime_ms >= 3000)).await;
         form(&w, 2).await;
         brief::assert_sampled_matches_full(&w).await;
         check_rejects_unsafe_steps(&mut w).await;
@@ -172,31 +176,33 @@ async fn cluster_lifecycle_on_real_servers() {
 
 /// Forms a cluster with one replica per primary, using the steps that the planner would propose. Runs
 /// every step twice to test idempotence.
-pub(in crate::execute) async fn form(w: &World, primaries: usize) {
+pub(in crate::execute) async fn form(w: &TestCluster, primaries: usize) {
     let (all, of) = (2 * primaries, u16::try_from(primaries).unwrap());
     let shares: Vec<Slots> = (0..of).map(|i| Slots::share(i, of)).collect();
     for _ in 0..2 {
-        join_all((0..all).map(|i| w.done(w.timeout(i, "500")))).await;
-        join_all((0..all).map(|i| w.done(NodeStep::EnableReplication { on: w.on(i) }))).await;
+        join_all((0..all).map(|i| w.run_ok(w.timeout(i, "500")))).await;
+        join_all((0..all).map(|i| w.run_ok(NodeStep::EnableReplication { on: w.target(i) }))).await;
         join_all(
-            (0..primaries).map(|i| w.done(NodeStep::AssignSlots { on: w.on(i), slots: shares[i].clone() })),
+            (0..primaries)
+                .map(|i| w.run_ok(NodeStep::AssignSlots { on: w.target(i), slots: shares[i].clone() })),
         )
         .await;
-        join_all((0..all).map(|i| w.done(NodeStep::SetEpoch { on: w.on(i), epoch: i as u64 + 1 }))).await;
+        join_all((0..all).map(|i| w.run_ok(NodeStep::SetEpoch { on: w.target(i), epoch: i as u64 + 1 })))
+            .await;
     }
     for _ in 0..2 {
-        let meet = |i: usize| NodeStep::Meet { on: w.on(i), with: (i + 1..all).map(|j| w.on(j)).collect() };
-        join_all((0..all - 1).map(|i| w.done(meet(i)))).await;
+        let meet =
+            |i: usize| NodeStep::Meet { on: w.target(i), with: (i + 1..all).map(|j| w.target(j)).collect() };
+        join_all((0..all - 1).map(|i| w.run_ok(meet(i)))).await;
     }
-    w.until("all nodes know each other", |n| {
+    w.wait_until("all nodes know each other", |n| {
         n.iter().all(|n| n.peers.len() == all - 1 && n.peers.values().all(|p| !p.handshake))
     })
     .await;
     for _ in 0..2 {
-        join_all(
-            (primaries..all)
-                .map(|i| w.done(NodeStep::Replicate { on: w.on(i), primary: w.ids[i - primaries].clone() })),
-        )
+        join_all((primaries..all).map(|i| {
+            w.run_ok(NodeStep::Replicate { on: w.target(i), primary: w.ids[i - primaries].clone() })
+        }))
         .await;
     }
     let in_sync = |n: &NodeReport| matches!(n.role, Role::Replica { link, .. } if link.in_sync());
@@ -209,52 +215,59 @@ pub(in crate::execute) async fn form(w: &World, primaries: usize) {
         w.ids[primaries..all].iter().all(is_replica)
     };
     let nodes = w
-        .until("the cluster has formed", |n| {
+        .wait_until("the cluster has formed", |n| {
             n.iter().all(|n| n.state_ok && listed(n) == Slots::all() && knows_roles(n))
                 && n.iter().filter(|n| in_sync(n)).count() == primaries
                 && n.iter().filter(|n| n.online_replicas.len() == 1).count() == primaries
         })
         .await;
     assert_eq!(nodes.iter().fold(Slots::none(), |all, n| all.or(n.slots())), Slots::all());
-    join_all((0..all).map(|i| w.done(w.timeout(i, "2000")))).await;
+    join_all((0..all).map(|i| w.run_ok(w.timeout(i, "2000")))).await;
     let nodes = w
-        .until("the node timeout is restored", |n| {
+        .wait_until("the node timeout is restored", |n| {
             n.iter().all(|n| n.config["cluster-node-timeout"] == "2000")
         })
         .await;
     assert!(nodes.iter().all(|n| n.replication_enabled));
-    let shown =
+    let recorded_value =
         w.executor.applied.lock().unwrap()[&(w.ids[0].clone(), "cluster-node-timeout".to_owned())].clone();
-    assert_eq!(shown, ("2000".to_owned(), "2000".to_owned()));
+    assert_eq!(recorded_value, ("2000".to_owned(), "2000".to_owned()));
 }
 
-async fn check_rejects_unsafe_steps(w: &mut World) {
+async fn check_rejects_unsafe_steps(w: &mut TestCluster) {
     w.write(0, 10).await;
-    w.until("the replica has the keys", |n| n[2].keys == 10).await;
-    let mut wrong_id = w.on(0);
+    w.wait_until("the replica has the keys", |n| n[2].keys == 10).await;
+    let mut wrong_id = w.target(0);
     wrong_id.node = w.ids[1].clone();
-    w.stale(NodeStep::EnableReplication { on: wrong_id.clone() }, "a different node responds").await;
-    w.stale(NodeStep::Replicate { on: wrong_id, primary: w.ids[1].clone() }, "a different node responds")
+    w.assert_stale(NodeStep::EnableReplication { on: wrong_id.clone() }, "a different node responds").await;
+    w.assert_stale(
+        NodeStep::Replicate { on: wrong_id, primary: w.ids[1].clone() },
+        "a different node responds",
+    )
+    .await;
+    w.assert_stale(NodeStep::Replicate { on: w.target(0), primary: w.ids[1].clone() }, "owns slots").await;
+    w.assert_stale(NodeStep::Replicate { on: w.target(2), primary: w.ids[1].clone() }, "still owns slots")
         .await;
-    w.stale(NodeStep::Replicate { on: w.on(0), primary: w.ids[1].clone() }, "owns slots").await;
-    w.stale(NodeStep::Replicate { on: w.on(2), primary: w.ids[1].clone() }, "still owns slots").await;
-    w.stale(NodeStep::AssignSlots { on: w.on(0), slots: Slots::all() }, "holds 10 keys").await;
-    w.stale(NodeStep::AssignSlots { on: w.on(1), slots: Slots::all() }, "lists slots").await;
-    w.stale(NodeStep::Retire { on: w.on(0) }, "has become a primary").await;
-    w.stale(NodeStep::Forget { id: w.ids[2].clone(), on: [w.on(0), w.on(1), w.on(3)].into() }, "it is alive")
-        .await;
+    w.assert_stale(NodeStep::AssignSlots { on: w.target(0), slots: Slots::all() }, "holds 10 keys").await;
+    w.assert_stale(NodeStep::AssignSlots { on: w.target(1), slots: Slots::all() }, "lists slots").await;
+    w.assert_stale(NodeStep::Retire { on: w.target(0) }, "has become a primary").await;
+    w.assert_stale(
+        NodeStep::Forget { id: w.ids[2].clone(), on: [w.target(0), w.target(1), w.target(3)].into() },
+        "it is alive",
+    )
+    .await;
     let failover_from_live_primary = NodeStep::ForceFailover {
-        on: w.on(2),
+        on: w.target(2),
         dead: w.ids[0].clone(),
         at: Some(w.servers[0].ip),
         by: FailoverBasis::ConnectionRefused,
         offset: 0,
-        witnesses: vec![w.on(1)],
+        witnesses: vec![w.target(1)],
     };
-    w.stale(failover_from_live_primary, "it is alive").await;
+    w.assert_stale(failover_from_live_primary, "it is alive").await;
     let bad = BTreeMap::from([("maxmemory".to_owned(), "plenty".to_owned())]);
     let outcome =
-        w.executor.run(&NodeStep::Configure { on: w.on(0), settings: bad, only_empty: false }).await;
+        w.executor.run(&NodeStep::Configure { on: w.target(0), settings: bad, only_empty: false }).await;
     assert!(
         matches!(&outcome, Outcome::Failed(why) if why.contains("must be a memory value")),
         "{outcome:?}"
@@ -270,44 +283,48 @@ async fn check_rejects_unsafe_steps(w: &mut World) {
 
     // Simulate a node from another cluster, which owns slots and holds a key.
     w.add(1);
-    let nodes = w.until("five nodes respond", |n| n.len() == 5).await;
+    let nodes = w.wait_until("five nodes respond", |n| n.len() == 5).await;
     w.ids.push(nodes[4].id.clone());
     assert_eq!(w.executor.check_removable(w.servers[4].ip, DeletionPrecondition::Unused).await, Ok(()));
-    w.done(NodeStep::AssignSlots { on: w.on(4), slots: Slots::all() }).await;
-    w.stale(NodeStep::Meet { on: w.on(4), with: vec![w.on(0)] }, "would have two owners").await;
-    w.stale(NodeStep::Meet { on: w.on(0), with: vec![w.on(4)] }, "would have two owners").await;
-    w.until("the isolated node's cluster state is ok", |n| n[4].state_ok).await;
+    w.run_ok(NodeStep::AssignSlots { on: w.target(4), slots: Slots::all() }).await;
+    w.assert_stale(NodeStep::Meet { on: w.target(4), with: vec![w.target(0)] }, "would have two owners")
+        .await;
+    w.assert_stale(NodeStep::Meet { on: w.target(0), with: vec![w.target(4)] }, "would have two owners")
+        .await;
+    w.wait_until("the isolated node's cluster state is ok", |n| n[4].state_ok).await;
     w.write(4, 1).await;
-    w.stale(NodeStep::Meet { on: w.on(4), with: vec![w.on(0)] }, "could merge two clusters").await;
-    let nodes = w.until("five nodes respond", |n| n.len() == 5).await;
+    w.assert_stale(NodeStep::Meet { on: w.target(4), with: vec![w.target(0)] }, "could merge two clusters")
+        .await;
+    let nodes = w.wait_until("five nodes respond", |n| n.len() == 5).await;
     assert!(nodes[4].is_isolated() && nodes.iter().take(4).all(|n| n.peers.len() == 3));
     assert!(w.executor.check_removable(w.servers[4].ip, DeletionPrecondition::Unused).await.is_err());
     w.servers.pop();
     w.ids.pop();
 }
 
-async fn check_replica_loss(w: &mut World) {
-    let retired = async |w: &World| {
+async fn check_replica_loss(w: &mut TestCluster) {
+    let retired = async |w: &TestCluster| {
         w.executor.check_removable(w.servers[2].ip, DeletionPrecondition::Retired { others: 0 }).await
     };
     assert!(retired(w).await.unwrap_err().contains("is not retired"));
-    w.done(NodeStep::Retire { on: w.on(2) }).await;
-    w.until("the node is retired", |n| n[2].is_retiring()).await;
+    w.run_ok(NodeStep::Retire { on: w.target(2) }).await;
+    w.wait_until("the node is retired", |n| n[2].is_retiring()).await;
     assert_eq!(retired(w).await, Ok(()));
     let others =
         w.executor.check_removable(w.servers[2].ip, DeletionPrecondition::Retired { others: 1 }).await;
     assert!(others.unwrap_err().contains("1 must remain"));
-    w.done(NodeStep::CancelRetirement { on: w.on(2) }).await;
-    w.until("the retirement is cancelled", |n| !n[2].is_retiring()).await;
+    w.run_ok(NodeStep::CancelRetirement { on: w.target(2) }).await;
+    w.wait_until("the retirement is cancelled", |n| !n[2].is_retiring()).await;
 
     // Run a planned failover, and then kill the old primary.
     let node = w.executor.node(w.servers[2].ip).await.unwrap();
     commands::cluster_failover(node.as_ref(), Failover::Planned).await.unwrap();
-    w.until("the roles have swapped", |n| {
+    w.wait_until("the roles have swapped", |n| {
         !n[2].slots().is_empty() && matches!(n[0].role, Role::Replica { .. })
     })
     .await;
-    w.until("the old primary counts the failover", |n| n[0].hand_overs == 1 && n[2].hand_overs == 0).await;
+    w.wait_until("the old primary counts the failover", |n| n[0].hand_overs == 1 && n[2].hand_overs == 0)
+        .await;
     let (events, mut changes) = tokio::sync::mpsc::unbounded_channel();
     let never = Duration::from_hours(1);
     let without_pings = LinkSettings { interval: never, heartbeat: never, ..LinkSettings::default() };
@@ -319,13 +336,13 @@ async fn check_replica_loss(w: &mut World) {
     assert_eq!(lost.change, Change::Lost(ValkeyError::Reset));
     assert_eq!(w.executor.check_removable(w.servers[0].ip, DeletionPrecondition::NotRunning).await, Ok(()));
     let gone = w.ids[0].clone();
-    let others = || [w.on(1), w.on(2), w.on(3)].into();
-    w.done(NodeStep::Forget { id: gone.clone(), on: others() }).await;
-    w.until("the dead node is forgotten", |n| n.iter().all(|n| !n.peers.contains_key(&gone))).await;
-    w.done(NodeStep::Forget { id: gone.clone(), on: others() }).await;
-    w.stale(NodeStep::EnableReplication { on: w.on(0) }, "could not be queried").await;
-    let outcome = w.executor.run(&NodeStep::Forget { id: gone, on: [w.on(0), w.on(1)].into() }).await;
+    let others = || [w.target(1), w.target(2), w.target(3)].into();
+    w.run_ok(NodeStep::Forget { id: gone.clone(), on: others() }).await;
+    w.wait_until("the dead node is forgotten", |n| n.iter().all(|n| !n.peers.contains_key(&gone))).await;
+    w.run_ok(NodeStep::Forget { id: gone.clone(), on: others() }).await;
+    w.assert_stale(NodeStep::EnableReplication { on: w.target(0) }, "could not be queried").await;
+    let outcome = w.executor.run(&NodeStep::Forget { id: gone, on: [w.target(0), w.target(1)].into() }).await;
     assert!(matches!(&outcome, Outcome::Failed(why) if why.contains("pod-0")), "{outcome:?}");
-    let nodes = w.until("three nodes respond", |n| n.len() == 3).await;
+    let nodes = w.wait_until("three nodes respond", |n| n.len() == 3).await;
     assert_eq!(nodes.iter().map(|n| n.keys).max(), Some(10));
 }

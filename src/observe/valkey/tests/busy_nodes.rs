@@ -20,7 +20,8 @@ use crate::valkey::{FredConnector, commands};
 /// Enough keys that a replica takes a few seconds to load them.
 const KEYS: usize = 20_000;
 /// Arguments that make a node load slowly while staying responsive.
-const SLOW: [&str; 4] = ["--key-load-delay", "100", "--loading-process-events-interval-bytes", "1024"];
+const SLOW_LOADING_ARGS: [&str; 4] =
+    ["--key-load-delay", "100", "--loading-process-events-interval-bytes", "1024"];
 
 fn credentials() -> Credentials {
     Credentials::new("operator00000000", "replication00000", "exporter00000000")
@@ -30,21 +31,21 @@ async fn observe_server(server: &Server) -> Observed<NodeReport> {
     let (username, password) = (Some(OPERATOR_USER.to_owned()), Some(credentials().operator));
     let access = ConnectOptions { username, password, ..ConnectOptions::default() };
     let probe = Probe { uid: PodUid::new("u"), addr: server.addr(), silent: false };
-    let mut seen = observe_nodes(&[probe], &[], &access, &FredConnector, &ProbeLimits::default()).await;
-    seen.remove(&PodUid::new("u")).unwrap()
+    let mut reports = observe_nodes(&[probe], &[], &access, &FredConnector, &ProbeLimits::default()).await;
+    reports.remove(&PodUid::new("u")).unwrap()
 }
 
 /// Polls the node until its report satisfies `condition`. Panics on any failure other than a timeout or a
 /// refused connection.
 async fn wait_until(server: &Server, what: &str, condition: impl Fn(&NodeReport) -> bool) -> NodeReport {
-    let begun = Instant::now();
+    let start_time = Instant::now();
     loop {
         match observe_server(server).await {
             Observed::Reported(report) if condition(&report) => return report,
             Observed::Reported(_) | Observed::Unreachable(ProbeFailure::Timeout | ProbeFailure::Refused) => {}
             other => panic!("{what}: {other:?}"),
         }
-        assert!(begun.elapsed() < Duration::from_secs(20), "timed out waiting until {what}");
+        assert!(start_time.elapsed() < Duration::from_secs(20), "timed out waiting until {what}");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
@@ -65,14 +66,14 @@ async fn observes_dumping_and_loading_nodes_on_real_servers() {
         let mut dump = UnixStream::connect(dumped.dir().join("socket")).await.unwrap();
         dump.write_all(b"SYNC\r\n").await.unwrap();
         let admin = client(&dumped).await;
-        let begun = Instant::now();
+        let start_time = Instant::now();
         while !admin.call(&["INFO", "replication"]).await.unwrap().text().unwrap().contains("slave0:") {
-            assert!(begun.elapsed() < Duration::from_secs(5), "the client is not listed");
+            assert!(start_time.elapsed() < Duration::from_secs(5), "the client is not listed");
         }
         assert!(wait_until(&dumped, "the server responds", |_| true).await.online_replicas.is_empty());
 
         let primary = start_server(&program, &mut subnet, &credentials(), &[]);
-        let replica = start_server(&program, &mut subnet, &credentials(), &SLOW);
+        let replica = start_server(&program, &mut subnet, &credentials(), &SLOW_LOADING_ARGS);
         let id = wait_until(&primary, "the primary starts", |_| true).await.id;
         wait_until(&replica, "the replica starts", |_| true).await;
         let (primary_client, replica_client) = (client(&primary).await, client(&replica).await);

@@ -10,11 +10,11 @@ use tokio::net::TcpListener;
 
 use super::*;
 use crate::valkey::FredConnector;
-use crate::valkey::testing::{TinyServer, access, bulk};
+use crate::valkey::testing::{MockServer, access, bulk};
 
-/// Starts a server that completes the Valkey handshake and sends `answer` in reply to everything else,
-/// followed by an infinite stream of data if `endless` is set.
-async fn broken_server(answer: &'static [u8], endless: bool) -> SocketAddr {
+/// Starts a server that completes the Valkey handshake and sends `raw_reply` in reply to everything
+/// else, followed by an infinite stream of data if `endless` is set.
+async fn broken_server(raw_reply: &'static [u8], endless: bool) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let addr = listener.local_addr().unwrap();
     tokio::spawn(async move {
@@ -31,7 +31,7 @@ async fn broken_server(answer: &'static [u8], endless: bool) -> SocketAddr {
                     } else if text.contains("INFO") && !text.contains("CLUSTER") {
                         stream.write_all(bulk("redis_version:7.2.4\r\n").as_bytes()).await
                     } else {
-                        send(&mut stream, answer, endless).await
+                        send(&mut stream, raw_reply, endless).await
                     };
                     if sent.is_err() {
                         return;
@@ -43,8 +43,8 @@ async fn broken_server(answer: &'static [u8], endless: bool) -> SocketAddr {
     addr
 }
 
-async fn send(stream: &mut tokio::net::TcpStream, answer: &[u8], endless: bool) -> std::io::Result<()> {
-    stream.write_all(answer).await?;
+async fn send(stream: &mut tokio::net::TcpStream, raw_reply: &[u8], endless: bool) -> std::io::Result<()> {
+    stream.write_all(raw_reply).await?;
     if !endless {
         return Ok(());
     }
@@ -66,7 +66,7 @@ static NESTED: LazyLock<[Vec<u8>; 2]> = LazyLock::new(|| {
 fn survives_deeply_nested_lists() {
     // Shutting down the runtime drops the nested lists recursively on the calling thread, so it needs
     // the large stack too.
-    let builder = std::thread::Builder::new().stack_size(crate::valkey::STACK);
+    let builder = std::thread::Builder::new().stack_size(crate::valkey::THREAD_STACK_BYTES);
     builder.spawn(read_nested_lists).unwrap().join().unwrap();
 }
 
@@ -75,7 +75,7 @@ fn read_nested_lists() {
     // parses the lists.
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(4)
-        .thread_stack_size(crate::valkey::STACK)
+        .thread_stack_size(crate::valkey::THREAD_STACK_BYTES)
         .enable_all()
         .build()
         .unwrap();
@@ -107,40 +107,46 @@ async fn isolates_malformed_replies() {
 type BadReply = (&'static str, &'static [u8], bool);
 
 async fn assert_other_reports_unaffected(bad_replies: &[BadReply], limit: Duration) {
-    let honest = recorded_server("9.1", "nodes-formed", "cluster-info-formed", "info-primary");
-    let good = TinyServer::start(honest).await;
-    for (what, answer, endless) in bad_replies {
-        let bad = broken_server(answer, *endless).await;
+    let correct_script = recorded_server("9.1", "nodes-formed", "cluster-info-formed", "info-primary");
+    let good = MockServer::start(correct_script).await;
+    for (what, raw_reply, endless) in bad_replies {
+        let bad = broken_server(raw_reply, *endless).await;
         let probe = |uid: &str, addr| Probe { uid: PodUid::new(uid), addr, silent: false };
-        let bounds = ProbeLimits { connect: limit, reply: limit, ..ProbeLimits::default() };
+        let limits = ProbeLimits { connect: limit, reply: limit, ..ProbeLimits::default() };
         let began = Instant::now();
-        let seen = observe_nodes(
+        let reports = observe_nodes(
             &[probe("bad", bad), probe("good", good.addr)],
             &[],
             &access(),
             &FredConnector,
-            &bounds,
+            &limits,
         )
         .await;
         let took = began.elapsed();
         assert!(took < limit * 10, "{what}: the observation took {took:?}");
         assert!(
-            matches!(seen[&PodUid::new("bad")], Observed::Unreachable(_)),
+            matches!(reports[&PodUid::new("bad")], Observed::Unreachable(_)),
             "{what}: {:?}",
-            seen[&PodUid::new("bad")]
+            reports[&PodUid::new("bad")]
         );
-        let report = seen[&PodUid::new("good")].reported();
-        assert_eq!(report.map(|r| r.slots().len()), Some(5461), "{what}: {:?}", seen[&PodUid::new("good")]);
+        let report = reports[&PodUid::new("good")].reported();
+        assert_eq!(
+            report.map(|r| r.slots().len()),
+            Some(5461),
+            "{what}: {:?}",
+            reports[&PodUid::new("good")]
+        );
     }
 }
 
 /// A description, edits to the recorded replies of a node that owns slots 0-5460, and the expected
 /// report: whether the node ID is unchanged, the slots, the epoch and the number of failed peers.
-type WellFormed = (&'static str, &'static [(&'static str, &'static str)], (bool, &'static str, u64, usize));
+type IncorrectReplyCase =
+    (&'static str, &'static [(&'static str, &'static str)], (bool, &'static str, u64, usize));
 
 #[tokio::test]
 async fn isolates_incorrect_replies() {
-    const CASES: &[WellFormed] = &[
+    const CASES: &[IncorrectReplyCase] = &[
         ("unchanged", &[], (true, "0-5460", 1, 0)),
         (
             "another node's ID",
@@ -158,30 +164,30 @@ async fn isolates_incorrect_replies() {
         ("healthy primaries marked failed", &[(" master -", " master,fail -")], (true, "0-5460", 1, 2)),
     ];
     let reply = |what: &str| crate::valkey::testing::recorded("9.1", what);
-    let honest = || recorded_server("9.1", "nodes-formed", "cluster-info-formed", "info-primary");
-    let good = TinyServer::start(honest()).await;
+    let correct_script = || recorded_server("9.1", "nodes-formed", "cluster-info-formed", "info-primary");
+    let good = MockServer::start(correct_script()).await;
     let (good_uid, bad_uid) = (PodUid::new("good"), PodUid::new("bad"));
     let probe = |uid: &PodUid, addr| Probe { uid: uid.clone(), addr, silent: false };
     let observe_all = async |probes: &[Probe]| {
         observe_nodes(probes, &[], &access(), &FredConnector, &ProbeLimits::default()).await
     };
-    let alone = observe_all(&[probe(&good_uid, good.addr)]).await.remove(&good_uid);
-    let own = alone.as_ref().and_then(Observed::reported).unwrap().id.clone();
+    let baseline = observe_all(&[probe(&good_uid, good.addr)]).await.remove(&good_uid);
+    let own = baseline.as_ref().and_then(Observed::reported).unwrap().id.clone();
     for (what, changes, (is_own, slots, epoch, failed)) in CASES {
         let altered_reply =
             |what| changes.iter().fold(reply(what), |text, (from, to)| text.replace(from, to));
         let (nodes, info) = (altered_reply("nodes-formed"), altered_reply("cluster-info-formed"));
-        let rest = honest();
-        let bad = TinyServer::start(move |argv| match argv.join(" ").as_str() {
+        let rest = correct_script();
+        let bad = MockServer::start(move |argv| match argv.join(" ").as_str() {
             "CLUSTER NODES" => Some(bulk(&nodes)),
             "CLUSTER INFO" => Some(bulk(&info)),
             _ => rest(argv),
         })
         .await;
-        let mut seen = observe_all(&[probe(&bad_uid, bad.addr), probe(&good_uid, good.addr)]).await;
-        assert_eq!(seen.remove(&good_uid), alone, "{what}");
-        let seen = seen.remove(&bad_uid);
-        let report = seen.as_ref().and_then(Observed::reported).unwrap();
+        let mut reports = observe_all(&[probe(&bad_uid, bad.addr), probe(&good_uid, good.addr)]).await;
+        assert_eq!(reports.remove(&good_uid), baseline, "{what}");
+        let reports = reports.remove(&bad_uid);
+        let report = reports.as_ref().and_then(Observed::reported).unwrap();
         assert_eq!(
             (report.id == own, report.slots().to_string().as_str(), report.epoch),
             (*is_own, *slots, *epoch),

@@ -7,8 +7,8 @@ use std::time::Instant;
 
 use super::*;
 use crate::valkey::FredConnector;
-use crate::valkey::testing::{LINES, recorded};
-use crate::valkey::testing::{SILENCE, TinyServer, access, bulk};
+use crate::valkey::testing::{MockServer, SILENCE, access, bulk};
+use crate::valkey::testing::{VERSIONS, recorded};
 
 /// Returns a handler that answers the observation pipeline with replies recorded from the given release
 /// line.
@@ -49,18 +49,18 @@ async fn observe(probes: &[(&str, SocketAddr)]) -> BTreeMap<PodUid, Observed<Nod
     observe_nodes(&probes, &settings, &access(), &FredConnector, &ProbeLimits::default()).await
 }
 
-fn report_of<'a>(seen: &'a BTreeMap<PodUid, Observed<NodeReport>>, uid: &str) -> &'a NodeReport {
-    seen[&PodUid::new(uid)].reported().unwrap_or_else(|| panic!("{uid}: {:?}", seen[&PodUid::new(uid)]))
+fn report_of<'a>(reports: &'a BTreeMap<PodUid, Observed<NodeReport>>, uid: &str) -> &'a NodeReport {
+    reports[&PodUid::new(uid)].reported().unwrap_or_else(|| panic!("{uid}: {:?}", reports[&PodUid::new(uid)]))
 }
 
 #[tokio::test]
 async fn parses_recorded_primary() {
-    for line in LINES {
+    for line in VERSIONS {
         let primary =
-            TinyServer::start(recorded_server(line, "nodes-formed", "cluster-info-formed", "info-primary"))
+            MockServer::start(recorded_server(line, "nodes-formed", "cluster-info-formed", "info-primary"))
                 .await;
-        let seen = observe(&[("p", primary.addr)]).await;
-        let p = report_of(&seen, "p");
+        let reports = observe(&[("p", primary.addr)]).await;
+        let p = report_of(&reports, "p");
         assert_eq!(p.slots().to_string(), "0-5460", "{line}");
         assert_eq!((p.peers.len(), p.keys, p.epoch, p.state_ok), (5, 32, 1, true));
         assert!(p.replication_enabled && !p.loading && p.uptime_ms > 0 && p.open_slots.is_empty());
@@ -75,37 +75,37 @@ async fn parses_recorded_primary() {
 #[tokio::test]
 async fn loading_node_reports_no_migrations() {
     let fallback = recorded_server("9.1", "nodes-formed", "cluster-info-formed", "info-replica");
-    let jobs = |argv: &[String]| argv.join(" ") == "CLUSTER GETSLOTMIGRATIONS";
-    let loads = move |argv: &[String]| {
-        if jobs(argv) {
+    let is_migration_query = |argv: &[String]| argv.join(" ") == "CLUSTER GETSLOTMIGRATIONS";
+    let loading_script = move |argv: &[String]| {
+        if is_migration_query(argv) {
             Some("-LOADING Valkey is loading the dataset in memory\r\n".to_owned())
         } else {
             fallback(argv)
         }
     };
-    let server = TinyServer::start(loads).await;
-    let seen = observe(&[("r", server.addr)]).await;
-    let report = report_of(&seen, "r");
+    let server = MockServer::start(loading_script).await;
+    let reports = observe(&[("r", server.addr)]).await;
+    let report = report_of(&reports, "r");
     assert!(report.loading && report.slot_migrations.is_empty());
 }
 
 #[tokio::test]
 async fn parses_peer_flags_and_open_slots() {
-    for line in LINES {
+    for line in VERSIONS {
         let info = ("cluster-info-lost-shard", "info-primary");
-        let server = TinyServer::start(recorded_server(line, "nodes-noaddr", info.0, info.1)).await;
-        let seen = observe(&[("p", server.addr)]).await;
-        let peers = &report_of(&seen, "p").peers;
+        let server = MockServer::start(recorded_server(line, "nodes-noaddr", info.0, info.1)).await;
+        let reports = observe(&[("p", server.addr)]).await;
+        let peers = &report_of(&reports, "p").peers;
         assert_eq!(peers.values().filter(|p| p.ip.is_none()).count(), 1, "{line}");
         assert!(peers.values().filter(|p| p.failed).count() >= 2);
 
-        let server = TinyServer::start(recorded_server(line, "nodes-handshake", info.0, info.1)).await;
-        let seen = observe(&[("p", server.addr)]).await;
-        assert_eq!(report_of(&seen, "p").peers.values().filter(|p| p.handshake).count(), 1);
+        let server = MockServer::start(recorded_server(line, "nodes-handshake", info.0, info.1)).await;
+        let reports = observe(&[("p", server.addr)]).await;
+        assert_eq!(report_of(&reports, "p").peers.values().filter(|p| p.handshake).count(), 1);
 
-        let server = TinyServer::start(recorded_server(line, "nodes-open-source", info.0, info.1)).await;
-        let seen = observe(&[("p", server.addr)]).await;
-        let open = &report_of(&seen, "p").open_slots;
+        let server = MockServer::start(recorded_server(line, "nodes-open-source", info.0, info.1)).await;
+        let reports = observe(&[("p", server.addr)]).await;
+        let open = &report_of(&reports, "p").open_slots;
         assert!(open.incoming.is_empty());
         let mut slots: Vec<String> = open.outgoing.values().map(ToString::to_string).collect();
         slots.sort_unstable();
@@ -121,18 +121,18 @@ async fn classifies_failures_within_timeout() {
     let denied = move |argv: &[String]| {
         if argv[0] == "ACL" { Some("-NOPERM no\r\n".to_owned()) } else { fallback(argv) }
     };
-    let (auth, busy) = (TinyServer::start(refuse).await, TinyServer::start(loading).await);
+    let (auth, busy) = (MockServer::start(refuse).await, MockServer::start(loading).await);
     let (garbled, mute) =
-        (TinyServer::start(|_| None).await, TinyServer::start(|_| Some(SILENCE.to_owned())).await);
-    let stuck = TinyServer::start(|argv| (argv[0] == "CLUSTER").then(|| SILENCE.to_owned())).await;
-    let noperm = TinyServer::start(denied).await;
+        (MockServer::start(|_| None).await, MockServer::start(|_| Some(SILENCE.to_owned())).await);
+    let stuck = MockServer::start(|argv| (argv[0] == "CLUSTER").then(|| SILENCE.to_owned())).await;
+    let noperm = MockServer::start(denied).await;
     let good =
-        TinyServer::start(recorded_server("9.1", "nodes-formed", "cluster-info-formed", "info-primary"))
+        MockServer::start(recorded_server("9.1", "nodes-formed", "cluster-info-formed", "info-primary"))
             .await;
     let unused = "127.0.0.1:1".parse().unwrap();
 
-    let begun = Instant::now();
-    let seen = observe(&[
+    let start_time = Instant::now();
+    let reports = observe(&[
         ("auth", auth.addr),
         ("busy", busy.addr),
         ("closed", unused),
@@ -143,8 +143,8 @@ async fn classifies_failures_within_timeout() {
         ("stuck", stuck.addr),
     ])
     .await;
-    assert!(begun.elapsed() < Duration::from_millis(1500), "{:?}", begun.elapsed());
-    let kinds: Vec<String> = seen
+    assert!(start_time.elapsed() < Duration::from_millis(1500), "{:?}", start_time.elapsed());
+    let kinds: Vec<String> = reports
         .iter()
         .map(|(uid, s)| match s {
             Observed::Unreachable(kind) => format!("{uid} {kind:?}"),
@@ -170,14 +170,14 @@ async fn classifies_failures_within_timeout() {
 #[tokio::test]
 async fn reused_address_means_podless_node_is_gone() {
     let script = recorded_server("9.1", "nodes-formed", "cluster-info-formed", "info-primary");
-    let server = TinyServer::start(script).await;
+    let server = MockServer::start(script).await;
     let own = recorded("9.1", "nodes-formed");
     let own = own.lines().find(|l| l.contains("myself")).unwrap().split(' ').next().unwrap();
     let (itself, other) = (NodeId::new(own), NodeId::new("0".repeat(40)));
     let addresses = BTreeMap::from([(itself.clone(), server.addr), (other.clone(), server.addr)]);
-    let seen = observe_podless_nodes(&addresses, &access(), &FredConnector, &ProbeLimits::default()).await;
-    assert!(seen[&itself].reported().is_some());
-    assert_eq!(seen[&other], Observed::Unreachable(ProbeFailure::Refused));
+    let reports = observe_podless_nodes(&addresses, &access(), &FredConnector, &ProbeLimits::default()).await;
+    assert!(reports[&itself].reported().is_some());
+    assert_eq!(reports[&other], Observed::Unreachable(ProbeFailure::Refused));
 }
 
 #[test]

@@ -10,7 +10,7 @@ use super::*;
 use crate::model::full_sync::SyncPermission;
 use crate::model::pacing::ForkLimits;
 use crate::model::{NodeId, PodName, Shard};
-use crate::valkey::testing::{CLOSE, SILENCE, TinyServer, access, bulk};
+use crate::valkey::testing::{CLOSE, MockServer, SILENCE, access, bulk};
 use crate::valkey::{Connector, FredConnector};
 
 const MIB: u64 = 1 << 20;
@@ -25,7 +25,7 @@ const LIFT: &str = "CLIENT UNPAUSE";
 
 /// A mock primary with a 128 MiB memory limit, and its guard.
 struct Primary {
-    server: TinyServer,
+    server: MockServer,
     /// Extra `INFO` lines to serve, or [`CLOSE`] to drop connections.
     info: Arc<Mutex<String>>,
     /// The state-changing commands received so far.
@@ -62,7 +62,7 @@ impl Primary {
             }
             _ => None,
         };
-        Self { server: TinyServer::start(script).await, info, commands, guards: ForkGuards::default() }
+        Self { server: MockServer::start(script).await, info, commands, guards: ForkGuards::default() }
     }
 
     /// Allows a full sync, except to these replicas.

@@ -5,7 +5,7 @@ mod refusals;
 use super::testing::{facts, id, ip, recorded_facts, slots};
 use super::*;
 use crate::model::{PodName, PodUid, Shard};
-use crate::valkey::testing::LINES;
+use crate::valkey::testing::VERSIONS;
 
 fn no_ips() -> BTreeSet<IpAddr> {
     BTreeSet::new()
@@ -37,7 +37,7 @@ fn assigns_unowned_slots_to_empty_primaries() {
 
 #[test]
 fn initial_epoch_requires_no_peers() {
-    for line in LINES {
+    for line in VERSIONS {
         assert_eq!(check_set_epoch(&recorded_facts(line, "nodes-alone", 0), 4), Ok(Some(4)));
         // Node 1 has epoch 1 already.
         assert_eq!(check_set_epoch(&recorded_facts(line, "nodes-formed", 0), 1), Ok(None));
@@ -89,19 +89,19 @@ fn meet_accepts_new_nodes_and_shared_peers() {
         Ok(Some(()))
     );
     // New nodes that list only each other: both are in the step, and neither owns slots.
-    let (one, pair) = (facts(5, &["a1 master 0-9"]), facts(0, &["c3 master", "d4 master"]));
-    assert!(check_meet(&one, &pair, &BTreeSet::from([ip(1), ip(3)])).is_err());
-    assert_eq!(check_meet(&one, &pair, &BTreeSet::from([ip(1), ip(3), ip(4)])), Ok(Some(())));
+    let (single_node, pair) = (facts(5, &["a1 master 0-9"]), facts(0, &["c3 master", "d4 master"]));
+    assert!(check_meet(&single_node, &pair, &BTreeSet::from([ip(1), ip(3)])).is_err());
+    assert_eq!(check_meet(&single_node, &pair, &BTreeSet::from([ip(1), ip(3), ip(4)])), Ok(Some(())));
     let owner = facts(0, &["c3 master", "d4 master 10-19"]);
-    assert!(check_meet(&one, &owner, &BTreeSet::from([ip(1), ip(3), ip(4)])).is_err());
+    assert!(check_meet(&single_node, &owner, &BTreeSet::from([ip(1), ip(3), ip(4)])).is_err());
     // Both list b.
     let other = facts(5, &["c3 slave:b", "b2 master 10-19"]);
     assert_eq!(check_meet(&established, &other, &no_ips()), Ok(Some(())));
     // One side lists the other already; then both do.
-    let half = facts(5, &["c3 master", "a1 master 0-9"]);
-    assert_eq!(check_meet(&established, &half, &no_ips()), Ok(Some(())));
-    let both = facts(5, &["a1 master 0-9", "c3 master"]);
-    assert_eq!(check_meet(&both, &half, &no_ips()), Ok(None));
+    let one_sided = facts(5, &["c3 master", "a1 master 0-9"]);
+    assert_eq!(check_meet(&established, &one_sided, &no_ips()), Ok(Some(())));
+    let mutual = facts(5, &["a1 master 0-9", "c3 master"]);
+    assert_eq!(check_meet(&mutual, &one_sided, &no_ips()), Ok(None));
 }
 
 #[test]
@@ -122,9 +122,9 @@ fn meet_allows_handshakes_with_members() {
     assert_eq!(check_meet(&established, &facts(0, &["c3 master", "e2 handshake"]), &no_ips()), Ok(Some(())));
     // `c` has a handshake with an address that `a` does not list, which is only allowed for a verified
     // member.
-    let met = facts(0, &["c3 master", "e9 handshake"]);
-    assert!(check_meet(&established, &met, &no_ips()).is_err());
-    assert_eq!(check_meet(&established, &met, &BTreeSet::from([ip(9)])), Ok(Some(())));
+    let handshaking = facts(0, &["c3 master", "e9 handshake"]);
+    assert!(check_meet(&established, &handshaking, &no_ips()).is_err());
+    assert_eq!(check_meet(&established, &handshaking, &BTreeSet::from([ip(9)])), Ok(Some(())));
     // A pending handshake does not count as a shared peer.
     let x = facts(5, &["a1 master 0-9", "e9 handshake"]);
     let y = facts(5, &["c3 master", "d4 master", "e9 handshake"]);
@@ -159,7 +159,7 @@ fn forgets_slot_owner_only_in_empty_cluster() {
     let follower = facts(5, &["a1 slave:b", "b2 master,fail"]);
     assert_eq!(check_forget(&follower, &id('b'), true), Err("it still replicates from that node".to_owned()));
     assert!(check_forget(&follower, &id('a'), true).is_err());
-    for line in LINES {
+    for line in VERSIONS {
         let view = recorded_facts(line, "nodes-failed-replica", 5);
         let dead = view.others.iter().find(|n| n.has_flag(Flag::Failed)).unwrap().id.clone();
         assert_eq!(check_forget(&view, &dead, false), Ok(Some(())));
@@ -168,7 +168,7 @@ fn forgets_slot_owner_only_in_empty_cluster() {
 
 #[test]
 fn removal_requires_another_copy() {
-    for line in LINES {
+    for line in VERSIONS {
         assert_eq!(check_unused(&recorded_facts(line, "nodes-alone", 0)), Ok(()));
         assert!(check_unused(&recorded_facts(line, "nodes-alone", 1)).is_err());
         let error = check_unused(&recorded_facts(line, "nodes-formed", 32)).unwrap_err();

@@ -8,9 +8,9 @@ use super::super::*;
 use crate::model::{ReplicationLink, Revision, Shard};
 
 #[track_caller]
-fn assert_rejected<T: Debug>(outcome: Result<T, String>, because: &str) {
-    let why = outcome.expect_err(because);
-    assert!(why.contains(because), "expected {because:?} in {why:?}");
+fn assert_rejected<T: Debug>(outcome: Result<T, String>, expected_message: &str) {
+    let why = outcome.expect_err(expected_message);
+    assert!(why.contains(expected_message), "expected {expected_message:?} in {why:?}");
 }
 
 fn source() -> NodeFacts {
@@ -23,9 +23,9 @@ fn target() -> NodeFacts {
 
 #[test]
 fn migration_requires_mutually_known_primaries() {
-    let some = slots("0-4");
-    let check = |a: &NodeFacts, b: &NodeFacts| check_migrate_by_key(a, b, &some);
-    assert_eq!(check(&source(), &target()), Ok(Some(some.clone())));
+    let migrating_slots = slots("0-4");
+    let check = |a: &NodeFacts, b: &NodeFacts| check_migrate_by_key(a, b, &migrating_slots);
+    assert_eq!(check(&source(), &target()), Ok(Some(migrating_slots.clone())));
     assert_eq!(check(&source(), &facts(5, &["b2 master 0-2", "a1 master 3-9"])), Ok(Some(slots("3-4"))));
     assert_eq!(check(&source(), &facts(5, &["b2 master 0-4", "a1 master 5-9"])), Ok(None));
     assert_rejected(check(&facts(5, &["a1 slave:b", "b2 master 0-9"]), &target()), "it has become a replica");
@@ -76,25 +76,28 @@ fn meet_rejects_handshake_without_address() {
     let established = facts(5, &["a1 master 0-9", "b2 master 10-19", "d4 master 20-29"]);
     let no_ips = BTreeSet::new();
     assert_eq!(check_meet(&established, &facts(0, &["c3 master", "e2 handshake"]), &no_ips), Ok(Some(())));
-    let mut nowhere = facts(0, &["c3 master", "e2 handshake"]);
-    nowhere.others[0].ip = None;
-    assert_rejected(check_meet(&established, &nowhere, &no_ips), "could merge two clusters");
+    let mut without_address = facts(0, &["c3 master", "e2 handshake"]);
+    without_address.others[0].ip = None;
+    assert_rejected(check_meet(&established, &without_address, &no_ips), "could merge two clusters");
 }
 
 #[test]
 fn atomic_migration_rejects_open_slots() {
-    let some = slots("0-4");
-    assert_eq!(check_migrate_slots(&source(), &target(), &some), Ok(Some(some.clone())));
+    let migrating_slots = slots("0-4");
+    assert_eq!(
+        check_migrate_slots(&source(), &target(), &migrating_slots),
+        Ok(Some(migrating_slots.clone()))
+    );
     assert_rejected(
-        check_migrate_slots(&facts(5, &["a1 master 0-9 [5->-b]", "b2 master"]), &target(), &some),
+        check_migrate_slots(&facts(5, &["a1 master 0-9 [5->-b]", "b2 master"]), &target(), &migrating_slots),
         "has open slots",
     );
     assert_rejected(
-        check_migrate_slots(&source(), &facts(5, &["b2 master [5-<-a]", "a1 master 0-9"]), &some),
+        check_migrate_slots(&source(), &facts(5, &["b2 master [5-<-a]", "a1 master 0-9"]), &migrating_slots),
         "has open slots",
     );
     assert_rejected(
-        check_migrate_slots(&facts(5, &["a1 slave:b", "b2 master 0-9"]), &target(), &some),
+        check_migrate_slots(&facts(5, &["a1 slave:b", "b2 master 0-9"]), &target(), &migrating_slots),
         "has become a replica",
     );
 }
@@ -175,9 +178,10 @@ fn never_removes_primary_or_last_copy() {
         check_isolated(&facts(1, &["a1 master 0-9"])),
         "its node knows 0 other nodes and holds 1 keys",
     );
-    for held in [facts(0, &["a1 master", "b2 master"]), facts(1, &["a1 master"]), facts(0, &["a1 master 5"])]
+    for in_use in
+        [facts(0, &["a1 master", "b2 master"]), facts(1, &["a1 master"]), facts(0, &["a1 master 5"])]
     {
-        assert_rejected(check_unused(&held), "its node is in use");
+        assert_rejected(check_unused(&in_use), "its node is in use");
     }
     assert_eq!(check_obsolete(&facts(7, &["a1 master", "b2 master 0-9"])), Ok(()));
     assert_eq!(check_obsolete(&facts(7, &["a1 slave:b", "b2 master"])), Ok(()));

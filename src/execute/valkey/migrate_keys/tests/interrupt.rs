@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use testkit::valkey::server_binaries;
 
-use crate::execute::valkey::tests::World;
+use crate::execute::valkey::tests::TestCluster;
 use crate::model::{NodeStep, Outcome, Slots};
 use crate::valkey::{ConnectOptions, Connector, FredConnector};
 
@@ -17,13 +17,13 @@ const KEYS: u64 = 1200;
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn interrupt_ends_replica_wait_on_real_servers() {
     for program in server_binaries() {
-        let (mut w, _) = World::formed(&program, &[]).await;
+        let (mut w, _) = TestCluster::formed(&program, &[]).await;
         let source = FredConnector.connect(w.servers[0].addr(), &ConnectOptions::default()).await.unwrap();
         let names: Vec<String> = (0..KEYS).map(|n| format!("{{b}}{n}")).collect();
         let writes: Vec<Vec<&str>> = names.iter().map(|name| vec!["SET", name, "x"]).collect();
         assert!(source.call_many(&writes).await.iter().all(Result::is_ok));
         let slots: Slots = SLOTS.parse().unwrap();
-        let step = NodeStep::MigrateSlotsByKey { on: w.on(0), to: w.on(1), slots: slots.clone() };
+        let step = NodeStep::MigrateSlotsByKey { on: w.target(0), to: w.target(1), slots: slots.clone() };
         let is_lost = Arc::new(AtomicBool::new(false));
         let seen = Arc::clone(&is_lost);
         w.executor.interrupt = Arc::new(move || seen.load(Ordering::Relaxed));
@@ -46,11 +46,11 @@ async fn interrupt_ends_replica_wait_on_real_servers() {
         assert!(was_interrupted || !was_waiting, "{outcome:?}");
 
         for _ in 0..100 {
-            if !slots.is_subset(w.until("all nodes respond", |n| n.len() == 4).await[1].slots()) {
+            if !slots.is_subset(w.wait_until("all nodes respond", |n| n.len() == 4).await[1].slots()) {
                 w.executor.run(&step).await;
             }
         }
-        w.until("slots and keys have moved", |n| {
+        w.wait_until("slots and keys have moved", |n| {
             n.len() == 4
                 && slots.is_subset(n[1].slots())
                 && n.iter().map(|node| node.keys).eq([0, KEYS, 0, KEYS])

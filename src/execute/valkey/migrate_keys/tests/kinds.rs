@@ -15,14 +15,14 @@ use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 
 use crate::execute::valkey::migrate_keys::BYTES_PER_SECOND;
-use crate::execute::valkey::tests::World;
+use crate::execute::valkey::tests::TestCluster;
 use crate::model::valkey_config::SLOT_MIGRATION_SINCE;
 use crate::model::{MigrationState, NodeReport, NodeStep, Outcome, Slots};
 
 /// The slot of all keys with the hash tag `{b}`.
 const SLOT: &str = "3300";
 /// Size of one element of the list, in bytes.
-const ELEMENT: usize = 64 << 10;
+const ELEMENT_BYTES: usize = 64 << 10;
 /// Time to live of the key that expires.
 const TTL_MS: i64 = 600_000;
 
@@ -57,14 +57,14 @@ impl RawClient {
     /// Returns the next reply as a string. Errors start with `-`, and array elements are joined by
     /// spaces.
     async fn next(&mut self) -> String {
-        let (mut left, mut parts) = (1, Vec::new());
-        while left > 0 {
-            left -= 1;
+        let (mut remaining, mut parts) = (1, Vec::new());
+        while remaining > 0 {
+            remaining -= 1;
             let mut line = String::new();
             self.0.read_line(&mut line).await.unwrap();
             let (kind, rest) = line.trim_end().split_at(1);
             match kind {
-                "*" => left += rest.parse::<usize>().unwrap(),
+                "*" => remaining += rest.parse::<usize>().unwrap(),
                 "$" if rest == "-1" => parts.push("nil".to_owned()),
                 "$" => {
                     let mut bytes = vec![0; rest.parse::<usize>().unwrap() + 2];
@@ -86,18 +86,18 @@ impl RawClient {
 
 /// A client application that follows redirects and retries rejected commands.
 struct Application {
-    at: SocketAddr,
+    node_addr: SocketAddr,
     open: BTreeMap<SocketAddr, RawClient>,
     /// The error codes received so far, such as `MOVED`.
     errors: BTreeSet<String>,
 }
 
 impl Application {
-    fn new(at: SocketAddr) -> Self {
-        Self { at, open: BTreeMap::new(), errors: BTreeSet::new() }
+    fn new(node_addr: SocketAddr) -> Self {
+        Self { node_addr, open: BTreeMap::new(), errors: BTreeSet::new() }
     }
 
-    async fn raw(&mut self, addr: SocketAddr) -> &mut RawClient {
+    async fn connection(&mut self, addr: SocketAddr) -> &mut RawClient {
         match self.open.entry(addr) {
             Entry::Occupied(open) => open.into_mut(),
             Entry::Vacant(new) => new.insert(RawClient::open(addr).await),
@@ -105,31 +105,31 @@ impl Application {
     }
 
     /// Sends a single command or a transaction, and retries until it succeeds.
-    async fn done(&mut self, commands: &[&[&str]]) {
+    async fn run_ok(&mut self, commands: &[&[&str]]) {
         loop {
-            let at = self.at;
-            let Some(mut error) = self.first_error(at, commands).await else { return };
+            let node_addr = self.node_addr;
+            let Some(mut error) = self.first_error(node_addr, commands).await else { return };
             // An importing node serves one command for the slot after each `ASKING`.
-            if let (Some(to), [one]) = (redirection(&error, "-ASK"), commands) {
-                self.raw(to).await.call(&["ASKING"]).await;
-                match self.first_error(to, &[*one]).await {
+            if let (Some(to), [single_command]) = (redirection(&error, "-ASK"), commands) {
+                self.connection(to).await.call(&["ASKING"]).await;
+                match self.first_error(to, &[*single_command]).await {
                     None => return,
                     Some(why) => error = why,
                 }
             }
-            self.at = redirection(&error, "-MOVED").unwrap_or(self.at);
+            self.node_addr = redirection(&error, "-MOVED").unwrap_or(self.node_addr);
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     }
 
     /// Sends the commands and returns the first error.
-    async fn first_error(&mut self, at: SocketAddr, commands: &[&[&str]]) -> Option<String> {
+    async fn first_error(&mut self, node_addr: SocketAddr, commands: &[&[&str]]) -> Option<String> {
         let mut first = None;
         for command in commands {
-            let answer = self.raw(at).await.call(command).await;
-            if let Some(error) = answer.strip_prefix('-') {
+            let reply = self.connection(node_addr).await.call(command).await;
+            if let Some(error) = reply.strip_prefix('-') {
                 self.errors.insert(error.split_whitespace().next().unwrap().to_owned());
-                first = first.or(Some(answer));
+                first = first.or(Some(reply));
             }
         }
         first
@@ -143,20 +143,20 @@ fn redirection(error: &str, kind: &str) -> Option<SocketAddr> {
 }
 
 /// The number of executions, the error codes seen, and the maximum latency.
-type Repetitions = (u64, BTreeSet<String>, Duration);
+type WorkloadStats = (u64, BTreeSet<String>, Duration);
 
 /// Repeats the commands until `stop` is set.
 fn repeat(
-    at: SocketAddr,
+    node_addr: SocketAddr,
     stop: &Arc<AtomicBool>,
     commands: &'static [&'static [&'static str]],
-) -> JoinHandle<Repetitions> {
+) -> JoinHandle<WorkloadStats> {
     let stop = Arc::clone(stop);
     tokio::spawn(async move {
-        let (mut app, mut count, mut longest) = (Application::new(at), 0, Duration::ZERO);
+        let (mut app, mut count, mut longest) = (Application::new(node_addr), 0, Duration::ZERO);
         while !stop.load(Ordering::Relaxed) {
             let began = Instant::now();
-            app.done(commands).await;
+            app.run_ok(commands).await;
             longest = longest.max(began.elapsed());
             count += 1;
         }
@@ -182,14 +182,14 @@ const COUNTERS: [&str; 5] = ["{b}count", "{b}script1", "{b}script2", "{b}multi1"
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn migrates_mixed_workload_on_real_servers() {
     for program in server_binaries() {
-        let (w, version) = World::formed(&program, &[]).await;
+        let (w, version) = TestCluster::formed(&program, &[]).await;
         let (sizes, is_atomic) = (sizes(), version >= SLOT_MIGRATION_SINCE);
         eprintln!("{version}: {} MB in a list, {} keys", sizes.list >> 20, sizes.keys);
         check_clients(&w, &sizes, is_atomic).await;
     }
 }
 
-async fn check_clients(w: &World, sizes: &Sizes, is_atomic: bool) {
+async fn check_clients(w: &TestCluster, sizes: &Sizes, is_atomic: bool) {
     let (source, target) = (w.servers[0].addr(), w.servers[1].addr());
     write(source, sizes).await;
     let stop = Arc::new(AtomicBool::new(false));
@@ -208,21 +208,21 @@ async fn check_clients(w: &World, sizes: &Sizes, is_atomic: bool) {
     eprintln!("  moved in {:?}", began.elapsed());
     // Both clients are notified when the slot changes owner, and no earlier.
     let moved = format!("-MOVED {SLOT} {target}");
-    assert_eq!(within("the blocked client to be woken", blocked.next()).await, moved);
-    assert_eq!(within("the subscriber to be notified", sharded.next()).await, "sunsubscribe {b}news 0");
+    assert_eq!(with_timeout("the blocked client to be woken", blocked.next()).await, moved);
+    assert_eq!(with_timeout("the subscriber to be notified", sharded.next()).await, "sunsubscribe {b}news 0");
     stop.store(true, Ordering::Relaxed);
     let (published, received) = (published.await.unwrap(), received.await.unwrap());
     assert_eq!(received, published, "every published message must be received");
 
     let mut node = RawClient::open(target).await;
-    let left: i64 = node.call(&["PTTL", "{b}ttl"]).await.parse().unwrap();
-    let most = TTL_MS - i64::try_from(began.elapsed().as_millis()).unwrap() + 100;
+    let remaining: i64 = node.call(&["PTTL", "{b}ttl"]).await.parse().unwrap();
+    let max_ttl = TTL_MS - i64::try_from(began.elapsed().as_millis()).unwrap() + 100;
     assert!(
-        (TTL_MS / 2..=most).contains(&left),
-        "the {TTL_MS} ms TTL is at {left} ms after {:?}",
+        (TTL_MS / 2..=max_ttl).contains(&remaining),
+        "the {TTL_MS} ms TTL is at {remaining} ms after {:?}",
         began.elapsed()
     );
-    assert_eq!(node.call(&["LLEN", "{b}list"]).await, (sizes.list / ELEMENT).to_string());
+    assert_eq!(node.call(&["LLEN", "{b}list"]).await, (sizes.list / ELEMENT_BYTES).to_string());
     let counted = [&COUNTERS[..1], &COUNTERS[1..3], &COUNTERS[3..]];
     for ((application, keys), what) in applications.into_iter().zip(counted).zip(["INCR", "EVAL", "MULTI"]) {
         let (count, errors, longest) = application.await.unwrap();
@@ -235,27 +235,30 @@ async fn check_clients(w: &World, sizes: &Sizes, is_atomic: bool) {
                 "{key}: each increment must apply once"
             );
         }
-        let known =
+        let allowed_errors =
             if is_atomic { &["MOVED", "EXECABORT"][..] } else { &["MOVED", "ASK", "TRYAGAIN", "EXECABORT"] };
-        assert!(errors.iter().all(|word| known.contains(&word.as_str())), "{what} received {errors:?}");
+        assert!(
+            errors.iter().all(|word| allowed_errors.contains(&word.as_str())),
+            "{what} received {errors:?}"
+        );
     }
-    let all = sizes.keys + COUNTERS.len() + 2;
-    assert_eq!(node.call(&["CLUSTER", "COUNTKEYSINSLOT", SLOT]).await, all.to_string());
+    let total_keys = sizes.keys + COUNTERS.len() + 2;
+    assert_eq!(node.call(&["CLUSTER", "COUNTKEYSINSLOT", SLOT]).await, total_keys.to_string());
     assert_eq!(RawClient::open(source).await.call(&["DBSIZE"]).await, "0");
 }
 
-async fn within<T>(what: &str, work: impl Future<Output = T>) -> T {
+async fn with_timeout<T>(what: &str, work: impl Future<Output = T>) -> T {
     tokio::time::timeout(Duration::from_secs(10), work)
         .await
         .unwrap_or_else(|_| panic!("waited 10 s for {what}"))
 }
 
 /// Writes an incompressible list and many small keys.
-async fn write(at: SocketAddr, sizes: &Sizes) {
-    let mut node = RawClient::open(at).await;
+async fn write(node_addr: SocketAddr, sizes: &Sizes) {
+    let mut node = RawClient::open(node_addr).await;
     let mut random: u64 = 88_172_645_463_325_252;
-    for _ in 0..sizes.list / ELEMENT {
-        let words = (0..ELEMENT / 8).flat_map(|_| {
+    for _ in 0..sizes.list / ELEMENT_BYTES {
+        let words = (0..ELEMENT_BYTES / 8).flat_map(|_| {
             random ^= random << 13;
             random ^= random >> 7;
             random ^= random << 17;
@@ -268,14 +271,14 @@ async fn write(at: SocketAddr, sizes: &Sizes) {
     let script = "for i = tonumber(ARGV[1]), tonumber(ARGV[2]) do redis.call('SET', '{b}small' .. i, 'x') end return 1";
     for first in (0..sizes.keys).step_by(10_000) {
         let last = (first + 10_000).min(sizes.keys) - 1;
-        let answer = node.call(&["EVAL", script, "1", "{b}", &first.to_string(), &last.to_string()]).await;
-        assert_eq!(answer, "1");
+        let reply = node.call(&["EVAL", script, "1", "{b}", &first.to_string(), &last.to_string()]).await;
+        assert_eq!(reply, "1");
     }
 }
 
 /// Subscribes on one server and counts messages until it receives `last`.
-async fn listen(at: SocketAddr, stop: Arc<AtomicBool>) -> JoinHandle<u64> {
-    let mut node = RawClient::open(at).await;
+async fn listen(node_addr: SocketAddr, stop: Arc<AtomicBool>) -> JoinHandle<u64> {
+    let mut node = RawClient::open(node_addr).await;
     assert_eq!(node.call(&["SUBSCRIBE", "news"]).await, "subscribe news 1");
     tokio::spawn(async move {
         let mut count = 0;
@@ -291,9 +294,9 @@ async fn listen(at: SocketAddr, stop: Arc<AtomicBool>) -> JoinHandle<u64> {
 }
 
 /// Publishes on another server until `stop` is set, and returns the number of messages.
-fn publish(at: SocketAddr, stop: Arc<AtomicBool>) -> JoinHandle<u64> {
+fn publish(node_addr: SocketAddr, stop: Arc<AtomicBool>) -> JoinHandle<u64> {
     tokio::spawn(async move {
-        let (mut node, mut count) = (RawClient::open(at).await, 0);
+        let (mut node, mut count) = (RawClient::open(node_addr).await, 0);
         while !stop.load(Ordering::Relaxed) {
             node.call(&["PUBLISH", "news", "x"]).await;
             count += 1;
@@ -304,16 +307,17 @@ fn publish(at: SocketAddr, stop: Arc<AtomicBool>) -> JoinHandle<u64> {
     })
 }
 
-async fn set_node_timeout(w: &World, node_timeout: Duration) {
+async fn set_node_timeout(w: &TestCluster, node_timeout: Duration) {
     let ms = node_timeout.as_millis().to_string();
     let settings = BTreeMap::from([("cluster-node-timeout".to_owned(), ms)]);
     for i in 0..4 {
-        w.done(NodeStep::Configure { on: w.on(i), settings: settings.clone(), only_empty: false }).await;
+        w.run_ok(NodeStep::Configure { on: w.target(i), settings: settings.clone(), only_empty: false })
+            .await;
     }
 }
 
-async fn move_all(w: &World, sizes: &Sizes, is_atomic: bool) {
-    let (on, to, slots): (_, _, Slots) = (w.on(0), w.on(1), SLOT.parse().unwrap());
+async fn move_all(w: &TestCluster, sizes: &Sizes, is_atomic: bool) {
+    let (on, to, slots): (_, _, Slots) = (w.target(0), w.target(1), SLOT.parse().unwrap());
     if is_atomic {
         // When the migration ends, the source deletes the slot's keys synchronously (6 s for a million
         // keys on a machine with eightfold overload). If nodes suspect each other during that time,
@@ -321,12 +325,12 @@ async fn move_all(w: &World, sizes: &Sizes, is_atomic: bool) {
         if sizes.keys > 100_000 {
             set_node_timeout(w, Duration::from_secs(30)).await;
         }
-        w.done(NodeStep::MigrateSlots { on, to, slots }).await;
+        w.run_ok(NodeStep::MigrateSlots { on, to, slots }).await;
         let ended = |n: &[NodeReport]| {
             !n[0].slot_migrations.is_empty()
                 && n[0].slot_migrations.iter().all(|j| j.state != MigrationState::Running)
         };
-        let nodes = w.until("the migration has ended", |n| n.len() == 4 && ended(n)).await;
+        let nodes = w.wait_until("the migration has ended", |n| n.len() == 4 && ended(n)).await;
         assert_eq!(nodes[0].slot_migrations[0].state, MigrationState::Done, "{:?}", nodes[0].slot_migrations);
         return;
     }
@@ -348,8 +352,8 @@ async fn move_all(w: &World, sizes: &Sizes, is_atomic: bool) {
     assert!(why.contains(r#"the key "{b}list" is"#) && why.contains("cluster-node-timeout"), "{why}");
     set_node_timeout(w, (blocking_time * 4).max(Duration::from_secs(2))).await;
     for _ in 0..3000 {
-        w.done(step.clone()).await;
-        if w.until("all nodes respond", |n| n.len() == 4).await[0].slots().and(&slots).is_empty() {
+        w.run_ok(step.clone()).await;
+        if w.wait_until("all nodes respond", |n| n.len() == 4).await[0].slots().and(&slots).is_empty() {
             return;
         }
     }

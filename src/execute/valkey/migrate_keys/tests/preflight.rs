@@ -4,20 +4,21 @@ use std::time::Duration;
 
 use testkit::valkey::server_binaries;
 
-use crate::execute::valkey::tests::World;
+use crate::execute::valkey::tests::TestCluster;
 use crate::model::{NodeStep, Outcome};
 use crate::valkey::{ConnectOptions, Connector, FredConnector};
 
 /// Migrates slots 3299 to 3301 until the step fails. Checks that only slot 3300 remains on the source,
 /// and that it is closed.
-async fn stays_closed(w: &World, because: &str) {
-    let step = NodeStep::MigrateSlotsByKey { on: w.on(0), to: w.on(1), slots: "3299-3301".parse().unwrap() };
+async fn assert_slot_stays_closed(w: &TestCluster, expected_message: &str) {
+    let step =
+        NodeStep::MigrateSlotsByKey { on: w.target(0), to: w.target(1), slots: "3299-3301".parse().unwrap() };
     let mut outcome = Outcome::Done;
     for _ in 0..5 {
         outcome = w.executor.run(&step).await;
     }
-    assert!(matches!(&outcome, Outcome::Failed(why) if why.contains(because)), "{outcome:?}");
-    let nodes = w.until("no slot is open", |n| n.iter().all(|n| n.open_slots.is_empty())).await;
+    assert!(matches!(&outcome, Outcome::Failed(why) if why.contains(expected_message)), "{outcome:?}");
+    let nodes = w.wait_until("no slot is open", |n| n.iter().all(|n| n.open_slots.is_empty())).await;
     assert_eq!([3299, 3300, 3301].map(|slot| nodes[1].slots().contains(slot)), [true, false, true]);
     assert_eq!((nodes[0].keys, nodes[1].keys), (2, 0));
 }
@@ -26,7 +27,7 @@ async fn stays_closed(w: &World, because: &str) {
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn unmovable_slot_stays_closed_on_real_servers() {
     for program in server_binaries() {
-        let (mut w, _) = World::formed(&program, &[]).await;
+        let (mut w, _) = TestCluster::formed(&program, &[]).await;
         let access = ConnectOptions::default();
         let source = FredConnector.connect(w.servers[0].addr(), &access).await.unwrap();
         let target = FredConnector.connect(w.servers[1].addr(), &access).await.unwrap();
@@ -35,18 +36,19 @@ async fn unmovable_slot_stays_closed_on_real_servers() {
         source.call(&["SETRANGE", "{b}large", "12000000", "x"]).await.unwrap();
 
         w.executor.large_key_limit = Duration::from_millis(100);
-        stays_closed(&w, "{b}large").await;
+        assert_slot_stays_closed(&w, "{b}large").await;
 
         w.executor.large_key_limit = Duration::MAX;
         target.call(&["CONFIG", "SET", "cluster-node-timeout", "5000", "maxmemory", "11mb"]).await.unwrap();
         source.call(&["CONFIG", "SET", "cluster-node-timeout", "5000"]).await.unwrap();
-        stays_closed(&w, "Raise spec.resources.limits.memory").await;
+        assert_slot_stays_closed(&w, "Raise spec.resources.limits.memory").await;
 
         target.call(&["CONFIG", "SET", "maxmemory", "200mb"]).await.unwrap();
-        let step = NodeStep::MigrateSlotsByKey { on: w.on(0), to: w.on(1), slots: "3300".parse().unwrap() };
+        let step =
+            NodeStep::MigrateSlotsByKey { on: w.target(0), to: w.target(1), slots: "3300".parse().unwrap() };
         for _ in 0..5 {
-            w.done(step.clone()).await;
+            w.run_ok(step.clone()).await;
         }
-        w.until("the slot has moved", |n| n[1].slots().contains(3300) && n[1].keys == 2).await;
+        w.wait_until("the slot has moved", |n| n[1].slots().contains(3300) && n[1].keys == 2).await;
     }
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use futures::future::join_all;
 use testkit::valkey::server_binaries;
 
-use crate::execute::valkey::tests::World;
+use crate::execute::valkey::tests::TestCluster;
 use crate::model::{NodeReport, NodeStep, Outcome};
 use crate::valkey::commands::{self, SlotState};
 use crate::valkey::{ConnectOptions, Connection, Connector, FredConnector, Reply, ValkeyError};
@@ -13,13 +13,13 @@ use crate::valkey::{ConnectOptions, Connection, Connector, FredConnector, Reply,
 /// The slot of the hash tag `{b}`.
 const SLOT: u16 = 3300;
 /// The number of keys that are on the target: enough for several readers, and more than 1 MiB.
-const MOVED: u64 = 8000;
+const MOVED_KEYS: u64 = 8000;
 
 /// Client connections to the source and target primaries.
 struct Client([Box<dyn Connection>; 2]);
 
 impl Client {
-    async fn connect(w: &World) -> Self {
+    async fn connect(w: &TestCluster) -> Self {
         let access = ConnectOptions::default();
         let connect = async |i: usize| FredConnector.connect(w.servers[i].addr(), &access).await.unwrap();
         Self([connect(0).await, connect(1).await])
@@ -41,7 +41,7 @@ impl Client {
 
     /// Retries a rejected command. Reconnects after `CLUSTERDOWN`, because the client library closes
     /// the connection.
-    async fn call_with_retry(&mut self, w: &World, command: &[&str]) -> Reply {
+    async fn call_with_retry(&mut self, w: &TestCluster, command: &[&str]) -> Reply {
         loop {
             match self.try_call(command).await {
                 Err(ValkeyError::Server(text)) if text.starts_with("MOVED") => {}
@@ -55,29 +55,34 @@ impl Client {
 }
 
 /// Opens the slot with one key on the source and many 201-byte keys on the target.
-async fn half_migrated(program: &str) -> (World, Client) {
-    let (w, _) = World::formed(program, &[]).await;
+async fn half_migrated(program: &str) -> (TestCluster, Client) {
+    let (w, _) = TestCluster::formed(program, &[]).await;
     let client = Client::connect(&w).await;
     client.call(&["SET", "{b}stays", "x"]).await;
     commands::set_slots(client.0[1].as_ref(), &[SLOT], SlotState::Importing(&w.ids[0])).await.unwrap();
     commands::set_slots(client.0[0].as_ref(), &[SLOT], SlotState::Migrating(&w.ids[1])).await.unwrap();
-    let keys: Vec<String> = (0..MOVED).map(|key| format!("{{b}}{key}")).collect();
-    for portion in keys.chunks(1000) {
-        let writes = portion.iter().flat_map(|key| [vec!["ASKING"], vec!["SETRANGE", key, "200", "x"]]);
+    let keys: Vec<String> = (0..MOVED_KEYS).map(|key| format!("{{b}}{key}")).collect();
+    for chunk in keys.chunks(1000) {
+        let writes = chunk.iter().flat_map(|key| [vec!["ASKING"], vec!["SETRANGE", key, "200", "x"]]);
         client.0[1].call_many(&writes.collect::<Vec<_>>()).await.pop().unwrap().unwrap();
     }
     (w, client)
 }
 
-fn roll_back(w: &World, most_bytes: u64) -> NodeStep {
-    NodeStep::RollBackSlots { on: w.on(0), to: w.on(1), slots: [SLOT].into_iter().collect(), most_bytes }
+fn roll_back(w: &TestCluster, most_bytes: u64) -> NodeStep {
+    NodeStep::RollBackSlots {
+        on: w.target(0),
+        to: w.target(1),
+        slots: [SLOT].into_iter().collect(),
+        most_bytes,
+    }
 }
 
-/// Increments a counter, creates keys and reads keys until `stops` is set. Returns the number of
+/// Increments a counter, creates keys and reads keys until `stop` is set. Returns the number of
 /// rounds.
-async fn use_keys(w: &World, name: usize, stops: &AtomicBool) -> u64 {
+async fn use_keys(w: &TestCluster, name: usize, stop: &AtomicBool) -> u64 {
     let (mut client, mut rounds) = (Client::connect(w).await, 0);
-    while !stops.load(Relaxed) {
+    while !stop.load(Relaxed) {
         rounds += 1;
         assert_eq!(
             client.call_with_retry(w, &["INCR", &format!("{{b}}count{name}")]).await.int().unwrap(),
@@ -100,17 +105,18 @@ async fn rolls_back_busy_slot_on_real_servers() {
         client.call(&["SET", "{b}expires", "x", "PXAT", "99999999999999"]).await;
         // An interrupted `MIGRATE` leaves a key on both nodes.
         client.0[1].call_many(&[vec!["ASKING"], vec!["SET", "{b}stays", "outdated"]]).await;
-        let stops = AtomicBool::new(false);
+        let stop = AtomicBool::new(false);
         let operator = async {
-            w.until("clients write", |n| n[1].keys > MOVED + 100).await;
-            w.done(roll_back(&w, 64 << 20)).await;
-            let returned = w.until("the slot is closed", |n| n[0].open_slots.is_empty()).await[0].keys;
-            w.until("clients keep writing", |n| n[0].keys > returned + 100).await;
-            stops.store(true, Relaxed);
+            w.wait_until("clients write", |n| n[1].keys > MOVED_KEYS + 100).await;
+            w.run_ok(roll_back(&w, 64 << 20)).await;
+            let returned = w.wait_until("the slot is closed", |n| n[0].open_slots.is_empty()).await[0].keys;
+            w.wait_until("clients keep writing", |n| n[0].keys > returned + 100).await;
+            stop.store(true, Relaxed);
         };
-        let (rounds, ()) = tokio::join!(join_all((0..4).map(|name| use_keys(&w, name, &stops))), operator);
-        let all = MOVED + 2 + 4 + rounds.iter().sum::<u64>();
-        let nodes = w.until("the replicas catch up", |n| n.iter().map(|n| n.keys).eq([all, 0, all, 0])).await;
+        let (rounds, ()) = tokio::join!(join_all((0..4).map(|name| use_keys(&w, name, &stop))), operator);
+        let all = MOVED_KEYS + 2 + 4 + rounds.iter().sum::<u64>();
+        let nodes =
+            w.wait_until("the replicas catch up", |n| n.iter().map(|n| n.keys).eq([all, 0, all, 0])).await;
         assert!(
             nodes[0].slots().contains(SLOT) && nodes.iter().all(|n| n.open_slots.is_empty() && n.state_ok)
         );
@@ -124,48 +130,54 @@ async fn rolls_back_busy_slot_on_real_servers() {
 async fn failed_rollback_keeps_keys_readable_on_real_servers() {
     for program in server_binaries() {
         let (w, client) = half_migrated(&program).await;
-        let fails = async |most_bytes, because: &str| {
+        let assert_fails = async |most_bytes, expected_message: &str| {
             let outcome = w.executor.run(&roll_back(&w, most_bytes)).await;
-            assert!(matches!(&outcome, Outcome::Failed(why) if why.contains(because)), "{outcome:?}");
-            w.until("the slot is open", |n| n.iter().all(|n| !n.open_slots.is_empty())).await;
+            assert!(
+                matches!(&outcome, Outcome::Failed(why) if why.contains(expected_message)),
+                "{outcome:?}"
+            );
+            w.wait_until("the slot is open", |n| n.iter().all(|n| !n.open_slots.is_empty())).await;
             assert_eq!(client.call(&["STRLEN", "{b}7"]).await.int().unwrap(), 201);
         };
-        fails(1 << 20, "stays open").await;
+        assert_fails(1 << 20, "stays open").await;
         client.0[0].call(&["CONFIG", "SET", "min-replicas-to-write", "2"]).await.unwrap();
-        fails(64 << 20, "NOREPLICAS").await;
+        assert_fails(64 << 20, "NOREPLICAS").await;
 
         // Simulate an operator crash after the slot was closed on the target, with the source now out
         // of memory.
         commands::set_slots(client.0[1].as_ref(), &[SLOT], SlotState::Stable).await.unwrap();
         client.0[0].call(&["CONFIG", "SET", "min-replicas-to-write", "0", "maxmemory", "1mb"]).await.unwrap();
-        w.done(roll_back(&w, 64 << 20)).await;
-        let nodes =
-            w.until("all keys are back", |n| n.iter().map(|n| n.keys).eq([MOVED + 1, 0, MOVED + 1, 0])).await;
+        w.run_ok(roll_back(&w, 64 << 20)).await;
+        let nodes = w
+            .wait_until("all keys are back", |n| {
+                n.iter().map(|n| n.keys).eq([MOVED_KEYS + 1, 0, MOVED_KEYS + 1, 0])
+            })
+            .await;
         assert_eq!(nodes[0].memory.unwrap().limit, 1 << 20);
     }
 }
 
 /// Swaps the roles in a shard, and checks that the new primary has the slot open.
-async fn hand_over(w: &World, primary: usize, replica: usize) {
-    w.until("the replicas catch up", |n| n[2].keys + n[3].keys == MOVED + 1).await;
-    w.done(NodeStep::HandOver { on: w.on(replica), from: w.on(primary) }).await;
+async fn hand_over(w: &TestCluster, primary: usize, replica: usize) {
+    w.wait_until("the replicas catch up", |n| n[2].keys + n[3].keys == MOVED_KEYS + 1).await;
+    w.run_ok(NodeStep::HandOver { on: w.target(replica), from: w.target(primary) }).await;
     let lists = |n: &NodeReport, i: usize, as_replica: bool| {
         n.id == w.ids[i] || n.peers.get(&w.ids[i]).is_some_and(|p| p.replica_of.is_some() == as_replica)
     };
     let knows_roles = |n: &NodeReport| lists(n, primary, true) && lists(n, replica, false);
-    w.until("all nodes know the new roles", |n| n.iter().all(knows_roles)).await;
-    let nodes = w.until("the old primary is a replica", |n| n[replica].online_replicas.len() == 1).await;
+    w.wait_until("all nodes know the new roles", |n| n.iter().all(knows_roles)).await;
+    let nodes = w.wait_until("the old primary is a replica", |n| n[replica].online_replicas.len() == 1).await;
     assert!(nodes[replica].open_slots.all().contains(SLOT));
 }
 
 /// Reproduces the state that a source failover occasionally leaves behind. `CLUSTER SETSLOT` runs on
 /// the replica first, and the primary discards it if the replica's acknowledgement times out.
-async fn close_slot_on_target_replica(w: &World, target: &dyn Connection) {
+async fn close_slot_on_target_replica(w: &TestCluster, target: &dyn Connection) {
     let replica = FredConnector.connect(w.servers[3].addr(), &ConnectOptions::default()).await.unwrap();
     replica.call(&["CLIENT", "PAUSE", "60000", "WRITE"]).await.unwrap();
     target.call(&["CLUSTER", "SETSLOT", &SLOT.to_string(), "STABLE", "TIMEOUT", "1"]).await.unwrap_err();
     replica.call(&["CLIENT", "UNPAUSE"]).await.unwrap();
-    w.until("the replica has closed the slot", |n| n[3].open_slots.is_empty()).await;
+    w.wait_until("the replica has closed the slot", |n| n[3].open_slots.is_empty()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -178,14 +190,21 @@ async fn fails_over_with_open_slot_on_real_servers() {
 
         // The operator keeps resuming the migration. That repairs the replica even if no key can move.
         client.0[1].call(&["CONFIG", "SET", "min-replicas-to-write", "2"]).await.unwrap();
-        let resume =
-            NodeStep::MigrateSlotsByKey { on: w.on(2), to: w.on(1), slots: [SLOT].into_iter().collect() };
+        let resume = NodeStep::MigrateSlotsByKey {
+            on: w.target(2),
+            to: w.target(1),
+            slots: [SLOT].into_iter().collect(),
+        };
         let outcome = w.executor.run(&resume).await;
         assert!(matches!(&outcome, Outcome::Failed(why) if why.contains("NOREPLICAS")), "{outcome:?}");
         hand_over(&w, 1, 3).await;
 
         let slots = [SLOT].into_iter().collect();
-        w.done(NodeStep::RollBackSlots { on: w.on(2), to: w.on(3), slots, most_bytes: 64 << 20 }).await;
-        w.until("all keys are back", |n| n.iter().map(|n| n.keys).eq([MOVED + 1, 0, MOVED + 1, 0])).await;
+        w.run_ok(NodeStep::RollBackSlots { on: w.target(2), to: w.target(3), slots, most_bytes: 64 << 20 })
+            .await;
+        w.wait_until("all keys are back", |n| {
+            n.iter().map(|n| n.keys).eq([MOVED_KEYS + 1, 0, MOVED_KEYS + 1, 0])
+        })
+        .await;
     }
 }
