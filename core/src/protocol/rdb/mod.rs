@@ -200,7 +200,7 @@ impl<R: BufRead, W: Write> Reader<R, W> {
                 249 => key.frequency = Some(input.byte()?),
                 250 => match input.string()?.as_slice() {
                     b"repl-stream-db" => {
-                        self.properties.stream_database = parse_property(input)?.unwrap_or(0)
+                        self.properties.stream_database = parse_property(input)?.unwrap_or(0);
                     }
                     b"aof-base" => self.properties.is_base_of_aof = parse_property(input)? == Some(1_u8),
                     b"used-mem" => self.properties.used_memory = parse_property(input)?,
