@@ -39,24 +39,24 @@ pub fn cluster_view(snapshot: &Snapshot) -> ClusterView<'_> {
 }
 
 /// Plans the whole cluster from the current snapshot. The same snapshot always gives the same plan.
-pub fn plan(snapshot: &Snapshot, attempts: &FailureBackoff) -> Plan {
-    plan_with(snapshot, attempts, |_| true)
+pub fn plan(snapshot: &Snapshot, backoff: &FailureBackoff) -> Plan {
+    plan_with(snapshot, backoff, |_| true)
 }
 
 /// Plans with a subset of the rules, selected by name. Tests disable one rule at a time to check that
 /// each is needed.
-pub fn plan_with(snapshot: &Snapshot, attempts: &FailureBackoff, has: impl Fn(&str) -> bool) -> Plan {
+pub fn plan_with(snapshot: &Snapshot, backoff: &FailureBackoff, is_enabled: impl Fn(&str) -> bool) -> Plan {
     let view = cluster_view(snapshot);
-    let mut all = Plan::default();
-    for (_, rule) in rules::all_rules().filter(|(name, _)| has(name)) {
-        let found = rule(&view);
-        all.steps.extend(found.steps);
-        all.blocked.extend(found.blocked);
-        all.waiting.extend(found.waiting);
-        all.fences.extend(found.fences);
-        all.balance_record = all.balance_record.or(found.balance_record);
+    let mut combined = Plan::default();
+    for (_, rule) in rules::all_rules().filter(|(name, _)| is_enabled(name)) {
+        let proposed = rule(&view);
+        combined.steps.extend(proposed.steps);
+        combined.blocked.extend(proposed.blocked);
+        combined.waiting.extend(proposed.waiting);
+        combined.fences.extend(proposed.fences);
+        combined.balance_record = combined.balance_record.or(proposed.balance_record);
     }
-    let mut plan = limits::apply_limits(&view, all, attempts);
+    let mut plan = limits::apply_limits(&view, combined, backoff);
     placement::assign::assign_workers(&view, &mut plan);
     plan
 }

@@ -39,8 +39,8 @@ pub(super) fn all_rules() -> impl Iterator<Item = &'static Rule> {
 const ESSENTIALS: &[Rule] = &[
     ("Kubernetes objects", configuration::objects::apply_objects),
     ("in-sync sets", failover::in_sync::record_in_sync_sets),
-    ("hold writes during elections", failover::hold_writes::hold_writes_of_candidates),
-    ("fences", failover::fences::order_fences),
+    ("hold writes during elections", failover::hold_writes::pause_writes_on_candidates),
+    ("fences", failover::fences::plan_fences),
     ("serve without a majority", failover::minority::serve_without_majority),
 ];
 

@@ -43,12 +43,12 @@ pub(super) fn backup_status(
 fn new_refill_source(s: &Snapshot, status: &BackupStatus) -> Option<RefillFrom> {
     let storage = &s.desired.backup.as_ref()?.storage;
     let task = s.kubernetes.transfers.active_journal().and_then(|(_, pod)| pod.task.as_ref());
-    let is_recording_there = task.is_some_and(|task| task.work.storage() == Some(storage));
-    let whole = journal_report(s).filter(|report| report.is_whole && is_recording_there);
-    if s.desired.has_journal() && is_changing_storage(s) && whole.is_none() {
+    let journal_uses_storage = task.is_some_and(|task| task.work.storage() == Some(storage));
+    let complete_journal = journal_report(s).filter(|report| report.is_whole && journal_uses_storage);
+    if s.desired.has_journal() && is_changing_storage(s) && complete_journal.is_none() {
         return None;
     }
-    let backup = newest_backup(s, status).or_else(|| whole?.newest_backup.as_deref())?.to_owned();
+    let backup = newest_backup(s, status).or_else(|| complete_journal?.newest_backup.as_deref())?.to_owned();
     Some(RefillFrom { storage: serde_json::to_string(storage).ok()?, backup })
 }
 
@@ -111,7 +111,7 @@ fn recent_backup(entry: BackupEntry) -> RecentBackup {
 
 fn held_backup(held: transfer::HeldBackup) -> HeldBackup {
     let RecentBackup { name, finished_at, keys, bytes, cluster } = recent_backup(held.backup);
-    let (reason, what) = match (held.reason, &cluster) {
+    let (reason, description) = match (held.reason, &cluster) {
         (HoldReason::Before(cause), _) => {
             (cause.to_string(), format!("is the last one before {}", cause.event()))
         }
@@ -123,7 +123,7 @@ fn held_backup(held: transfer::HeldBackup) -> HeldBackup {
             "belongs to another cluster with the same namespace and name".to_owned(),
         ),
     };
-    let message = format!("Backup {name} with {keys} keys {what}");
+    let message = format!("Backup {name} with {keys} keys {description}");
     HeldBackup { name, finished_at, keys, bytes, cluster, reason, message }
 }
 
@@ -198,8 +198,9 @@ pub(super) fn backup_events(
                 .recent
                 .first()
                 .map(|newest| event(false, event_reason::BACKUP_COMPLETED, describe_backup(newest)));
-            let kept = warning.map(|why| event(true, StatusReason::RetentionFailed.as_str(), why));
-            completed.into_iter().chain(kept).collect()
+            let retention_warning =
+                warning.map(|why| event(true, StatusReason::RetentionFailed.as_str(), why));
+            completed.into_iter().chain(retention_warning).collect()
         }
         TransferResult::Failed(error) => vec![event(true, StatusReason::BackupFailed.as_str(), error)],
         TransferResult::Verified(_)

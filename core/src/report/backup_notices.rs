@@ -26,16 +26,16 @@ pub(super) fn backup_notices(
     let blocks_latest = status.held.iter().any(|held| held.reason != LineageCause::Rewound.to_string());
     let effect =
         if blocks_latest { "and blocks restoring from latest" } else { "so that the rewind can be undone" };
-    let kept = held(false).map(|text| format!("{text}. It is held until you release it, {effect}"));
-    let shared = held(true)
+    let held_notice = held(false).map(|text| format!("{text}. It is held until you release it, {effect}"));
+    let shared_path_notice = held(true)
         .map(|text| format!("{text}, which uses the same path. This would block restoring from latest"));
     let damage = verification.filter(|last| {
         last.result == VerificationResult::Damaged && is_restore_candidate(status, &last.backup)
     });
     let warnings = damage.map(|last| last.message.clone()).into_iter().chain(unknown_version(v));
     let all = [
-        (StatusReason::BackupHeld, kept),
-        (StatusReason::BackupFolderShared, shared),
+        (StatusReason::BackupHeld, held_notice),
+        (StatusReason::BackupFolderShared, shared_path_notice),
         (StatusReason::BackupWarning, joined(warnings.chain(status.warnings.iter().cloned()))),
     ];
     all.into_iter().filter_map(|(reason, message)| Some(Problem::new(reason, message?))).collect()

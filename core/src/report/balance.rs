@@ -14,7 +14,7 @@ use crate::model::balance::{
 };
 use crate::model::event::EventNote;
 use crate::plan::algorithms::balance::{
-    BalanceRemedy, Imbalance, clear_remedy, imbalance, imbalance_persists, round_layout,
+    BalanceRemedy, Imbalance, imbalance, imbalance_persists, remedy_with_clear_gain, round_layout,
 };
 use crate::plan::algorithms::slot_moves::{SlotMove, moves_between};
 use crate::plan::analysis::shards::balance_record;
@@ -85,13 +85,14 @@ pub(super) fn unbalanced(
     let is_moving = newest_record(health).is_some_and(|record| record.reached_at.is_none());
     let facts = health.load.as_ref().filter(|_| !is_moving)?;
     let generation = Some(health.view.snapshot.desired.generation);
-    let before = previous.and_then(condition_of).filter(|c| c.observed_generation == generation);
-    let reported = before.and(previous).map(|status| &status.reported);
+    let last_condition =
+        previous.and_then(unbalanced_condition).filter(|c| c.observed_generation == generation);
+    let reported = last_condition.and(previous).map(|status| &status.reported);
     let (last_shard, last_slot) = reported.map_or((None, None), |last| (last.busiest_shard, last.hot_slot));
     let Some(Imbalance { shard, remedy }) = imbalance(facts) else {
-        let kept =
-            before.filter(|c| c.reason != condition_reason::NO_STATISTICS && imbalance_persists(facts));
-        return kept.map(|c| Unbalanced {
+        let still_valid = last_condition
+            .filter(|c| c.reason != condition_reason::NO_STATISTICS && imbalance_persists(facts));
+        return still_valid.map(|c| Unbalanced {
             reason: c.reason.clone(),
             message: c.message.clone(),
             shard: last_shard,
@@ -99,16 +100,16 @@ pub(super) fn unbalanced(
         });
     };
     // Among shards or slots with a similar load, keep naming the same one.
-    let named = |shard: &Shard| last_shard == Some(shard.0.into());
-    let shard = busiest_shards(facts).into_iter().find(named).unwrap_or(shard);
-    let remedy = sticky_remedy(facts, remedy, before);
+    let last_reported = |shard: &Shard| last_shard == Some(shard.0.into());
+    let shard = busiest_shards(facts).into_iter().find(last_reported).unwrap_or(shard);
+    let remedy = sticky_remedy(facts, remedy, last_condition);
     let excess = format!("Shard {shard} has more {} than spec.balance allows", facts.settings.by);
     let mut slot = None;
     let (reason, rest) = match remedy {
         BalanceRemedy::HotSlot => {
             let slots = hottest_slots(facts, shard);
-            let named = slots.iter().find(|slot| last_slot == Some(i32::from(**slot)));
-            let hottest = *named.or(slots.first())?;
+            let last_reported = slots.iter().find(|slot| last_slot == Some(i32::from(**slot)));
+            let hottest = *last_reported.or(slots.first())?;
             slot = Some(hottest.into());
             (condition_reason::HOT_SLOT, hot_slot_text(facts.settings.by, hottest))
         }
@@ -129,13 +130,17 @@ pub(super) fn unbalanced(
 
 /// Returns the remedy to report. A remedy that requires user action is kept until rebalancing would
 /// clearly help.
-fn sticky_remedy(facts: &LoadFacts, found: BalanceRemedy, before: Option<&Condition>) -> BalanceRemedy {
-    let reported = match before.map(|c| c.reason.as_str()) {
+fn sticky_remedy(
+    facts: &LoadFacts,
+    found: BalanceRemedy,
+    last_condition: Option<&Condition>,
+) -> BalanceRemedy {
+    let reported = match last_condition.map(|c| c.reason.as_str()) {
         Some(condition_reason::HOT_SLOT) => BalanceRemedy::HotSlot,
         Some(condition_reason::NO_ROOM) => BalanceRemedy::NoRoom,
         _ => return found,
     };
-    if found != reported && clear_remedy(facts) == reported { reported } else { found }
+    if found != reported && remedy_with_clear_gain(facts) == reported { reported } else { found }
 }
 
 /// Returns the shards above the tolerance that have nearly as much load as the busiest one.
@@ -175,7 +180,7 @@ fn hottest_slots(facts: &LoadFacts, shard: Shard) -> Vec<u16> {
     ranked.into_iter().take_while(|(_, weight)| *weight >= threshold).map(|(slot, _)| slot).collect()
 }
 
-fn condition_of(status: &ValkeyClusterStatus) -> Option<&Condition> {
+fn unbalanced_condition(status: &ValkeyClusterStatus) -> Option<&Condition> {
     status.conditions.iter().find(|c| c.type_ == StatusReason::Unbalanced.as_str())
 }
 
@@ -186,7 +191,7 @@ pub(super) fn rebalancing_event(
     previous: Option<&ValkeyClusterStatus>,
 ) -> Option<EventNote> {
     let is_proposed =
-        |status| condition_of(status).is_some_and(|c| c.reason == condition_reason::REPORT_ONLY);
+        |status| unbalanced_condition(status).is_some_and(|c| c.reason == condition_reason::REPORT_ONLY);
     let round = health.plan.balance_record.as_ref().filter(|record| record.purpose == LayoutPurpose::Load);
     let (reason, note) = match round {
         Some(record) if record.reached_at.is_none() => (

@@ -13,18 +13,18 @@ use crate::view::{ClusterView, Member};
 /// Returns a message that names the draining workers, the Pods that block them, and the fix.
 pub(super) fn blocked_drain(health: &Health<'_, '_>) -> Option<String> {
     let v = health.view;
-    let held: Vec<&Member<'_>> = v.all_members().filter(|m| blocks_drain(v, m)).collect();
-    if held.is_empty() {
+    let blocking: Vec<&Member<'_>> = v.all_members().filter(|m| blocks_drain(v, m)).collect();
+    if blocking.is_empty() {
         return None;
     }
     let remedy = remedy(health)?;
     let workers: BTreeSet<String> =
-        held.iter().filter_map(|m| m.pod.worker.as_ref()).map(ToString::to_string).collect();
+        blocking.iter().filter_map(|m| m.pod.worker.as_ref()).map(ToString::to_string).collect();
     Some(format!(
         "The drain of {} is waiting for {}, which cannot be evicted until a replacement is in sync; \
          {remedy}. If data loss is acceptable, set spec.podDisruptionBudget.mode to Disabled",
         short_list(workers.into_iter().collect()),
-        short_list(held.iter().map(|m| m.pod.name.to_string()).collect()),
+        short_list(blocking.iter().map(|m| m.pod.name.to_string()).collect()),
     ))
 }
 

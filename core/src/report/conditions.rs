@@ -60,15 +60,15 @@ pub(super) fn all_conditions(
     let backup_warnings =
         backup.map(|status| backup_notices(health.view, status, verification)).unwrap_or_default();
     let journal = backup.and_then(|status| status.continuous.as_ref()).map(|status| {
-        let (holds, reason, message) = journal_readiness(health.view, status, previous);
-        draft_condition(CONTINUOUS_BACKUP_READY, holds, reason, message)
+        let (is_true, reason, message) = journal_readiness(health.view, status, previous);
+        draft_condition(CONTINUOUS_BACKUP_READY, is_true, reason, message)
     });
     let backup = backup.map(|status| match (backup_readiness(s, status), &status.failed_verification) {
         ((true, ..), Some(message)) => (false, "VerificationFailed", message.clone()),
         (readiness, _) => readiness,
     });
-    let all = all.chain(backup.map(|(holds, reason, message)| {
-        draft_condition(condition_type::BACKUP_READY, holds, reason, message)
+    let all = all.chain(backup.map(|(is_true, reason, message)| {
+        draft_condition(condition_type::BACKUP_READY, is_true, reason, message)
     }));
     let all = all.chain(journal).chain(paused_conditions(health)).chain(upgrade_condition(health));
     let notices = current_notices(health)
@@ -78,29 +78,29 @@ pub(super) fn all_conditions(
         draft_condition(StatusReason::Unbalanced.as_str(), true, reason, message)
     });
     let mut all: Vec<ConditionDraft> = all.chain(notices).chain(unbalanced).collect();
-    if let Some(sentence) = s.desired.source.error() {
+    if let Some(error) = s.desired.source.error() {
         all.retain(|draft| !is_about_spec(&draft.type_));
-        all.extend(stalled_conditions(sentence));
+        all.extend(stalled_conditions(error));
     }
     all.into_iter().map(|v| with_times(v, s.desired.generation, s.now, previous)).collect()
 }
 
 /// Returns the conditions for an invalid spec. Unrelated conditions are carried over.
 pub(super) fn invalid_spec_conditions(
-    sentence: &str,
+    error: &str,
     generation: i64,
     now: Moment,
     previous: Option<&ValkeyClusterStatus>,
 ) -> Vec<Condition> {
-    let kept = previous.iter().flat_map(|p| &p.conditions).filter(|c| !is_about_spec(&c.type_));
-    let mut all: Vec<Condition> = kept.cloned().collect();
-    all.extend(stalled_conditions(sentence).map(|v| with_times(v, generation, now, previous)));
+    let unrelated = previous.iter().flat_map(|p| &p.conditions).filter(|c| !is_about_spec(&c.type_));
+    let mut all: Vec<Condition> = unrelated.cloned().collect();
+    all.extend(stalled_conditions(error).map(|v| with_times(v, generation, now, previous)));
     all
 }
 
-fn stalled_conditions(sentence: &str) -> [ConditionDraft; 3] {
+fn stalled_conditions(error: &str) -> [ConditionDraft; 3] {
     [(condition_type::READY, false), (condition_type::PROGRESSING, false), (condition_type::STALLED, true)]
-        .map(|(type_, status)| draft_condition(type_, status, StatusReason::InvalidSpec.as_str(), sentence))
+        .map(|(type_, status)| draft_condition(type_, status, StatusReason::InvalidSpec.as_str(), error))
 }
 
 /// Whether the condition tracks progress in applying the spec.
@@ -116,31 +116,31 @@ fn is_about_spec(type_: &str) -> bool {
 /// never comes.
 pub(super) fn summarize_state(health: &Health<'_, '_>, conditions: &[Condition]) -> (State, String, String) {
     let find = |type_: &str| conditions.iter().find(|c| c.type_ == type_);
-    let holds = |type_: &str| find(type_).filter(|c| c.status == "True");
+    let if_true = |type_: &str| find(type_).filter(|c| c.status == "True");
     let recorded = &health.view.snapshot.recorded;
     let is_new = recorded.restore.as_ref().is_some_and(|record| record.reason == RestoreReason::Create);
-    let busy = if recorded.formation_started && health.was_formed() && !is_new {
+    let in_progress_state = if recorded.formation_started && health.was_formed() && !is_new {
         State::Reconciling
     } else {
         State::Initializing
     };
-    let (degraded, ready) = (holds(condition_type::DEGRADED), holds(condition_type::READY));
-    if let Some(stalled) = holds(condition_type::STALLED) {
-        let others = degraded.into_iter().chain(holds(condition_type::PAUSED));
+    let (degraded, ready) = (if_true(condition_type::DEGRADED), if_true(condition_type::READY));
+    if let Some(stalled) = if_true(condition_type::STALLED) {
+        let others = degraded.into_iter().chain(if_true(condition_type::PAUSED));
         let messages: Vec<&str> = [stalled].into_iter().chain(others).map(|c| c.message.as_str()).collect();
         return (State::Failed, stalled.reason.clone(), messages.join(PROBLEM_SEPARATOR));
     }
     let state = match (degraded, ready) {
         (_, Some(_)) => State::Ready,
         (Some(_), None) => State::Degraded,
-        (None, None) => busy,
+        (None, None) => in_progress_state,
     };
     let failing_backup = [condition_type::BACKUP_READY, CONTINUOUS_BACKUP_READY]
         .into_iter()
         .filter_map(find)
         .find(|c| ready.is_some() && StatusReason::from(c.reason.as_str()).is_backup_failure());
-    let shown = degraded.or(failing_backup).or(ready).or_else(|| find(condition_type::PROGRESSING));
-    let (reason, message) = shown.map(|c| (c.reason.as_str(), c.message.as_str())).unwrap_or_default();
+    let headline = degraded.or(failing_backup).or(ready).or_else(|| find(condition_type::PROGRESSING));
+    let (reason, message) = headline.map(|c| (c.reason.as_str(), c.message.as_str())).unwrap_or_default();
     let paused = health.view.snapshot.desired.pause_message();
     if !health.view.snapshot.desired.paused || reason == StatusReason::Paused.as_str() {
         return (state, reason.to_owned(), message.to_owned());
@@ -280,11 +280,11 @@ fn formed_condition(health: &Health<'_, '_>) -> ConditionDraft {
     let draft = |status, reason: &str, message: &str| {
         draft_condition(condition_type::CLUSTER_FORMED, status, reason, message)
     };
-    let short = health.short_of_replicas.iter().any(|shard| {
+    let lacks_replicas = health.short_of_replicas.iter().any(|shard| {
         health.view.staying(*shard).filter(|m| m.node().is_some()).count()
             < health.view.snapshot.desired.copies()
     });
-    match (health.without_primary.is_empty(), health.complete, short) {
+    match (health.without_primary.is_empty(), health.complete, lacks_replicas) {
         (false, _, _) => draft(false, condition_reason::MISSING_SHARDS, "Waiting for shards"),
         (true, _, true) => draft(false, condition_reason::MISSING_REPLICAS, "Waiting for replicas"),
         (true, false, false) => {
@@ -349,17 +349,17 @@ fn paused_conditions(health: &Health<'_, '_>) -> impl Iterator<Item = ConditionD
         (condition_type::RECONCILIATION_PAUSED, condition_reason::PAUSE_ANNOTATION_SET, by_annotation),
     ];
     let draft = move |(type_, reason, _)| draft_condition(type_, true, reason, message.clone());
-    all.into_iter().filter(|(.., holds)| *holds).map(draft)
+    all.into_iter().filter(|(.., is_true)| *is_true).map(draft)
 }
 
 /// Returns the `Reconciling` condition while outdated Pods are being updated. Its reason matches the
 /// valkey-io operator's; `Progressing` shows the current stage.
 fn upgrade_condition(health: &Health<'_, '_>) -> Option<ConditionDraft> {
     let desired = &health.view.snapshot.desired;
-    let (outdated, all) = (health.outdated, desired.members());
+    let (outdated, total) = (health.outdated, desired.members());
     let is_in_place = health.plan.waiting.iter().any(|wait| wait.stage == Stage::ResizingPods);
-    let how = if is_in_place { "resized" } else { "replaced" };
-    let message = format!("{outdated} of {all} Pods run an outdated spec and are being {how}");
+    let verb = if is_in_place { "resized" } else { "replaced" };
+    let message = format!("{outdated} of {total} Pods run an outdated spec and are being {verb}");
     (outdated > 0 && !desired.paused && !desired.deleting).then(|| {
         draft_condition(condition_type::RECONCILING, true, condition_reason::UPDATING_NODES, message)
     })
@@ -368,18 +368,18 @@ fn upgrade_condition(health: &Health<'_, '_>) -> Option<ConditionDraft> {
 /// Adds the observed generation and `lastTransitionTime`, which only changes when the condition's
 /// status does.
 fn with_times(
-    v: ConditionDraft,
+    draft: ConditionDraft,
     generation: i64,
     now: Moment,
     previous: Option<&ValkeyClusterStatus>,
 ) -> Condition {
-    let before = previous.and_then(|p| p.conditions.iter().find(|c| c.type_ == v.type_));
-    let since = before.filter(|c| c.status == v.status).map(|c| c.last_transition_time.clone());
+    let before = previous.and_then(|p| p.conditions.iter().find(|c| c.type_ == draft.type_));
+    let since = before.filter(|c| c.status == draft.status).map(|c| c.last_transition_time.clone());
     Condition {
-        type_: v.type_,
-        status: v.status.to_owned(),
-        reason: v.reason,
-        message: v.message,
+        type_: draft.type_,
+        status: draft.status.to_owned(),
+        reason: draft.reason,
+        message: draft.message,
         last_transition_time: since.unwrap_or_else(|| api_time(now)),
         observed_generation: Some(generation),
     }

@@ -48,18 +48,18 @@ pub(super) fn pass_events(
     // Deduplicate: a step's first failure also changes the status, which yields an identical event.
     let mut seen = BTreeSet::new();
     all.retain(|(event, _)| seen.insert((event.reason.clone(), event.note.clone())));
-    let known = |name: PodName| s.kubernetes.pods.get(&name).map(|pod| (name, pod.uid.clone()));
-    all.into_iter().map(|(note, pod)| EventNote { pod: pod.and_then(known), ..note }).collect()
+    let with_uid = |name: PodName| s.kubernetes.pods.get(&name).map(|pod| (name, pod.uid.clone()));
+    all.into_iter().map(|(note, pod)| EventNote { pod: pod.and_then(with_uid), ..note }).collect()
 }
 
 /// Returns an event for each shard whose primary has changed.
 fn failover_events(status: &ValkeyClusterStatus, previous: Option<&ValkeyClusterStatus>) -> Vec<Note> {
     let before = previous.map(|p| p.topology.as_slice()).unwrap_or_default();
-    let changed = status.topology.iter().filter_map(|now| {
-        let last = before.iter().find(|t| t.shard == now.shard)?;
-        let (new, old) = (now.primary.as_ref()?, last.primary.as_ref());
+    let changed = status.topology.iter().filter_map(|current| {
+        let last = before.iter().find(|t| t.shard == current.shard)?;
+        let (new, old) = (current.primary.as_ref()?, last.primary.as_ref());
         (old.is_some_and(|old| old.pod != new.pod) || is_promoted_replica(last, &new.pod)).then(|| {
-            let note = format!("{} is the new primary of shard {}", new.pod, now.shard);
+            let note = format!("{} is the new primary of shard {}", new.pod, current.shard);
             (event_note(false, event_reason::FAILOVER_COMPLETED, note), Some(PodName::new(&new.pod)))
         })
     });
@@ -71,15 +71,17 @@ fn hand_over_request_event(
     status: &ValkeyClusterStatus,
     previous: Option<&ValkeyClusterStatus>,
 ) -> Option<Note> {
-    let now = status.hand_over.as_ref()?;
-    let before = previous.and_then(|p| p.hand_over.as_ref()).filter(|b| b.request == now.request);
-    if before.is_some_and(|b| b.state == now.state) {
+    let current = status.hand_over.as_ref()?;
+    let before = previous.and_then(|p| p.hand_over.as_ref()).filter(|b| b.request == current.request);
+    if before.is_some_and(|b| b.state == current.state) {
         return None;
     }
-    match now.state {
+    match current.state {
         HandOverState::Pending => None,
-        HandOverState::Done => Some(normal_event(event_reason::HAND_OVER_COMPLETED, now.message.clone())),
-        HandOverState::Refused => Some(warning_event(&StatusReason::HandOverRefused, now.message.clone())),
+        HandOverState::Done => Some(normal_event(event_reason::HAND_OVER_COMPLETED, current.message.clone())),
+        HandOverState::Refused => {
+            Some(warning_event(&StatusReason::HandOverRefused, current.message.clone()))
+        }
     }
 }
 
@@ -90,15 +92,18 @@ fn declared_dead_events(
     previous: Option<&ValkeyClusterStatus>,
 ) -> impl Iterator<Item = Note> {
     let before = previous.map(|p| p.gone.as_slice()).unwrap_or_default();
-    status.gone.iter().filter(move |now| !before.contains(now)).filter_map(|now| match now.state {
-        GoneState::Believed => Some(normal_event(
-            event_reason::NODE_VOUCHED_FOR,
-            format!("Node {} was confirmed dead by annotation", now.node),
-        )),
-        GoneState::Refused => {
-            Some(warning_event(&StatusReason::VouchRefused, format!("valkey.io/gone: {}", now.message)))
+    status.gone.iter().filter(move |current| !before.contains(current)).filter_map(|current| {
+        match current.state {
+            GoneState::Believed => Some(normal_event(
+                event_reason::NODE_VOUCHED_FOR,
+                format!("Node {} was confirmed dead by annotation", current.node),
+            )),
+            GoneState::Refused => Some(warning_event(
+                &StatusReason::VouchRefused,
+                format!("valkey.io/gone: {}", current.message),
+            )),
+            GoneState::Unknown => None,
         }
-        GoneState::Unknown => None,
     })
 }
 
@@ -146,9 +151,9 @@ fn transition_events(
 }
 
 /// Whether the condition is new, or its status or reason has changed.
-fn has_changed(now: &Condition, before: &[Condition]) -> bool {
-    find_condition(before, &now.type_)
-        .is_none_or(|last| last.status != now.status || last.reason != now.reason)
+fn has_changed(current: &Condition, before: &[Condition]) -> bool {
+    find_condition(before, &current.type_)
+        .is_none_or(|last| last.status != current.status || last.reason != current.reason)
 }
 
 /// Whether the condition is identical in both statuses. It then needs no event even if `status.reported` is missing,
@@ -173,13 +178,13 @@ fn have_lost_primaries_changed(
 fn notice_events(status: &ValkeyClusterStatus, previous: Option<&ValkeyClusterStatus>) -> Vec<Note> {
     let mut events = Vec::new();
     for reason in StatusReason::ALL.iter().filter(|reason| reason.severity() == Severity::Notice) {
-        let Some(now) = find_condition(&status.conditions, reason.as_str()) else { continue };
+        let Some(current) = find_condition(&status.conditions, reason.as_str()) else { continue };
         let is_new = previous.is_none_or(|previous| {
             find_condition(&previous.conditions, reason.as_str()).is_none()
                 || (*reason == StatusReason::KnownFault && has_new_fault(status, previous))
         });
         if is_new {
-            events.push(warning_event(reason, now.message.clone()));
+            events.push(warning_event(reason, current.message.clone()));
         }
     }
     events
@@ -197,9 +202,9 @@ fn refused_users(status: &ValkeyClusterStatus, before: &[Condition]) -> Option<S
         find_condition(all, condition_type::USERS_READY)
             .filter(|c| c.reason == StatusReason::UsersACLError.as_str())
     };
-    let now = refused(&status.conditions)?;
-    let known = refused(before).is_some_and(|last| last.message == now.message);
-    (!known).then(|| now.message.clone())
+    let current = refused(&status.conditions)?;
+    let is_unchanged = refused(before).is_some_and(|last| last.message == current.message);
+    (!is_unchanged).then(|| current.message.clone())
 }
 
 /// Returns an event for each password warning that has not been reported yet.

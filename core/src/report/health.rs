@@ -32,7 +32,7 @@ pub(super) struct Health<'v, 'a> {
     /// Number of slots with a known owner, as reported by the owner itself or by its peers.
     pub(super) known_slots: u16,
     /// Whether every slot has exactly one responsive owner.
-    pub(super) owned_once: bool,
+    pub(super) has_unique_slot_owners: bool,
     /// Whether all responsive nodes know each other and report `cluster_state:ok`.
     pub(super) complete: bool,
     /// Number of Pods that run an outdated revision or are being resized.
@@ -63,7 +63,7 @@ impl<'v, 'a> Health<'v, 'a> {
             without_slots,
             serving_shards: view.shards().filter(|(shard, _)| view.primary(*shard).is_some()).count(),
             known_slots: known_slots(view),
-            owned_once: owned == u32::from(SLOTS) && view.owned_slots().is_all(),
+            has_unique_slot_owners: owned == u32::from(SLOTS) && view.owned_slots().is_all(),
             complete: formation::is_complete(view),
             outdated: view
                 .all_members()
@@ -148,15 +148,15 @@ impl<'v, 'a> Health<'v, 'a> {
     }
 
     fn worker_spread(&self) -> i64 {
-        let open = self.view.snapshot.kubernetes.workers.values().filter(|w| w.schedulable);
-        let mut loads: BTreeMap<_, i64> = open.map(|w| (&w.name, 0)).collect();
+        let schedulable = self.view.snapshot.kubernetes.workers.values().filter(|w| w.schedulable);
+        let mut loads: BTreeMap<_, i64> = schedulable.map(|w| (&w.name, 0)).collect();
         for shard in self.view.snapshot.desired.shards() {
             if let Some(worker) = self.view.primary(shard).and_then(|(m, _)| m.pod.worker.as_ref()) {
                 *loads.entry(worker).or_default() += 1;
             }
         }
-        let most = loads.values().max().copied().unwrap_or_default();
-        most - loads.values().min().copied().unwrap_or_default()
+        let max_load = loads.values().max().copied().unwrap_or_default();
+        max_load - loads.values().min().copied().unwrap_or_default()
     }
 }
 

@@ -74,7 +74,7 @@ fn parse_segment(text: &str) -> Option<SegmentId> {
 }
 
 /// Rounds a window inwards, because status timestamps have one-second resolution.
-fn rounded(window: &Span) -> Option<(Time, Time)> {
+fn round_inwards(window: &Span) -> Option<(Time, Time)> {
     let (from, until) = (api_time(window.from.plus_ms(999)), api_time(window.until));
     (from <= until).then_some((from, until))
 }
@@ -82,9 +82,9 @@ fn rounded(window: &Span) -> Option<(Time, Time)> {
 /// Returns the cluster's own recovery windows, preceded by those of earlier clusters with the same
 /// name.
 fn rounded_windows(report: &JournalReport) -> Vec<(Time, Time)> {
-    let Some((first, _)) = report.windows.iter().find_map(rounded) else { return Vec::new() };
+    let Some((first, _)) = report.windows.iter().find_map(round_inwards) else { return Vec::new() };
     let earlier = report.earlier_windows.iter().filter(|window| window.until < moment_of(&first));
-    earlier.chain(&report.windows).filter_map(rounded).collect()
+    earlier.chain(&report.windows).filter_map(round_inwards).collect()
 }
 
 fn update_windows(status: &mut ContinuousStatus, report: &JournalReport) {
@@ -109,10 +109,10 @@ fn update_windows(status: &mut ContinuousStatus, report: &JournalReport) {
         flushes: flushes.collect(),
         ..status.clone()
     };
-    let shown = status.last_restorable_time.as_ref().map(moment_of);
-    let is_close =
-        shown.is_some_and(|shown| (0..MIN_STATUS_ADVANCE_MS).contains(&moment_of(last).since(shown)));
-    if new != *status || !is_close || !report.is_whole || report.problem.is_some() {
+    let recorded = status.last_restorable_time.as_ref().map(moment_of);
+    let is_recent = recorded
+        .is_some_and(|recorded| (0..MIN_STATUS_ADVANCE_MS).contains(&moment_of(last).since(recorded)));
+    if new != *status || !is_recent || !report.is_whole || report.problem.is_some() {
         *status = ContinuousStatus { last_restorable_time: Some(last.clone()), ..new };
     }
 }
@@ -156,7 +156,7 @@ pub(super) fn journal_readiness(
     }
     let is_running = |state: &TransferState| matches!(state, TransferState::Running(_));
     let has_pod = s.kubernetes.transfers.journals.iter().flatten().any(|pod| is_running(&pod.state));
-    match previous.and_then(condition_in) {
+    match previous.and_then(journal_condition) {
         // Stay ready during a failover, or while one journal Pod takes over from another.
         Some(before) if has_pod && before.reason == condition_reason::RECORDING => {
             (true, before.reason.clone(), before.message.clone())
@@ -186,14 +186,14 @@ fn interruption(v: &ClusterView<'_>, status: &ContinuousStatus) -> Option<String
     };
     let interval_ms = journal_settings(s)?.journal_interval_ms?;
     let is_late = report.lag_ms > u64::from(interval_ms) + TOLERATED_LAG_MS;
-    let has_worked = status.last_restorable_time.is_some();
+    let has_recorded_before = status.last_restorable_time.is_some();
     match &report.wants_backup {
         _ if report.problem.is_some() => report.problem.clone(),
         _ if s.recorded.in_sync.values().any(InSyncSet::is_in_doubt) => {
             Some("a primary is missing confirmed writes".to_owned())
         }
         _ if report.is_whole => is_late.then(|| "the storage cannot keep up".to_owned()),
-        Some(why) if has_worked => Some(format!("{why}; waiting for the next backup")),
+        Some(why) if has_recorded_before => Some(format!("{why}; waiting for the next backup")),
         None if is_late && !is_following_all(v, report) => {
             Some("the journal cannot read from every primary".to_owned())
         }
@@ -205,7 +205,7 @@ fn is_following_all(v: &ClusterView<'_>, report: &JournalReport) -> bool {
     v.owned_slots().is_all() && v.responding_owners().all(|node| report.followed.contains(&node.id))
 }
 
-fn condition_in(status: &ValkeyClusterStatus) -> Option<&Condition> {
+fn journal_condition(status: &ValkeyClusterStatus) -> Option<&Condition> {
     status.conditions.iter().find(|condition| condition.type_ == CONTINUOUS_BACKUP_READY)
 }
 
@@ -214,7 +214,7 @@ pub(super) fn journal_event(
     status: &ValkeyClusterStatus,
     previous: Option<&ValkeyClusterStatus>,
 ) -> Option<EventNote> {
-    let (now, before) = (condition_in(status)?, previous.and_then(condition_in));
+    let (now, before) = (journal_condition(status)?, previous.and_then(journal_condition));
     if now.reason == condition_reason::JOURNAL_STARTING
         || before.is_some_and(|before| before.reason == now.reason)
     {
@@ -236,7 +236,10 @@ pub(super) fn journal_lag(s: &Snapshot, status: &ValkeyClusterStatus) -> Option<
     let since: Moment = match journal_report(s).filter(|report| !report.windows.is_empty()) {
         Some(report) => return i64::try_from(report.lag_ms / 1000).ok(),
         None => moment_of(
-            continuous.last_restorable_time.as_ref().unwrap_or(&condition_in(status)?.last_transition_time),
+            continuous
+                .last_restorable_time
+                .as_ref()
+                .unwrap_or(&journal_condition(status)?.last_transition_time),
         ),
     };
     Some((s.now.since(since) / 1000).max(0))

@@ -34,9 +34,9 @@ pub(super) fn new_losses(v: &ClusterView<'_>, done: &[StepResult], last: Option<
     let recorded =
         v.snapshot.recorded.in_sync.iter().filter_map(|(shard, set)| recorded_loss(v, *shard, set, last));
     found
-        .map(loss_of_former_primary)
+        .map(former_primary_loss)
         .chain(recorded)
-        .chain(accepted.filter_map(|result| loss_of_step(v, result)))
+        .chain(accepted.filter_map(|result| loss_caused_by_step(v, result)))
         .collect()
 }
 
@@ -86,7 +86,7 @@ fn recorded_loss(
     Some(Loss { reason: StatusReason::WritesLost, slots: slots.clone(), message, pod: None })
 }
 
-fn loss_of_former_primary(lost: &LostWrites) -> Loss {
+fn former_primary_loss(lost: &LostWrites) -> Loss {
     let shard = lost.shard;
     let pod = lost.pod.as_ref().map_or("a node whose Pod no longer exists", PodName::as_str);
     let message = match lost.extent {
@@ -103,7 +103,7 @@ fn loss_of_former_primary(lost: &LostWrites) -> Loss {
     Loss { reason: StatusReason::WritesLost, slots: lost.slots.clone(), message, pod: None }
 }
 
-fn loss_of_step(v: &ClusterView<'_>, result: &StepResult) -> Option<Loss> {
+fn loss_caused_by_step(v: &ClusterView<'_>, result: &StepResult) -> Option<Loss> {
     let step = &result.proposal.step;
     let is_refilled = || step.member().is_some_and(|(_, shard)| closed_shards(v).contains(&shard));
     let (reason, slots, message) = match step {
@@ -175,7 +175,7 @@ mod tests {
     fn reports_each_loss_once() {
         let first = lost(100_100, "0-9");
         assert!(!is_reported(&first, None));
-        let status = last_loss(None, &[loss_of_former_primary(&first)], None, Moment(100_200));
+        let status = last_loss(None, &[former_primary_loss(&first)], None, Moment(100_200));
         assert!(is_reported(&first, status.as_ref()));
         assert!(is_reported(&lost(102_000, "0-9"), status.as_ref()), "a standby detected the same loss");
         assert!(!is_reported(&lost(100_900, "10-19"), status.as_ref()), "another shard in the same second");

@@ -162,10 +162,10 @@ pub fn can_write_status(done: &[StepResult]) -> bool {
 /// Returns the endpoints for external clients. Keeps the previous value while members are being
 /// replaced or a spec change is in progress.
 fn external_endpoints(view: &ClusterView<'_>, previous: Option<&ValkeyClusterStatus>) -> Vec<String> {
-    let kept = previous.filter(|_| view.snapshot.desired.access.external.is_some());
+    let retained = previous.filter(|_| view.snapshot.desired.access.external.is_some());
     match endpoints::seed_endpoint(view) {
         Some(endpoint) => vec![endpoint.to_string()],
-        None => kept.map(|status| status.endpoints.clone()).unwrap_or_default(),
+        None => retained.map(|status| status.endpoints.clone()).unwrap_or_default(),
     }
 }
 
@@ -175,9 +175,9 @@ fn hand_over_status(view: &ClusterView<'_>) -> Option<HandOver> {
     let from = request.from.clone();
     let (state, from, message) = match request_progress(view)? {
         HandOverProgress::Refused(why) => (HandOverState::Refused, from, why),
-        HandOverProgress::New { leads } => {
-            let message = format!("requested while {leads} is the primary");
-            (HandOverState::Pending, Some(leads), message)
+        HandOverProgress::New { current_primary } => {
+            let message = format!("requested while {current_primary} is the primary");
+            (HandOverState::Pending, Some(current_primary), message)
         }
         HandOverProgress::Pending(message) => (HandOverState::Pending, from, message),
         HandOverProgress::Done(message) => (HandOverState::Done, from, message),
@@ -202,16 +202,16 @@ fn declared_dead_nodes(view: &ClusterView<'_>) -> Vec<GoneNode> {
 }
 
 /// Returns the status for an invalid spec when there is no last working spec to fall back on.
-/// `sentence` explains the fix. Unrelated status fields are carried over.
-pub fn invalid_spec_status(cr: &ValkeyCluster, sentence: &str, now: Moment) -> ValkeyClusterStatus {
+/// `error` explains the fix. Unrelated status fields are carried over.
+pub fn invalid_spec_status(cr: &ValkeyCluster, error: &str, now: Moment) -> ValkeyClusterStatus {
     let previous = cr.status.as_ref();
     let generation = cr.metadata.generation.unwrap_or_default();
     ValkeyClusterStatus {
         observed_generation: Some(generation),
         state: Some(State::Failed),
         reason: StatusReason::InvalidSpec.to_string(),
-        message: sentence.to_owned(),
-        conditions: conditions::invalid_spec_conditions(sentence, generation, now, previous),
+        message: error.to_owned(),
+        conditions: conditions::invalid_spec_conditions(error, generation, now, previous),
         operation: None,
         waiting: Vec::new(),
         refused: Vec::new(),

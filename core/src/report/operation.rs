@@ -38,17 +38,17 @@ pub(super) fn current_operation(
     let before = previous.and_then(|p| p.operation.as_ref());
     let kind = operation_kind(health, stage, previous);
     let name = format!("{stage:?}");
-    let moves = kind == OperationKind::Rebalancing && health.view.misplaced.is_some();
-    let replacing = moves || matches!(kind, OperationKind::Upgrading | OperationKind::Evacuating);
+    let is_relocating = kind == OperationKind::Rebalancing && health.view.misplaced.is_some();
+    let replacing = is_relocating || matches!(kind, OperationKind::Upgrading | OperationKind::Evacuating);
     let (left, current_total, unit) =
         if replacing { replacement_counts(health.view) } else { stage_counts(health, stage) };
-    let same = before.filter(|b| b.kind == kind);
-    let counting = same.filter(|b| (replacing || b.stage == name) && b.unit == unit);
-    let total = counting.map_or(current_total, |b| b.total.max(current_total));
-    let done = (total - left).max(counting.map_or(0, |b| b.done)).clamp(0, total);
+    let same_kind = before.filter(|b| b.kind == kind);
+    let same_counter = same_kind.filter(|b| (replacing || b.stage == name) && b.unit == unit);
+    let total = same_counter.map_or(current_total, |b| b.total.max(current_total));
+    let done = (total - left).max(same_counter.map_or(0, |b| b.done)).clamp(0, total);
     let now = api_time(health.view.snapshot.now);
-    let since = same.and_then(|b| b.since.clone()).unwrap_or_else(|| now.clone());
-    let same_stage = same.filter(|b| b.stage == name);
+    let since = same_kind.and_then(|b| b.since.clone()).unwrap_or_else(|| now.clone());
+    let same_stage = same_kind.filter(|b| b.stage == name);
     let stage_since = same_stage.and_then(|b| b.stage_since.clone()).unwrap_or(now);
     let mut operation = Operation::new(kind, &name, (done, total), unit, Some(since));
     if stage == Stage::MovingSlots {
@@ -190,11 +190,11 @@ fn replacement_kind(
 /// Returns the number of members left to replace or resize, the total member count, and the unit.
 fn replacement_counts(v: &ClusterView<'_>) -> (i64, i64, &'static str) {
     let count = |n: usize| i64::try_from(n).unwrap_or(i64::MAX);
-    let is_left = |m: &&Member<'_>| {
+    let is_pending = |m: &&Member<'_>| {
         m.node().is_some()
             && (m.is_stopping() || v.replacement_reason(m).is_some() || v.snapshot.is_resizing(m.pod))
     };
-    (count(v.all_members().filter(is_left).count()), count(v.snapshot.desired.members()), "pods")
+    (count(v.all_members().filter(is_pending).count()), count(v.snapshot.desired.members()), "pods")
 }
 
 /// Returns the stage's remaining work, its total work, and the unit.
@@ -202,16 +202,16 @@ fn stage_counts(health: &Health<'_, '_>, stage: Stage) -> (i64, i64, &'static st
     let v = health.view;
     let count = |n: usize| i64::try_from(n).unwrap_or(i64::MAX);
     let members = count(v.snapshot.desired.members());
-    let minus = |total: i64, completed: usize| (total - count(completed)).max(0);
+    let remaining = |total: i64, completed: usize| (total - count(completed)).max(0);
     match stage {
         Stage::DroppingKeys => {
             let primaries = count(usize::from(v.snapshot.desired.shards));
             (primaries, primaries, "shards")
         }
         Stage::AddingPods => {
-            (minus(members, v.responding().filter(|(m, _)| m.is_staying()).count()), members, "pods")
+            (remaining(members, v.responding().filter(|(m, _)| m.is_staying()).count()), members, "pods")
         }
-        Stage::JoiningNodes => (minus(members, joined_nodes(v)), members, "nodes"),
+        Stage::JoiningNodes => (remaining(members, joined_nodes(v)), members, "nodes"),
         Stage::AssigningSlots => {
             (i64::from(SLOTS.saturating_sub(health.known_slots)), i64::from(SLOTS), "slots")
         }
@@ -224,14 +224,14 @@ fn stage_counts(health: &Health<'_, '_>, stage: Stage) -> (i64, i64, &'static st
                 .shards()
                 .map(|s| v.synced_replicas(s).len().min(v.snapshot.desired.replicas.into()))
                 .sum();
-            (minus(desired_count, in_sync), desired_count, "replicas")
+            (remaining(desired_count, in_sync), desired_count, "replicas")
         }
         Stage::MovingSlots => {
             let left = i64::from(slot_ownership::slots_left(v));
             (left, left, "slots")
         }
         Stage::Agreeing => {
-            (minus(members, v.responding().filter(|(_, n)| n.state_ok).count()), members, "nodes")
+            (remaining(members, v.responding().filter(|(_, n)| n.state_ok).count()), members, "nodes")
         }
         Stage::LoadingCertificates => {
             (count(tls::nodes_with_old_certificates(v)), count(v.all_members().count()), "nodes")

@@ -36,10 +36,11 @@ impl Problem {
     /// Whether all clients are still served despite this problem. A rejected certificate is harmless
     /// while the nodes' previous certificate is still valid.
     pub(crate) fn is_mild(&self, view: &ClusterView<'_>) -> bool {
-        let certified = || view.snapshot.secrets.certificates.as_ref().is_some_and(|c| c.published.is_some());
+        let has_certificate =
+            || view.snapshot.secrets.certificates.as_ref().is_some_and(|c| c.published.is_some());
         self.reason.severity() == Severity::Mistake
             || (self.reason == StatusReason::CertificateRefused
-                && certified()
+                && has_certificate()
                 && view.snapshot.certificate_expired_at().is_none())
     }
 }
@@ -53,7 +54,7 @@ pub(crate) fn is_harmless(view: &ClusterView<'_>, blocked: &Blocked) -> bool {
 
 /// Whether the cluster matches its spec, with no work left except possibly a rebalancing round.
 pub(super) fn is_healthy(health: &Health<'_, '_>) -> bool {
-    let is_settled = health.owned_once
+    let is_settled = health.has_unique_slot_owners
         && health.complete
         && health.plan.is_complete()
         && health.plan.blocked.iter().all(|b| is_harmless(health.view, b));
@@ -83,19 +84,19 @@ fn is_only_rebalancing(health: &Health<'_, '_>) -> bool {
                 MigrateSlots | MigrateSlotsByKey | ClearMigrationState | GuardFork | Configure
             )
     };
-    let passes = |b: &Blocked| b.code == BlockReason::MigrationFailed || is_harmless(health.view, b);
+    let is_tolerated = |b: &Blocked| b.code == BlockReason::MigrationFailed || is_harmless(health.view, b);
     let s = health.view.snapshot;
     // The source may report a slot as gone before the target reports it as its own.
     let is_transient = s.history.slots_unowned_since.is_none_or(|since| s.now.since(since) < UNOWNED_MS);
-    let belongs = |stage| {
+    let is_rebalancing_stage = |stage| {
         matches!(stage, Stage::MovingSlots | Stage::Agreeing)
             || (stage == Stage::AssigningSlots && is_transient)
     };
     health.is_rebalancing()
         && health.view.responding().all(|(_, node)| node.state_ok)
         && health.plan.steps.iter().all(is_rebalancing_step)
-        && health.plan.waiting.iter().all(|wait| belongs(wait.stage))
-        && health.plan.blocked.iter().all(passes)
+        && health.plan.waiting.iter().all(|wait| is_rebalancing_stage(wait.stage))
+        && health.plan.blocked.iter().all(is_tolerated)
 }
 
 /// Returns all problems, most severe first. Messages only change when the underlying state does.
@@ -167,7 +168,7 @@ fn slow_nodes(view: &ClusterView<'_>) -> Option<Problem> {
 /// Measured with an 8.1.1 replica of a 9.1.2 primary: after one `HEXPIRE`, every full sync fails with
 /// "Can't store key in RDB version 11".
 fn replicas_blocked_by_downgrade(view: &ClusterView<'_>) -> Option<Problem> {
-    let late = |id| {
+    let is_overdue = |id| {
         view.snapshot
             .history
             .version_behind_primary_since
@@ -176,7 +177,7 @@ fn replicas_blocked_by_downgrade(view: &ClusterView<'_>) -> Option<Problem> {
     };
     let replicas = view
         .responding()
-        .filter(|(_, n)| late(&n.id))
+        .filter(|(_, n)| is_overdue(&n.id))
         .map(|(m, n)| format!("{} ({})", m.pod.name, n.version));
     let names: Vec<String> = replicas.collect();
     (!names.is_empty()).then(|| {
@@ -193,14 +194,16 @@ fn replicas_blocked_by_downgrade(view: &ClusterView<'_>) -> Option<Problem> {
 /// kind of failure.
 fn unresponsive_nodes(view: &ClusterView<'_>) -> Vec<Problem> {
     let mut found: BTreeMap<ProbeFailure, Vec<String>> = BTreeMap::new();
-    let past = &view.snapshot.history;
+    let history = &view.snapshot.history;
     let is_overdue = |since: &Moment| view.snapshot.now.since(*since) > SERVICE_TIMEOUT_MS;
     for m in view.all_members().filter(|m| m.pod.phase == Phase::Running && !m.pod.terminating) {
         let kind = match m.observed {
-            _ if past.loading.get(&m.pod.uid).is_some_and(is_overdue) => ProbeFailure::Busy,
+            _ if history.loading.get(&m.pod.uid).is_some_and(is_overdue) => ProbeFailure::Busy,
             // This is never a transient startup state, so report it immediately.
             Observed::Unreachable(ProbeFailure::TooManyClients) => ProbeFailure::TooManyClients,
-            Observed::Unreachable(kind) if past.unreachable_since.get(&m.pod.uid).is_some_and(is_overdue) => {
+            Observed::Unreachable(kind)
+                if history.unreachable_since.get(&m.pod.uid).is_some_and(is_overdue) =>
+            {
                 *kind
             }
             _ => continue,
@@ -208,7 +211,7 @@ fn unresponsive_nodes(view: &ClusterView<'_>) -> Vec<Problem> {
         found.entry(kind).or_default().push(m.pod.name.to_string());
     }
     let problems = found.into_iter().map(|(kind, names)| {
-        let (reason, what) = match kind {
+        let (reason, description) = match kind {
             ProbeFailure::Refused => (StatusReason::NodeRefuses, "connection refused"),
             ProbeFailure::Timeout => {
                 (StatusReason::NodeSilent, "request timed out. Check the process, its worker and the network")
@@ -227,7 +230,7 @@ fn unresponsive_nodes(view: &ClusterView<'_>) -> Vec<Problem> {
             ),
             ProbeFailure::Garbled => (StatusReason::NodeUnclear, "unexpected response"),
         };
-        Problem::new(reason, format!("{}: {what}", short_list(names)))
+        Problem::new(reason, format!("{}: {description}", short_list(names)))
     });
     problems.collect()
 }
@@ -378,14 +381,14 @@ fn stuck_pod_problem(view: &ClusterView<'_>, pod: &Pod) -> Option<Problem> {
         "ErrImagePull" => StatusReason::ImagePullBackOff,
         other => StatusReason::from(other),
     };
-    let what = match (pod.phase, &reason) {
+    let description = match (pod.phase, &reason) {
         (Phase::Running, _) => "is only partially running",
         (_, StatusReason::PodUnschedulable) => "is unschedulable",
         _ => "cannot start",
     };
     let detail = if problem.message.is_empty() { problem.reason.as_str() } else { problem.message.as_str() };
     let detail = with_related_fields(detail, &view.snapshot.desired.template.scheduling);
-    Some(Problem::new(reason, format!("Pod {} {what}: {detail}", pod.name)))
+    Some(Problem::new(reason, format!("Pod {} {description}: {detail}", pod.name)))
 }
 
 #[cfg(test)]

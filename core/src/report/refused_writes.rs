@@ -19,22 +19,22 @@ const HAND_OVER_PAUSE_MS: u64 = 1_000;
 
 /// The prefix of a Valkey error reply, and the corresponding status reason.
 struct ErrorReply {
-    start: &'static str,
+    prefix: &'static str,
     reason: StatusReason,
 }
 
-const NOREPLICAS: ErrorReply = ErrorReply { start: "NOREPLICAS", reason: StatusReason::TooFewReplicas };
-const MISCONF: ErrorReply = ErrorReply { start: "MISCONF", reason: StatusReason::PersistenceFailed };
+const NOREPLICAS: ErrorReply = ErrorReply { prefix: "NOREPLICAS", reason: StatusReason::TooFewReplicas };
+const MISCONF: ErrorReply = ErrorReply { prefix: "MISCONF", reason: StatusReason::PersistenceFailed };
 
 /// All error replies that map to a status reason. The operator detects the last four elsewhere, not
 /// from a primary's write state.
 const ERROR_REPLIES: [ErrorReply; 6] = [
     NOREPLICAS,
     MISCONF,
-    ErrorReply { start: "ERR max number of clients", reason: StatusReason::TooManyClients },
-    ErrorReply { start: "BUSY", reason: StatusReason::NodeBusy },
-    ErrorReply { start: "NOAUTH", reason: StatusReason::PasswordUndone },
-    ErrorReply { start: "CLUSTERDOWN The cluster is down", reason: StatusReason::NodeClusterDown },
+    ErrorReply { prefix: "ERR max number of clients", reason: StatusReason::TooManyClients },
+    ErrorReply { prefix: "BUSY", reason: StatusReason::NodeBusy },
+    ErrorReply { prefix: "NOAUTH", reason: StatusReason::PasswordUndone },
+    ErrorReply { prefix: "CLUSTERDOWN The cluster is down", reason: StatusReason::NodeClusterDown },
 ];
 
 impl ErrorReply {
@@ -42,14 +42,14 @@ impl ErrorReply {
     fn into_problem(self, pods: &str, rest: &str, advice: &str) -> Problem {
         Problem::new(
             self.reason,
-            format!("Writes are failing on {pods}: \"{} {rest}\"; {advice}", self.start),
+            format!("Writes are failing on {pods}: \"{} {rest}\"; {advice}", self.prefix),
         )
     }
 }
 
 /// Maps a server's error reply to a status reason, if there is one.
 pub fn reason_of_error_reply(reply: &str) -> Option<StatusReason> {
-    ERROR_REPLIES.into_iter().find(|error| reply.starts_with(error.start)).map(|error| error.reason)
+    ERROR_REPLIES.into_iter().find(|error| reply.starts_with(error.prefix)).map(|error| error.reason)
 }
 
 /// Returns one problem for each cause of rejected writes.
@@ -104,12 +104,12 @@ fn is_caused_by_operator(
 fn refusal_problem(v: &ClusterView<'_>, refusal: WriteRefusal, members: &[&Member<'_>]) -> Problem {
     let desired = &v.snapshot.desired;
     let pods = short_list(members.iter().map(|m| m.pod.name.to_string()).collect());
-    let without_disk = |rest: &str, setting: &str| {
+    let persistence_problem = |rest: &str, setting: &str| {
         MISCONF.into_problem(&pods, rest, &format!("{setting} was set manually, but Pods have no disk"))
     };
     match refusal {
-        WriteRefusal::FailingLog => without_disk("Errors writing to the AOF file", "appendonly"),
-        WriteRefusal::FailedSnapshot => without_disk(
+        WriteRefusal::FailingLog => persistence_problem("Errors writing to the AOF file", "appendonly"),
+        WriteRefusal::FailedSnapshot => persistence_problem(
             "Valkey is configured to save RDB snapshots, but it's currently unable to persist to disk",
             "save",
         ),
@@ -143,8 +143,8 @@ fn refusal_problem(v: &ClusterView<'_>, refusal: WriteRefusal, members: &[&Membe
 fn memory_full(v: &ClusterView<'_>) -> Option<Problem> {
     let full = |shard: Shard| {
         let (member, node) = v.primary(shard)?;
-        let before = v.snapshot.history.full.contains(&member.pod.uid);
-        let memory = node.memory.filter(|memory| memory.is_full(before))?;
+        let was_full = v.snapshot.history.full.contains(&member.pod.uid);
+        let memory = node.memory.filter(|memory| memory.is_full(was_full))?;
         Some(format!("shard {shard} ({})", format_bytes(memory.limit)))
     };
     let shards: Vec<String> = v.shards().filter_map(|(shard, _)| full(shard)).collect();

@@ -16,26 +16,32 @@ fn related_fields(text: &str, scheduling: &Scheduling) -> Vec<&'static str> {
     let affinity = affinity.as_ref();
     let required = |mode: SpreadMode| mode == SpreadMode::Required;
     let contains = |part: &str| text.contains(part);
-    let selected = contains("node affinity") || contains("node selector");
-    let spread = contains("topology spread constraints");
-    let anti = contains("anti-affinity");
+    let mentions_selector = contains("node affinity") || contains("node selector");
+    let mentions_spread = contains("topology spread constraints");
+    let mentions_anti_affinity = contains("anti-affinity");
     let candidates = [
-        (selected && !node_selector.is_empty(), "spec.scheduling.nodeSelector"),
-        (selected && !pinned.is_empty(), "spec.scheduling.zone.pinning"),
+        (mentions_selector && !node_selector.is_empty(), "spec.scheduling.nodeSelector"),
+        (mentions_selector && !pinned.is_empty(), "spec.scheduling.zone.pinning"),
         (
-            selected && affinity.is_some_and(|a| a.node_affinity.is_some()),
+            mentions_selector && affinity.is_some_and(|a| a.node_affinity.is_some()),
             "spec.scheduling.affinity.nodeAffinity",
         ),
         (contains("untolerated taint"), "spec.scheduling.tolerations"),
-        (spread && !topology_spread_constraints.is_empty(), "spec.scheduling.topologySpreadConstraints"),
-        (spread && (required(zone.shard) || required(zone.pods)), "spec.scheduling.zone.spread"),
-        (spread && required(node.pods) || anti && required(node.shard), "spec.scheduling.node.spread"),
+        (
+            mentions_spread && !topology_spread_constraints.is_empty(),
+            "spec.scheduling.topologySpreadConstraints",
+        ),
+        (mentions_spread && (required(zone.shard) || required(zone.pods)), "spec.scheduling.zone.spread"),
+        (
+            mentions_spread && required(node.pods) || mentions_anti_affinity && required(node.shard),
+            "spec.scheduling.node.spread",
+        ),
         (
             contains("pod affinity rules") && affinity.is_some_and(|a| a.pod_affinity.is_some()),
             "spec.scheduling.affinity.podAffinity",
         ),
         (
-            anti && affinity.is_some_and(|a| a.pod_anti_affinity.is_some()),
+            mentions_anti_affinity && affinity.is_some_and(|a| a.pod_anti_affinity.is_some()),
             "spec.scheduling.affinity.podAntiAffinity",
         ),
         (contains("Insufficient "), "spec.resources"),
@@ -48,18 +54,18 @@ fn related_fields(text: &str, scheduling: &Scheduling) -> Vec<&'static str> {
 /// remaining sentences are only about preemption.
 pub fn explain_unscheduled_transfer(message: &str) -> String {
     let verdict = message.split(". ").next().unwrap_or_default().trim_end_matches('.');
-    let says = |text: &str| verdict.to_lowercase().contains(text);
-    let next = if says("persistentvolumeclaim") {
+    let mentions = |text: &str| verdict.to_lowercase().contains(text);
+    let advice = if mentions("persistentvolumeclaim") {
         "run kubectl describe pvc to see why the claim has no volume"
-    } else if says("persistentvolume's node affinity") || says("volume node affinity") {
+    } else if mentions("persistentvolume's node affinity") || mentions("volume node affinity") {
         "the volume is only available on workers that this Pod cannot use, so allow one of them in \
          spec.scheduling, which also applies to this Pod, or specify another claim"
-    } else if says("insufficient") {
+    } else if mentions("insufficient") {
         "lower resources.requests in spec.backup or spec.restore, or add a worker"
     } else {
         "add a worker, or relax spec.scheduling, which also applies to this Pod"
     };
-    format!("{verdict}; {next}")
+    format!("{verdict}; {advice}")
 }
 
 #[cfg(test)]

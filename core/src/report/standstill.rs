@@ -47,9 +47,9 @@ pub(super) fn undone_step(v: &ClusterView<'_>) -> Option<Problem> {
 
 /// Reports a cluster whose plan has made no progress for too long.
 pub(super) fn no_progress(health: &Health<'_, '_>) -> Option<Problem> {
-    let (lasted_s, stall_timeout_s) = (stalled_for_s(health)?, stall_timeout_s(health));
-    let what = (lasted_s >= stall_timeout_s).then(|| stall_cause(health)).flatten()?;
-    Some(Problem::new(StatusReason::NoProgress, format!("No progress for longer than expected: {what}")))
+    let (stalled_s, stall_timeout_s) = (stalled_for_s(health)?, stall_timeout_s(health));
+    let cause = (stalled_s >= stall_timeout_s).then(|| stall_cause(health)).flatten()?;
+    Some(Problem::new(StatusReason::NoProgress, format!("No progress for longer than expected: {cause}")))
 }
 
 /// Returns the seconds since the last progress; `None` until [`FAILURE_GRACE_MS`] has passed.
@@ -75,13 +75,13 @@ fn stall_timeout_s(health: &Health<'_, '_>) -> i64 {
     };
     let grace_s =
         v.snapshot.desired.template.termination_grace_period_seconds.saturating_add(DEFAULT_TIMEOUT_S);
-    let ending = v.all_members().any(|m| m.pod.terminating).then_some(grace_s);
+    let termination_timeout = v.all_members().any(|m| m.pod.terminating).then_some(grace_s);
     health
         .plan
         .waiting
         .iter()
         .map(|waiting| stage_timeout(waiting.stage))
-        .chain(ending)
+        .chain(termination_timeout)
         .max()
         .unwrap_or(DEFAULT_TIMEOUT_S)
 }

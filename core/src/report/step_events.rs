@@ -23,13 +23,13 @@ type StepsOfKind = (&'static str, Vec<String>, Option<PodName>);
 /// Returns one event per kind of step, listing all affected objects. Batching matters because a large
 /// cluster changes many objects at once.
 pub(super) fn step_events(done: &[StepResult], previous: Option<&ValkeyClusterStatus>) -> Vec<Note> {
-    let new = previous.is_none_or(|p| !p.formed);
+    let is_new_cluster = previous.is_none_or(|p| !p.formed);
     let mut kinds: BTreeMap<(usize, &str), StepsOfKind> = BTreeMap::new();
     for d in done.iter().filter(|d| d.outcome == Outcome::Done) {
-        if let Some((rank, reason, prefix, what)) = event_for_step(&d.proposal, new) {
+        if let Some((rank, reason, prefix, subject)) = event_for_step(&d.proposal, is_new_cluster) {
             let (_, items, pod) = kinds.entry((rank, reason)).or_insert((prefix, Vec::new(), None));
-            if !items.contains(&what) {
-                items.push(what);
+            if !items.contains(&subject) {
+                items.push(subject);
             }
             *pod = pod_of(&d.proposal.step).cloned().filter(|_| items.len() == 1);
         }
@@ -46,16 +46,21 @@ pub(super) fn formation_events(
     previous: Option<&ValkeyClusterStatus>,
 ) -> impl Iterator<Item = Note> {
     let steps = || done.iter().filter(|d| d.outcome == Outcome::Done).map(|d| &d.proposal.step);
-    let count =
-        |is: fn(&Step) -> bool| steps().filter(|s| is(s)).filter_map(pod_of).collect::<BTreeSet<_>>().len();
-    let met = count(|s| matches!(s, Step::Node(NodeStep::Meet { .. })));
+    let count = |predicate: fn(&Step) -> bool| {
+        steps().filter(|s| predicate(s)).filter_map(pod_of).collect::<BTreeSet<_>>().len()
+    };
+    let introduced = count(|s| matches!(s, Step::Node(NodeStep::Meet { .. })));
     let primaries = count(|s| matches!(s, Step::Node(NodeStep::AssignSlots { .. })));
     let replicas = count(|s| matches!(s, Step::Node(NodeStep::Replicate { .. })));
     let is_new = previous.is_none_or(|p| !p.formed);
     let secrets = usize::from(is_new && steps().any(|s| *s == Step::Api(ApiStep::Apply(Object::Secret))));
     let all = [
         (secrets, event_reason::INTERNAL_SECRETS_CREATED, "Created the system user passwords".to_owned()),
-        (met, event_reason::CLUSTER_MEET_BATCH, format!("Introduced nodes to the cluster: {met}")),
+        (
+            introduced,
+            event_reason::CLUSTER_MEET_BATCH,
+            format!("Introduced nodes to the cluster: {introduced}"),
+        ),
         (primaries, event_reason::PRIMARIES_CREATED, format!("Assigned slots to new primaries: {primaries}")),
         (
             replicas,
@@ -69,11 +74,11 @@ pub(super) fn formation_events(
 /// Joins as many items as fit in an event, followed by "and N more".
 fn list_within_limit(items: &[String]) -> String {
     let mut text = String::new();
-    for (at, item) in items.iter().enumerate() {
-        if at > 0 && text.len() + item.len() > MAX_LIST_BYTES {
-            return format!("{text} and {} more", items.len() - at);
+    for (index, item) in items.iter().enumerate() {
+        if index > 0 && text.len() + item.len() > MAX_LIST_BYTES {
+            return format!("{text} and {} more", items.len() - index);
         }
-        text = if at == 0 { item.clone() } else { format!("{text}, {item}") };
+        text = if index == 0 { item.clone() } else { format!("{text}, {item}") };
     }
     text
 }
@@ -82,17 +87,17 @@ fn list_within_limit(items: &[String]) -> String {
 type StepEvent = (usize, &'static str, &'static str, String);
 
 /// Returns the event for a step; `None` for steps that users do not need to know about.
-fn event_for_step(p: &Proposal, new: bool) -> Option<StepEvent> {
+fn event_for_step(p: &Proposal, is_new_cluster: bool) -> Option<StepEvent> {
     match &p.step {
-        Step::Api(step) => event_for_api_step(step, p, new),
+        Step::Api(step) => event_for_api_step(step, p, is_new_cluster),
         Step::Node(step) => event_for_node_step(step, p),
     }
 }
 
-fn event_for_api_step(step: &ApiStep, p: &Proposal, new: bool) -> Option<StepEvent> {
-    let written = if new { "Created the" } else { "Updated the" };
+fn event_for_api_step(step: &ApiStep, p: &Proposal, is_new_cluster: bool) -> Option<StepEvent> {
+    let prefix = if is_new_cluster { "Created the" } else { "Updated the" };
     Some(match step {
-        ApiStep::Apply(object) => (0, apply_reason(*object, new)?, written, format!("{object:?}")),
+        ApiStep::Apply(object) => (0, apply_reason(*object, is_new_cluster)?, prefix, format!("{object:?}")),
         ApiStep::ApplyService { name, .. } => {
             (0, event_reason::SERVICE_WRITTEN, "Applied Services", name.clone())
         }
@@ -196,19 +201,19 @@ fn event_for_node_step(step: &NodeStep, p: &Proposal) -> Option<StepEvent> {
         }
         // Omit the slot count. It is in the status, and every new value would create a separate event.
         NodeStep::MigrateSlots { on, to, .. } | NodeStep::MigrateSlotsByKey { on, to, .. } => {
-            let what = format!("from shard {} to shard {}", on.shard, to.shard);
-            (5, event_reason::SLOTS_MIGRATING, "Migrating slots", what)
+            let subject = format!("from shard {} to shard {}", on.shard, to.shard);
+            (5, event_reason::SLOTS_MIGRATING, "Migrating slots", subject)
         }
         NodeStep::RollBackSlots { on, to, .. } => {
-            let what = format!("from shard {} to shard {}", on.shard, to.shard);
-            (5, event_reason::SLOTS_ROLLED_BACK, "Rolled back the stalled migration", what)
+            let subject = format!("from shard {} to shard {}", on.shard, to.shard);
+            (5, event_reason::SLOTS_ROLLED_BACK, "Rolled back the stalled migration", subject)
         }
         NodeStep::Forget { id, .. } | NodeStep::ForgetLostPrimary { id, .. } => {
             (6, event_reason::STALE_NODE_FORGOTTEN, "Forgot", format!("node {id}"))
         }
         NodeStep::ForceFailover { on, .. } => {
-            let what = format!("{} in shard {} ({})", on.pod, on.shard, p.note);
-            (0, event_reason::FAILOVER_FORCED, "Forced failover:", what)
+            let subject = format!("{} in shard {} ({})", on.pod, on.shard, p.note);
+            (0, event_reason::FAILOVER_FORCED, "Forced failover:", subject)
         }
         NodeStep::ReassignLostSlots { .. }
         | NodeStep::CloseClients { .. }
@@ -241,8 +246,8 @@ fn tls_switch_event(nodes: usize, to: TlsMode) -> StepEvent {
     (5, reason, prefix, format!("{nodes} nodes"))
 }
 
-fn apply_reason(object: Object, new: bool) -> Option<&'static str> {
-    Some(match (object, new) {
+fn apply_reason(object: Object, is_new_cluster: bool) -> Option<&'static str> {
+    Some(match (object, is_new_cluster) {
         // Disruption budgets only change along with the shards, which have their own events.
         (Object::Budget | Object::Endpoints, _) => return None,
         (Object::Secret, true) => event_reason::SECRET_CREATED,

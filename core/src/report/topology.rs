@@ -75,17 +75,17 @@ fn shard_topology(health: &Health<'_, '_>, shard: Shard, before: &[ShardTopology
 /// out of sync.
 fn replica_refs(health: &Health<'_, '_>, shard: Shard, last: Option<&ShardTopology>) -> Vec<ReplicaRef> {
     let in_sync = health.view.synced_replicas(shard);
-    let known =
+    let was_listed =
         |m: &Member<'_>| last.is_some_and(|t| t.replicas.iter().any(|r| r.pod == m.pod.name.as_str()));
-    let copies = |m: &Member<'_>| match m.node() {
+    let is_replica = |m: &Member<'_>| match m.node() {
         Some(node) => matches!(node.role, Role::Replica { .. }),
-        None => known(m),
+        None => was_listed(m),
     };
     let mut replicas: Vec<ReplicaRef> = health
         .view
         .members(shard)
         .iter()
-        .filter(|m| copies(m))
+        .filter(|m| is_replica(m))
         .map(|m| ReplicaRef {
             pod: m.pod.name.to_string(),
             worker: worker_name(m),
@@ -127,7 +127,7 @@ mod tests {
     }
 
     /// Returns the topology of the largest allowed cluster, with maximally fragmented slots.
-    fn largest(copies: u16, worker: &str) -> Vec<ShardTopology> {
+    fn largest_topology(copies: u16, worker: &str) -> Vec<ShardTopology> {
         let cluster = "c".repeat(api::MAX_NAME);
         let shard = |shard: u16| {
             let pod = |index: u16| pod_name(&cluster, Shard(shard), 10 + index).to_string();
@@ -149,7 +149,7 @@ mod tests {
         let schema = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["status"];
         // Seven copies means that every shard also has a replacement Pod.
         for (copies, length, has_workers) in [(6, 63, true), (7, 56, true), (7, 253, false)] {
-            let topology = largest(copies, &"w".repeat(length));
+            let topology = largest_topology(copies, &"w".repeat(length));
             assert_eq!(!topology[0].replicas[0].worker.is_empty(), has_workers);
             let layout: Vec<&String> = topology.iter().map(|shard| &shard.slots).collect();
             let status = json!({ "topology": topology, "balance": { "layout": layout } });

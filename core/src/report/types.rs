@@ -93,9 +93,9 @@ impl Problem {
 
 /// Joins the first few items, followed by "and N more" if there are others.
 pub(crate) fn short_list(items: Vec<String>) -> String {
-    const SHOWN: usize = 6;
-    let more = items.len().saturating_sub(SHOWN);
-    let shown: Vec<String> = items.into_iter().take(SHOWN).collect();
-    let shown = shown.join(", ");
-    if more == 0 { shown } else { format!("{shown} and {more} more") }
+    const MAX_LISTED: usize = 6;
+    let more = items.len().saturating_sub(MAX_LISTED);
+    let listed: Vec<String> = items.into_iter().take(MAX_LISTED).collect();
+    let listed = listed.join(", ");
+    if more == 0 { listed } else { format!("{listed} and {more} more") }
 }

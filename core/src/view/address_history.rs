@@ -19,48 +19,48 @@ fn members(s: &Snapshot) -> impl Iterator<Item = (&Pod, &NodeReport)> {
 /// Initializes the history for nodes seen for the first time, assuming that a previous operator process
 /// left work unfinished. A node with a role label may still have clients that expect a primary, and any
 /// node may have clients from the primary Service.
-fn record_new_nodes(past: &mut ClientHistory, s: &Snapshot) {
-    for (pod, node) in members(s).filter(|(_, node)| !past.announced.contains_key(&node.id)) {
+fn record_new_nodes(history: &mut ClientHistory, s: &Snapshot) {
+    for (pod, node) in members(s).filter(|(_, node)| !history.announced.contains_key(&node.id)) {
         let was_primary = pod.role_label.is_some();
         if was_primary {
-            past.primaries.insert(node.id.clone(), primary_record(node, s.now));
+            history.primaries.insert(node.id.clone(), primary_record(node, s.now));
         }
         if s.desired.access.has_primary_service
             && (was_primary || node.redirects > 0 || node.refuses_clients())
         {
             let visit = Visit::Ended(s.now.plus_ms(-SERVICE_TIMEOUT_MS - 1));
-            past.visits.entry(node.id.clone()).or_default().insert(ServiceTarget::Primary, visit);
-            past.closed_at.insert(node.id.clone(), s.now.plus_ms(-1));
+            history.visits.entry(node.id.clone()).or_default().insert(ServiceTarget::Primary, visit);
+            history.closed_at.insert(node.id.clone(), s.now.plus_ms(-1));
         }
     }
 }
 
 /// Updates the history with a snapshot.
-pub(super) fn record_clients(past: &mut ClientHistory, s: &Snapshot) {
-    past.probes.clone_from(&s.history.clients.probes);
-    past.activity.clone_from(&s.history.clients.activity);
-    record_new_nodes(past, s);
-    record_primaries(past, s);
-    record_announcements(past, s);
-    record_services(past, s);
-    record_visits(past, s);
-    record_unsettled_nodes(past, s);
-    assume_leader_disconnects(past, s);
+pub(super) fn record_clients(history: &mut ClientHistory, s: &Snapshot) {
+    history.probes.clone_from(&s.history.clients.probes);
+    history.activity.clone_from(&s.history.clients.activity);
+    record_new_nodes(history, s);
+    record_primaries(history, s);
+    record_announcements(history, s);
+    record_services(history, s);
+    record_visits(history, s);
+    record_unsettled_nodes(history, s);
+    assume_leader_disconnects(history, s);
 }
 
 /// How long until a standby assumes that the leader has performed any pending client disconnects, in
 /// milliseconds. This is twice the time it takes to acquire the Lease from a dead leader.
-const LEFT_TO_LEADER_MS: i64 = 30_000;
+const ASSUME_DISCONNECTED_MS: i64 = 30_000;
 
 /// On a standby, marks old client disconnects as done, so that it neither waits for them nor repeats
 /// them when it becomes the leader. Nodes do not report when they last disconnected their clients.
-fn assume_leader_disconnects(past: &mut ClientHistory, s: &Snapshot) {
+fn assume_leader_disconnects(history: &mut ClientHistory, s: &Snapshot) {
     if s.leadership != LeadershipState::Standby {
         return;
     }
-    let done_by = s.now.plus_ms(-LEFT_TO_LEADER_MS);
+    let done_by = s.now.plus_ms(-ASSUME_DISCONNECTED_MS);
     for (_, node) in members(s) {
-        let closed_at = past.closed_at.entry(node.id.clone()).or_insert(done_by);
+        let closed_at = history.closed_at.entry(node.id.clone()).or_insert(done_by);
         *closed_at = done_by.max(*closed_at);
     }
 }
@@ -80,11 +80,11 @@ fn primary_record(node: &NodeReport, now: Moment) -> PrimaryRecord {
     PrimaryRecord { until: now, redirects: node.redirects, redirected_at: now }
 }
 
-fn record_primaries(past: &mut ClientHistory, s: &Snapshot) {
+fn record_primaries(history: &mut ClientHistory, s: &Snapshot) {
     for (_, node) in members(s) {
         if !node.slots().is_empty() {
-            past.primaries.insert(node.id.clone(), primary_record(node, s.now));
-        } else if let Some(former) = past.primaries.get_mut(&node.id)
+            history.primaries.insert(node.id.clone(), primary_record(node, s.now));
+        } else if let Some(former) = history.primaries.get_mut(&node.id)
             && former.redirects != node.redirects
         {
             (former.redirects, former.redirected_at) = (node.redirects, s.now);
@@ -92,36 +92,36 @@ fn record_primaries(past: &mut ClientHistory, s: &Snapshot) {
     }
 }
 
-fn record_announcements(past: &mut ClientHistory, s: &Snapshot) {
+fn record_announcements(history: &mut ClientHistory, s: &Snapshot) {
     for (pod, node) in members(s) {
         let (ip, endpoint) = (node.announced_ip(), node.endpoint());
-        let known = past.announced.get(&node.id);
+        let known = history.announced.get(&node.id);
         if known.is_some_and(|known| known.ip == ip && known.endpoint == endpoint) {
             continue;
         }
         let is_unchanged = known.is_none() && pod.gate == Some(true);
         let since = (s.recorded.formation_complete && !is_unchanged).then_some(s.now);
-        past.announced.insert(node.id.clone(), Announced { ip, endpoint, since });
+        history.announced.insert(node.id.clone(), Announced { ip, endpoint, since });
         if let Some(pod_ip) = pod.ip.filter(|_| ip.is_some()) {
-            past.pod_addresses.0.insert(node.id.clone(), pod_ip);
-            past.progress_at = Some(s.now);
+            history.pod_addresses.0.insert(node.id.clone(), pod_ip);
+            history.progress_at = Some(s.now);
         }
     }
 }
 
-fn record_services(past: &mut ClientHistory, s: &Snapshot) {
-    past.pod_addresses = past.pod_addresses.with_holders(s.kubernetes.routes().map(|(_, route)| route));
+fn record_services(history: &mut ClientHistory, s: &Snapshot) {
+    history.pod_addresses = history.pod_addresses.with_holders(s.kubernetes.routes().map(|(_, route)| route));
     if !s.desired.access.has_stable_addresses() {
-        past.services.retain(|target, _| *target == ServiceTarget::Primary);
+        history.services.retain(|target, _| *target == ServiceTarget::Primary);
     }
     for (target, state) in &s.kubernetes.services {
         if let Some((ip, route)) = state.present().and_then(|service| service.ip.zip(service.route.clone())) {
-            past.services.insert(*target, (ip, route));
+            history.services.insert(*target, (ip, route));
         }
         if *state == ServiceState::Absent {
-            past.missing_since.entry(*target).or_insert(s.now);
+            history.missing_since.entry(*target).or_insert(s.now);
         } else {
-            past.missing_since.remove(target);
+            history.missing_since.remove(target);
         }
     }
     let is_listed = |node: &NodeReport| node.peers.values().any(|peer| peer.announced.is_some());
@@ -130,42 +130,42 @@ fn record_services(past: &mut ClientHistory, s: &Snapshot) {
             || one_per_peer_list(members(s).map(|(_, node)| node)).any(is_listed)
     };
     if s.kubernetes.has_stable_addresses()
-        && (past.last_used.is_none() || s.desired.access.has_stable_addresses() || is_used())
+        && (history.last_used.is_none() || s.desired.access.has_stable_addresses() || is_used())
     {
-        past.last_used = Some(s.now);
+        history.last_used = Some(s.now);
     }
 }
 
 /// Records which node each Service routes to, and when it stopped routing to its previous nodes.
-fn record_visits(past: &mut ClientHistory, s: &Snapshot) {
+fn record_visits(history: &mut ClientHistory, s: &Snapshot) {
     if !s.recorded.formation_complete {
         return;
     }
     let nodes: BTreeMap<(Shard, u16), &NodeId> =
         members(s).map(|(pod, node)| (pod.place(), &node.id)).collect();
-    let has_arrived = |target: ServiceTarget| {
+    let is_new_route_working = |target: ServiceTarget| {
         let Some(service) = s.kubernetes.service(target) else { return true };
         let next = target.selected_place(service.route.as_ref()).and_then(|place| nodes.get(&place));
         let (Some(ip), Some(&next)) = (service.ip, next) else { return false };
         s.history.clients.probes.verdict(&Probe::Route(ip, next.clone())) == Verdict::Works
     };
-    for (target, visit) in past.visits.values_mut().flatten() {
+    for (target, visit) in history.visits.values_mut().flatten() {
         if let Visit::Open(selected_at) = *visit
-            && (has_arrived(*target) || s.now.since(selected_at) >= SERVICE_TIMEOUT_MS)
+            && (is_new_route_working(*target) || s.now.since(selected_at) >= SERVICE_TIMEOUT_MS)
         {
             *visit = Visit::Ended(s.now);
         }
     }
     for (target, route) in s.kubernetes.routes() {
         if let Some(&id) = nodes.get(&route.to) {
-            past.visits.entry(id.clone()).or_default().insert(target, Visit::Open(s.now));
+            history.visits.entry(id.clone()).or_default().insert(target, Visit::Open(s.now));
         }
     }
 }
 
 /// Records the nodes that do not yet hold and announce exactly one stable address.
-fn record_unsettled_nodes(past: &mut ClientHistory, s: &Snapshot) {
-    let before = std::mem::take(&mut past.unsettled_since);
+fn record_unsettled_nodes(history: &mut ClientHistory, s: &Snapshot) {
+    let before = std::mem::take(&mut history.unsettled_since);
     if !s.desired.access.has_stable_addresses() {
         return;
     }
@@ -185,7 +185,7 @@ fn record_unsettled_nodes(past: &mut ClientHistory, s: &Snapshot) {
                 None if s.desired.paused => continue,
                 None => s.now,
             };
-            past.unsettled_since.insert(node.id.clone(), since);
+            history.unsettled_since.insert(node.id.clone(), since);
         }
     }
 }

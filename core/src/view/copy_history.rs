@@ -19,25 +19,26 @@ const FAILURE_RESET_MS: i64 = 60_000;
 /// The responsive members, by node ID.
 type Nodes<'a> = BTreeMap<&'a NodeId, (&'a Pod, &'a NodeReport)>;
 
-/// Updates the replication history. `past.synced` must be up to date.
-pub(super) fn record_copies(past: &mut ObservationHistory, s: &Snapshot) {
+/// Updates the replication history. `history.synced` must be up to date.
+pub(super) fn record_copies(history: &mut ObservationHistory, s: &Snapshot) {
     let replies =
         s.kubernetes.pods.values().filter_map(|pod| Some((pod, s.valkey.nodes.get(&pod.uid)?.reported()?)));
     let nodes: Nodes<'_> = replies.map(|(pod, node)| (&node.id, (pod, node))).collect();
-    record_attempts(&mut past.copies, &nodes, s);
-    record_unseen_failovers(&mut past.copies, &nodes);
-    record_leading(&mut past.copies, &nodes, s.now);
-    record_silent_owners(&mut past.copies, &nodes, s);
-    record_behind(&mut past.copies, &past.synced, &nodes, s.now);
-    record_durations(&mut past.copies, &nodes, s.now);
+    record_attempts(&mut history.copies, &nodes, s);
+    record_unseen_failovers(&mut history.copies, &nodes);
+    record_current_primaries(&mut history.copies, &nodes, s.now);
+    record_unresponsive_owners(&mut history.copies, &nodes, s);
+    record_lagging_replicas(&mut history.copies, &history.synced, &nodes, s.now);
+    record_durations(&mut history.copies, &nodes, s.now);
 }
 
 /// Records the replicas whose Pods are labelled as primaries when the operator starts. It cannot tell
 /// whether they were demoted in a planned failover or deposed.
-pub(super) fn record_former_primaries(past: &mut CopyHistory, s: &Snapshot) {
+pub(super) fn record_former_primaries(history: &mut CopyHistory, s: &Snapshot) {
     let labelled = s.kubernetes.pods.values().filter(|pod| pod.is_labelled_primary());
     let nodes = labelled.filter_map(|pod| s.valkey.nodes.get(&pod.uid)?.reported());
-    past.unresponsive_owners
+    history
+        .unresponsive_owners
         .extend(nodes.filter(|node| matches!(node.role, Role::Replica { .. })).map(|node| node.id.clone()));
 }
 
@@ -67,12 +68,12 @@ fn primary_of<'a>(node: &NodeReport, nodes: &Nodes<'a>) -> Option<&'a NodeReport
 /// Counts each primary's failed full syncs, meaning sync requests beyond one per member. Extra requests
 /// are attributed to a backup or export if every member is in sync and none was disconnected for
 /// lagging.
-fn record_attempts(past: &mut CopyHistory, nodes: &Nodes<'_>, s: &Snapshot) {
+fn record_attempts(history: &mut CopyHistory, nodes: &Nodes<'_>, s: &Snapshot) {
     let (now, has_backup) = (s.now, s.kubernetes.transfers.backup.is_some());
     let mut shards: BTreeMap<Shard, Vec<&NodeReport>> = BTreeMap::new();
     for (pod, node) in nodes.values() {
         if node.slots().is_empty() {
-            past.attempts.remove(&node.id);
+            history.attempts.remove(&node.id);
             // A prestarted node does not request a sync until it joins.
             shards.entry(pod.shard).or_default().extend(node.replication_enabled.then_some(*node));
         }
@@ -81,7 +82,7 @@ fn record_attempts(past: &mut CopyHistory, nodes: &Nodes<'_>, s: &Snapshot) {
         let others = shards.get(&pod.shard).map_or(&[][..], Vec::as_slice);
         let syncs = &primary.syncs;
         let first = || SyncAttempts { requested: syncs.requested, ..SyncAttempts::default() };
-        let attempts = past.attempts.entry(primary.id.clone()).or_insert_with(first);
+        let attempts = history.attempts.entry(primary.id.clone()).or_insert_with(first);
         for node in others {
             attempts.expected += u64::from(attempts.members.insert(node.id.clone()));
         }
@@ -111,21 +112,23 @@ fn record_attempts(past: &mut CopyHistory, nodes: &Nodes<'_>, s: &Snapshot) {
 }
 
 /// Records the primaries that were deposed between two observations, as when this process was frozen.
-fn record_unseen_failovers(past: &mut CopyHistory, nodes: &Nodes<'_>) {
+fn record_unseen_failovers(history: &mut CopyHistory, nodes: &Nodes<'_>) {
     for (id, (pod, node)) in nodes {
-        let Some((before, successor)) = past.leading.get(id).zip(primary_of(node, nodes)) else { continue };
+        let Some((before, successor)) = history.leading.get(id).zip(primary_of(node, nodes)) else {
+            continue;
+        };
         let has_handed_over = before.hand_overs != node.hand_overs || before.asked_at.is_some();
         let branch = successor.write_history.branch.as_ref();
         let was_replaced = branch.is_some_and(|branch| branch.id == before.stream);
         if was_replaced && !has_handed_over && !pod.terminating {
-            past.unresponsive_owners.insert((*id).clone());
+            history.unresponsive_owners.insert((*id).clone());
         }
     }
 }
 
-fn record_leading(past: &mut CopyHistory, nodes: &Nodes<'_>, now: Moment) {
+fn record_current_primaries(history: &mut CopyHistory, nodes: &Nodes<'_>, now: Moment) {
     for (id, (_, node)) in nodes {
-        let before = past.leading.remove(id);
+        let before = history.leading.remove(id);
         if node.slots().is_empty() {
             continue;
         }
@@ -136,17 +139,19 @@ fn record_leading(past: &mut CopyHistory, nodes: &Nodes<'_>, now: Moment) {
             Some(_) | None => (node.hand_overs > 0).then_some(now),
         };
         let stream = node.write_history.end.id.clone();
-        past.leading.insert((*id).clone(), LastSeenPrimary { stream, hand_overs: node.hand_overs, asked_at });
+        history
+            .leading
+            .insert((*id).clone(), LastSeenPrimary { stream, hand_overs: node.hand_overs, asked_at });
     }
 }
 
 /// Tracks unresponsive slot owners until they are the undisputed primary again, start a full sync or
 /// are marked as stale. Role labels preserve this state across operator restarts.
-fn record_silent_owners(past: &mut CopyHistory, nodes: &Nodes<'_>, s: &Snapshot) {
+fn record_unresponsive_owners(history: &mut CopyHistory, nodes: &Nodes<'_>, s: &Snapshot) {
     let labelled = nodes.values().filter(|(pod, _)| pod.role_label == Some(RoleLabel::Deposed));
-    let unseen = labelled.map(|(_, node)| &node.id).filter(|id| !past.trusted_replicas.contains(id));
-    past.unresponsive_owners.extend(unseen.cloned());
-    past.unresponsive_owners.retain(|id| {
+    let unseen = labelled.map(|(_, node)| &node.id).filter(|id| !history.trusted_replicas.contains(id));
+    history.unresponsive_owners.extend(unseen.cloned());
+    history.unresponsive_owners.retain(|id| {
         let Some((pod, node)) = nodes.get(id) else { return true };
         let is_rival = |other: &NodeReport| other.id != *id && other.slots().overlaps(node.slots());
         match primary_of(node, nodes) {
@@ -156,22 +161,22 @@ fn record_silent_owners(past: &mut CopyHistory, nodes: &Nodes<'_>, s: &Snapshot)
         }
     });
     for (id, (_, node)) in nodes {
-        if matches!(node.role, Role::Primary { .. }) || past.unresponsive_owners.contains(id) {
-            past.trusted_replicas.remove(id);
-        } else if !past.trusted_replicas.contains(id) {
-            past.trusted_replicas.insert((*id).clone());
+        if matches!(node.role, Role::Primary { .. }) || history.unresponsive_owners.contains(id) {
+            history.trusted_replicas.remove(id);
+        } else if !history.trusted_replicas.contains(id) {
+            history.trusted_replicas.insert((*id).clone());
         }
     }
     if !s.recorded.formation_started {
         return;
     }
     let listed = one_per_peer_list(nodes.values().map(|(_, node)| *node)).flat_map(|node| node.peers.iter());
-    let silent = listed.filter(|(id, peer)| !peer.slots.is_empty() && !nodes.contains_key(id));
+    let unresponsive = listed.filter(|(id, peer)| !peer.slots.is_empty() && !nodes.contains_key(id));
     // If no node responds, the owners are only known from earlier passes.
-    let known = past.attempts.keys().filter(|id| !nodes.contains_key(id));
-    let silent: BTreeSet<&NodeId> = silent.map(|(id, _)| id).chain(known).collect();
+    let known = history.attempts.keys().filter(|id| !nodes.contains_key(id));
+    let unresponsive: BTreeSet<&NodeId> = unresponsive.map(|(id, _)| id).chain(known).collect();
     let replies = |id: &NodeId| s.valkey.podless_nodes.get(id).is_some_and(|seen| seen.reported().is_some());
-    past.unresponsive_owners.extend(silent.into_iter().filter(|id| !replies(id)).cloned());
+    history.unresponsive_owners.extend(unresponsive.into_iter().filter(|id| !replies(id)).cloned());
 }
 
 /// Whether a deposed primary's data may have diverged from its successor's, with no full sync in
@@ -182,8 +187,8 @@ pub(super) fn may_differ(pod: &Pod, deposed: &NodeReport, successor: &NodeReport
 }
 
 /// Records the replicas that have fallen behind their primary while disconnected.
-fn record_behind(
-    past: &mut CopyHistory,
+fn record_lagging_replicas(
+    history: &mut CopyHistory,
     synced: &BTreeMap<NodeId, SyncRecord>,
     nodes: &Nodes<'_>,
     now: Moment,
@@ -192,34 +197,34 @@ fn record_behind(
         let primary = primary_of(node, nodes).filter(|primary| !primary.slots().is_empty());
         let Some(primary) = primary else { continue };
         if is_linked(node) || !synced.contains_key(&node.id) {
-            past.unlinked_since.remove(&node.id);
-            past.behind.remove(&node.id);
+            history.unlinked_since.remove(&node.id);
+            history.behind.remove(&node.id);
             continue;
         }
-        let since = *past.unlinked_since.entry(node.id.clone()).or_insert(now);
+        let since = *history.unlinked_since.entry(node.id.clone()).or_insert(now);
         if primary.syncs.receivers.contains(&pod.ip) || now.since(since) >= BEHIND_MS {
-            past.behind.insert(node.id.clone());
+            history.behind.insert(node.id.clone());
         }
     }
 }
 
 /// Measures how long full syncs take.
-fn record_durations(past: &mut CopyHistory, nodes: &Nodes<'_>, now: Moment) {
+fn record_durations(history: &mut CopyHistory, nodes: &Nodes<'_>, now: Moment) {
     for (pod, node) in nodes.values() {
         let Some(primary) = primary_of(node, nodes) else { continue };
         if primary.syncs.is_forked && primary.syncs.receivers.contains(&pod.ip) {
-            past.copying_since.entry(node.id.clone()).or_insert(now);
+            history.copying_since.entry(node.id.clone()).or_insert(now);
         }
-        let Some(since) = past.copying_since.get(&node.id) else { continue };
+        let Some(since) = history.copying_since.get(&node.id) else { continue };
         let bytes = primary.memory.map_or(0, |memory| memory.data);
         let sync = MeasuredSync { bytes, ms: now.since(*since).max(0).unsigned_abs() };
         let is_running = primary.syncs.is_forked || node.loading;
-        let is_slower = past.measured.and_then(|known| known.ms_for(bytes)).is_none_or(|ms| sync.ms > ms);
+        let is_slower = history.measured.and_then(|known| known.ms_for(bytes)).is_none_or(|ms| sync.ms > ms);
         if is_linked(node) || (is_running && is_slower) {
-            past.measured = Some(sync);
+            history.measured = Some(sync);
         }
         if is_linked(node) || !is_running {
-            past.copying_since.remove(&node.id);
+            history.copying_since.remove(&node.id);
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::model::snapshot::Snapshot;
 use crate::model::worker::Worker;
 
 /// Updates the history with a snapshot.
-pub fn record_snapshot(past: &mut ObservationHistory, s: &Snapshot) {
+pub fn record_snapshot(history: &mut ObservationHistory, s: &Snapshot) {
     let reports: Vec<&NodeReport> = s
         .valkey
         .nodes
@@ -24,52 +24,52 @@ pub fn record_snapshot(past: &mut ObservationHistory, s: &Snapshot) {
         .collect();
     // If no node replied, nothing is known about any of them: keep the history as it is.
     if !reports.is_empty() {
-        drop_unlisted_nodes(past, &reports);
+        drop_unlisted_nodes(history, &reports);
     }
-    if past.worker_of_node.is_empty() {
-        copy_history::record_former_primaries(&mut past.copies, s);
+    if history.worker_of_node.is_empty() {
+        copy_history::record_former_primaries(&mut history.copies, s);
     }
-    address_history::record_clients(&mut past.clients, s);
-    record_workers(past, s);
-    record_replication(past, s, &reports);
-    copy_history::record_copies(past, s);
-    record_departed_nodes(past, s, &reports);
-    loss_history::record_losses(past, s, &reports);
-    record_unreachable_nodes(past, s);
-    record_cluster_down(past, s);
-    record_loading(past, s);
-    record_full_memory(past, s);
-    record_missing_primary(past, s, &reports);
-    isolation_history::record_isolation(past, s, &reports);
-    record_epoch_before_loss(past, s, &reports);
-    record_unowned_slots(past, s, &reports);
-    record_refused_workers(past, s);
-    record_given_up_prestarts(past, s);
-    record_pod_names(past, s);
-    past.repeats.observe(circumstances(s), s.now);
-    template_history::record(&mut past.template_fallback, s);
+    address_history::record_clients(&mut history.clients, s);
+    record_workers(history, s);
+    record_replication(history, s, &reports);
+    copy_history::record_copies(history, s);
+    record_departed_nodes(history, s, &reports);
+    loss_history::record_losses(history, s, &reports);
+    record_unreachable_nodes(history, s);
+    record_cluster_down(history, s);
+    record_loading(history, s);
+    record_full_memory(history, s);
+    record_missing_primary(history, s, &reports);
+    isolation_history::record_isolation(history, s, &reports);
+    record_epoch_before_loss(history, s, &reports);
+    record_unowned_slots(history, s, &reports);
+    record_refused_workers(history, s);
+    record_given_up_prestarts(history, s);
+    record_pod_names(history, s);
+    history.repeats.observe(circumstances(s), s.now);
+    template_history::record(&mut history.template_fallback, s);
     let longest = HAND_OVER_MS.max(vote_cooldown_ms(s));
-    past.role_changes.retain(|c| s.now < c.at.plus_ms(longest));
+    history.role_changes.retain(|c| s.now < c.at.plus_ms(longest));
 }
 
-fn drop_unlisted_nodes(past: &mut ObservationHistory, reports: &[&NodeReport]) {
+fn drop_unlisted_nodes(history: &mut ObservationHistory, reports: &[&NodeReport]) {
     let responding: BTreeSet<&NodeId> = reports.iter().map(|n| &n.id).collect();
     let lists: Vec<_> = one_per_peer_list(reports.iter().copied()).collect();
     let is_known = |id: &NodeId| responding.contains(id) || lists.iter().any(|n| n.peers.contains_key(id));
-    past.synced.retain(|id, _| is_known(id));
-    past.worker_of_node.retain(|id, _| is_known(id));
-    past.copies.retain(is_known);
-    past.clients.retain(is_known);
+    history.synced.retain(|id, _| is_known(id));
+    history.worker_of_node.retain(|id, _| is_known(id));
+    history.copies.retain(is_known);
+    history.clients.retain(is_known);
 }
 
-fn record_workers(past: &mut ObservationHistory, s: &Snapshot) {
+fn record_workers(history: &mut ObservationHistory, s: &Snapshot) {
     let worker_of = |p: &Pod| Some((s.valkey.nodes.get(&p.uid)?.reported()?.id.clone(), p.worker.clone()?));
-    past.worker_of_node.extend(s.kubernetes.pods.values().filter_map(worker_of));
+    history.worker_of_node.extend(s.kubernetes.pods.values().filter_map(worker_of));
 }
 
 /// Records which primary each replica is in sync with, and how long replicas with an older version than
 /// their primary have been out of sync.
-fn record_replication(past: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
+fn record_replication(history: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
     let addresses: BTreeMap<&NodeId, IpAddr> = s
         .kubernetes
         .pods
@@ -77,49 +77,50 @@ fn record_replication(past: &mut ObservationHistory, s: &Snapshot, reports: &[&N
         .filter_map(|p| Some((&s.valkey.nodes.get(&p.uid)?.reported()?.id, p.ip?)))
         .collect();
     let by_id: BTreeMap<&NodeId, &NodeReport> = reports.iter().map(|n| (&n.id, *n)).collect();
-    let mut older = BTreeMap::new();
+    let mut older_replicas = BTreeMap::new();
     for node in reports {
         let Role::Replica { of, link } = &node.role else {
-            past.synced.remove(&node.id);
+            history.synced.remove(&node.id);
             continue;
         };
         let ip = addresses.get(&node.id);
         let online = by_id.get(of).zip(ip).is_some_and(|(p, ip)| p.online_replicas.contains(ip));
         if link.in_sync() && !node.loading && online {
-            let now = SyncRecord { primary: of.clone(), offset: link.offset };
-            past.synced.insert(node.id.clone(), now);
+            let record = SyncRecord { primary: of.clone(), offset: link.offset };
+            history.synced.insert(node.id.clone(), record);
             continue;
         }
-        if past.synced.get(&node.id).is_some_and(|last| last.primary != *of) {
-            past.synced.remove(&node.id);
+        if history.synced.get(&node.id).is_some_and(|last| last.primary != *of) {
+            history.synced.remove(&node.id);
         }
         if by_id.get(of).is_some_and(|primary| node.version.line() < primary.version.line()) {
-            older.insert(
+            older_replicas.insert(
                 node.id.clone(),
-                past.version_behind_primary_since.get(&node.id).copied().unwrap_or(s.now),
+                history.version_behind_primary_since.get(&node.id).copied().unwrap_or(s.now),
             );
         }
     }
-    past.version_behind_primary_since = older;
+    history.version_behind_primary_since = older_replicas;
 }
 
 /// Records the listed nodes on lost workers, until their address refuses connections, their worker
 /// is removed, or it has been back for some time.
-fn record_departed_nodes(past: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
+fn record_departed_nodes(history: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
     let is_lost = |worker: &WorkerName| s.kubernetes.workers.get(worker).is_some_and(Worker::is_given_up);
-    for (id, worker) in past.worker_of_node.iter().filter(|(_, worker)| is_lost(worker)) {
+    for (id, worker) in history.worker_of_node.iter().filter(|(_, worker)| is_lost(worker)) {
         if let Some(ip) = reports.iter().find_map(|node| node.peers.get(id)?.ip) {
-            past.departed
+            history
+                .departed
                 .insert(id.clone(), DepartedNode { ip, worker: worker.clone(), worker_back_at: None });
         }
     }
-    let may_be_firewall = s.desired.failover.is_safe && past.primary_missing_since.is_some();
-    past.departed.retain(|id, node| {
+    let may_be_firewall = s.desired.failover.is_safe && history.primary_missing_since.is_some();
+    history.departed.retain(|id, node| {
         node.worker_back_at = (!is_lost(&node.worker)).then(|| node.worker_back_at.unwrap_or(s.now));
         let may_run = match s.valkey.podless_nodes.get(id) {
             Some(Observed::Reported(_)) => true,
             Some(Observed::Unreachable(ProbeFailure::Refused)) if !may_be_firewall => false,
-            _ => node.worker_back_at.is_none_or(|at| s.now.since(at) < RETURN_MS),
+            _ => node.worker_back_at.is_none_or(|at| s.now.since(at) < PROBE_AFTER_RETURN_MS),
         };
         let is_member = s.valkey.nodes.values().filter_map(Observed::reported).any(|member| member.id == *id);
         may_run && !is_member && s.kubernetes.workers.contains_key(&node.worker)
@@ -128,7 +129,7 @@ fn record_departed_nodes(past: &mut ObservationHistory, s: &Snapshot, reports: &
 
 /// How long to keep probing a worker's former nodes after the worker returns, in milliseconds. Its Pod
 /// network may recover later than its kubelet.
-const RETURN_MS: i64 = 60_000;
+const PROBE_AFTER_RETURN_MS: i64 = 60_000;
 
 /// The maximum time from a network partition to the next pass, in milliseconds, even if the previous
 /// pass had to wait for unreachable nodes.
@@ -136,105 +137,113 @@ const LOSS_NOTICED_MS: i64 = 10_000;
 
 /// Records the highest epoch at the time a primary is lost. An operator that missed the loss uses the
 /// epoch from when it first sees the unresponsive Pod, which cannot be lower.
-fn record_epoch_before_loss(past: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
-    let is_silent_primary =
-        |pod: &Pod| pod.role_label.is_some() && past.unreachable_since.contains_key(&pod.uid);
+fn record_epoch_before_loss(history: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
+    let is_unresponsive_primary =
+        |pod: &Pod| pod.role_label.is_some() && history.unreachable_since.contains_key(&pod.uid);
     if reports.iter().any(|node| node.runs_slot_migration()) {
-        past.migrating_at = Some(s.now);
+        history.migrating_at = Some(s.now);
     }
-    let has_new_loss = past.lost_primaries.values().any(|since| *since == s.now);
-    if past.primary_missing_since.is_none() && !s.kubernetes.pods.values().any(is_silent_primary) {
-        (past.epoch_before_loss, past.was_migrating_at_loss) = (None, false);
-    } else if has_new_loss || past.epoch_before_loss.is_none() {
-        past.was_migrating_at_loss |= past.migrating_at.is_some_and(|at| s.now.since(at) < LOSS_NOTICED_MS);
+    let has_new_loss = history.lost_primaries.values().any(|since| *since == s.now);
+    if history.primary_missing_since.is_none() && !s.kubernetes.pods.values().any(is_unresponsive_primary) {
+        (history.epoch_before_loss, history.was_migrating_at_loss) = (None, false);
+    } else if has_new_loss || history.epoch_before_loss.is_none() {
+        history.was_migrating_at_loss |=
+            history.migrating_at.is_some_and(|at| s.now.since(at) < LOSS_NOTICED_MS);
         let lines = one_per_peer_list(reports.iter().copied()).flat_map(|node| node.peers.values());
-        past.epoch_before_loss =
+        history.epoch_before_loss =
             lines.map(|peer| peer.epoch).chain(reports.iter().map(|node| node.epoch)).max();
     }
 }
 
-fn record_unreachable_nodes(past: &mut ObservationHistory, s: &Snapshot) {
-    past.unreachable_since.retain(|uid, _| matches!(s.valkey.nodes.get(uid), Some(Observed::Unreachable(_))));
-    for (uid, _) in s.valkey.nodes.iter().filter(|(_, seen)| matches!(seen, Observed::Unreachable(_))) {
-        past.unreachable_since.entry(uid.clone()).or_insert(s.now);
+fn record_unreachable_nodes(history: &mut ObservationHistory, s: &Snapshot) {
+    history
+        .unreachable_since
+        .retain(|uid, _| matches!(s.valkey.nodes.get(uid), Some(Observed::Unreachable(_))));
+    for (uid, _) in s.valkey.nodes.iter().filter(|(_, observed)| matches!(observed, Observed::Unreachable(_)))
+    {
+        history.unreachable_since.entry(uid.clone()).or_insert(s.now);
     }
 }
 
 /// Records when each non-isolated node started reporting the cluster as down.
-fn record_cluster_down(past: &mut ObservationHistory, s: &Snapshot) {
-    let is_down =
-        |seen: &Observed<NodeReport>| seen.reported().is_some_and(|n| !n.state_ok && !n.is_isolated());
-    let down = s.valkey.nodes.iter().filter(|(_, seen)| is_down(seen)).map(|(uid, _)| uid);
-    past.cluster_down_since =
-        down.map(|uid| (uid.clone(), past.cluster_down_since.get(uid).copied().unwrap_or(s.now))).collect();
+fn record_cluster_down(history: &mut ObservationHistory, s: &Snapshot) {
+    let is_down = |observed: &Observed<NodeReport>| {
+        observed.reported().is_some_and(|n| !n.state_ok && !n.is_isolated())
+    };
+    let down = s.valkey.nodes.iter().filter(|(_, observed)| is_down(observed)).map(|(uid, _)| uid);
+    history.cluster_down_since = down
+        .map(|uid| (uid.clone(), history.cluster_down_since.get(uid).copied().unwrap_or(s.now)))
+        .collect();
 }
 
 /// Records when each node started loading its primary's data. A node that becomes unresponsive while
 /// loading keeps its entry.
-fn record_loading(past: &mut ObservationHistory, s: &Snapshot) {
-    let is_loading = |uid: &PodUid, seen: &Observed<NodeReport>| match seen {
+fn record_loading(history: &mut ObservationHistory, s: &Snapshot) {
+    let is_loading = |uid: &PodUid, observed: &Observed<NodeReport>| match observed {
         Observed::Reported(node) => node.loading,
-        Observed::Unreachable(_) => past.loading.contains_key(uid),
+        Observed::Unreachable(_) => history.loading.contains_key(uid),
         Observed::NotProbed => false,
     };
-    let loading = s.valkey.nodes.iter().filter(|(uid, seen)| is_loading(uid, seen)).map(|(uid, _)| uid);
-    past.loading =
-        loading.map(|uid| (uid.clone(), past.loading.get(uid).copied().unwrap_or(s.now))).collect();
+    let loading =
+        s.valkey.nodes.iter().filter(|(uid, observed)| is_loading(uid, observed)).map(|(uid, _)| uid);
+    history.loading =
+        loading.map(|uid| (uid.clone(), history.loading.get(uid).copied().unwrap_or(s.now))).collect();
 }
 
 /// Records the nodes that reject writes because their memory is full. An unresponsive node keeps its
 /// previous state.
-fn record_full_memory(past: &mut ObservationHistory, s: &Snapshot) {
-    let is_full = |uid: &PodUid, seen: &Observed<NodeReport>| {
-        let was_full = past.full.contains(uid);
-        seen.reported().and_then(|n| n.memory).map_or(was_full, |memory| memory.is_full(was_full))
+fn record_full_memory(history: &mut ObservationHistory, s: &Snapshot) {
+    let is_full = |uid: &PodUid, observed: &Observed<NodeReport>| {
+        let was_full = history.full.contains(uid);
+        observed.reported().and_then(|n| n.memory).map_or(was_full, |memory| memory.is_full(was_full))
     };
-    let full = s.valkey.nodes.iter().filter(|(uid, seen)| is_full(uid, seen)).map(|(uid, _)| uid.clone());
-    past.full = full.collect();
+    let full =
+        s.valkey.nodes.iter().filter(|(uid, observed)| is_full(uid, observed)).map(|(uid, _)| uid.clone());
+    history.full = full.collect();
 }
 
 /// Records how long any listed slot owner has been unresponsive.
-fn record_missing_primary(past: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
+fn record_missing_primary(history: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
     let responding: BTreeSet<&NodeId> =
         s.valkey.nodes.values().filter_map(Observed::reported).map(|n| &n.id).collect();
     let lists_missing =
         |n: &NodeReport| n.peers.iter().any(|(id, p)| !p.slots.is_empty() && !responding.contains(id));
-    past.primary_missing_since = one_per_peer_list(reports.iter().copied())
+    history.primary_missing_since = one_per_peer_list(reports.iter().copied())
         .any(lists_missing)
-        .then(|| past.primary_missing_since.unwrap_or(s.now));
+        .then(|| history.primary_missing_since.unwrap_or(s.now));
 }
 
 /// Records how long slots have been unowned while all nodes respond.
-fn record_unowned_slots(past: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
+fn record_unowned_slots(history: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
     let owned: usize = reports.iter().map(|node| usize::from(node.slots().len())).sum();
     let is_unowned =
-        owned < usize::from(SLOTS) && s.valkey.nodes.values().all(|seen| seen.reported().is_some());
-    past.slots_unowned_since = is_unowned.then(|| past.slots_unowned_since.unwrap_or(s.now));
+        owned < usize::from(SLOTS) && s.valkey.nodes.values().all(|observed| observed.reported().is_some());
+    history.slots_unowned_since = is_unowned.then(|| history.slots_unowned_since.unwrap_or(s.now));
 }
 
 /// Records the workers on which a relocated member failed to be scheduled or to start.
-fn record_refused_workers(past: &mut ObservationHistory, s: &Snapshot) {
+fn record_refused_workers(history: &mut ObservationHistory, s: &Snapshot) {
     for pod in s.kubernetes.pods.values().filter(|p| p.missed_its_worker() || p.is_failed_move(s.now)) {
         if let Some(worker) = &pod.placement.requested_worker {
-            past.record_refusal(worker, pod.created);
+            history.record_refusal(worker, pod.created);
         }
     }
-    past.refused_workers.retain(|_, refused| refused.is_remembered(s.now));
+    history.refused_workers.retain(|_, refused| refused.is_remembered(s.now));
 }
 
-fn record_given_up_prestarts(past: &mut ObservationHistory, s: &Snapshot) {
+fn record_given_up_prestarts(history: &mut ObservationHistory, s: &Snapshot) {
     let mut unused = s.kubernetes.pods.values().filter(|pod| pod.placement.prestarted && pod.gate.is_none());
     if unused.any(|pod| pod.terminating || pod.is_unschedulable()) {
-        past.prestart_given_up = Some(s.now);
+        history.prestart_given_up = Some(s.now);
     }
 }
 
 /// Records recently used Pod names, which clients may have in their DNS caches. This only matters with
 /// hostnames.
-fn record_pod_names(past: &mut ObservationHistory, s: &Snapshot) {
-    past.pod_names.retain(|_, last| s.now.since(*last) < DNS_CACHE_MS);
+fn record_pod_names(history: &mut ObservationHistory, s: &Snapshot) {
+    history.pod_names.retain(|_, last| s.now.since(*last) < DNS_CACHE_MS);
     if s.desired.host_names.is_some() {
-        past.pod_names.extend(s.kubernetes.pods.keys().map(|name| (name.clone(), s.now)));
+        history.pod_names.extend(s.kubernetes.pods.keys().map(|name| (name.clone(), s.now)));
     }
 }
 
@@ -259,8 +268,8 @@ pub fn returned_nodes<'a>(v: &ClusterView<'a>) -> impl Iterator<Item = (&'a Node
 /// Returns the shards whose last planned failover is so recent that Valkey versions before 8.1 would
 /// not vote in another.
 pub fn shards_in_vote_cooldown(v: &ClusterView<'_>) -> BTreeSet<Shard> {
-    let old = v.responding().any(|(_, n)| n.version < Version::new(8, 1, 0));
-    let recent = v.snapshot.history.role_changes.iter().filter(|c| old && c.dead.is_none());
+    let has_old_version = v.responding().any(|(_, n)| n.version < Version::new(8, 1, 0));
+    let recent = v.snapshot.history.role_changes.iter().filter(|c| has_old_version && c.dead.is_none());
     recent.filter(|c| v.snapshot.now < c.at.plus_ms(vote_cooldown_ms(v.snapshot))).map(|c| c.shard).collect()
 }
 

@@ -11,36 +11,36 @@ use crate::model::{NodeId, NodeReport, Observed, ProbeFailure, Role, Snapshot, W
 /// marks a dead worker as `NotReady` within that time.
 const AVOIDED_MS: i64 = 60_000;
 
-/// Updates the history. `past.primary_missing_since` must be up to date.
-pub(super) fn record_isolation(past: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
-    record_lost_primaries(past, s, reports);
-    record_outnumbered_primaries(past, s, reports);
-    record_unserved_shards(past, s, reports);
-    record_unresponsive_workers(past, s);
-    drop_settled_takeovers(past, s, reports);
+/// Updates the history. `history.primary_missing_since` must be up to date.
+pub(super) fn record_isolation(history: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
+    record_lost_primaries(history, s, reports);
+    record_outnumbered_primaries(history, s, reports);
+    record_unserved_shards(history, s, reports);
+    record_unresponsive_workers(history, s);
+    drop_settled_takeovers(history, s, reports);
 }
 
 /// Records when each slot owner was lost: its worker does not acknowledge the operator's packets or is
 /// unreachable according to Kubernetes, and no responsive node can reach the owner. With `Safe`,
 /// refused connections also count, and the time starts when a replica last received data.
-fn record_lost_primaries(past: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
-    if past.primary_missing_since.is_none() {
-        past.lost_primaries.clear();
+fn record_lost_primaries(history: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
+    if history.primary_missing_since.is_none() {
+        history.lost_primaries.clear();
         return;
     }
     // An inferred list shows every node as reachable.
-    let first_hand = || reports.iter().copied().filter(|node| !node.peers.is_inferred());
-    let lines = || one_per_peer_list(first_hand()).flat_map(|node| node.peers.lines());
+    let direct_reports = || reports.iter().copied().filter(|node| !node.peers.is_inferred());
+    let lines = || one_per_peer_list(direct_reports()).flat_map(|node| node.peers.lines());
     let mut lost = BTreeMap::new();
     for (id, peer) in lines().filter(|(_, peer)| !peer.slots.is_empty() && !peer.is_reached()) {
         let pod = s.kubernetes.pods.values().find(|pod| pod.ip.is_some() && pod.ip == peer.ip);
-        let worker = pod.map_or_else(|| past.worker_of_node.get(id), |pod| pod.worker.as_ref());
+        let worker = pod.map_or_else(|| history.worker_of_node.get(id), |pod| pod.worker.as_ref());
         let is_host_lost = pod.is_some_and(|pod| s.is_unacknowledged(pod))
             || worker.and_then(|name| s.kubernetes.workers.get(name)).is_some_and(Worker::is_given_up);
         let seen = pod.map_or_else(|| s.valkey.podless_nodes.get(id), |pod| s.valkey.nodes.get(&pod.uid));
         let refuses = matches!(seen, Some(Observed::Unreachable(ProbeFailure::Refused)));
         if is_host_lost || (refuses && s.desired.failover.is_safe) {
-            lost.insert(id.clone(), past.lost_primaries.get(id).copied().unwrap_or(s.now));
+            lost.insert(id.clone(), history.lost_primaries.get(id).copied().unwrap_or(s.now));
         }
     }
     for (id, _) in lines().filter(|(_, peer)| peer.is_reached()) {
@@ -54,12 +54,12 @@ fn record_lost_primaries(past: &mut ObservationHistory, s: &Snapshot, reports: &
             *since = s.now.plus_ms(-1000 * link.idle_seconds).max(*since);
         }
     }
-    past.lost_primaries = lost;
+    history.lost_primaries = lost;
 }
 
-fn record_outnumbered_primaries(past: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
-    let contested = std::mem::take(&mut past.contested_since);
-    let outnumbered = std::mem::take(&mut past.outnumbered_since);
+fn record_outnumbered_primaries(history: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
+    let contested = std::mem::take(&mut history.contested_since);
+    let outnumbered = std::mem::take(&mut history.outnumbered_since);
     if !s.desired.failover.is_safe {
         return;
     }
@@ -68,25 +68,25 @@ fn record_outnumbered_primaries(past: &mut ObservationHistory, s: &Snapshot, rep
     let unreached: BTreeSet<&NodeId> =
         owners().filter(|(_, peer)| !peer.is_reached()).map(|(id, _)| id).collect();
     for id in unreached {
-        let has_lost_it = |node: &&&NodeReport| {
+        let has_lost_contact = |node: &&&NodeReport| {
             !node.slots().is_empty() && node.peers.get(id).is_some_and(|peer| !peer.is_reached())
         };
-        let witnesses: Vec<_> = reports.iter().filter(has_lost_it).collect();
+        let witnesses: Vec<_> = reports.iter().filter(has_lost_contact).collect();
         let Some(first) = witnesses.first() else { continue };
         let voters = 1 + first.peers.values().filter(|peer| !peer.slots.is_empty()).count();
         let responding = reports.iter().filter(|node| !node.slots().is_empty() && node.id != *id).count();
         let unknown = (voters - 1).saturating_sub(responding);
         if 2 * (witnesses.len() + unknown) > voters {
-            past.contested_since.insert(id.clone(), contested.get(id).copied().unwrap_or(s.now));
+            history.contested_since.insert(id.clone(), contested.get(id).copied().unwrap_or(s.now));
         }
         if 2 * witnesses.len() >= voters {
-            past.outnumbered_since.insert(id.clone(), outnumbered.get(id).copied().unwrap_or(s.now));
+            history.outnumbered_since.insert(id.clone(), outnumbered.get(id).copied().unwrap_or(s.now));
         }
     }
 }
 
-fn record_unserved_shards(past: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
-    if past.primary_missing_since.is_none() {
+fn record_unserved_shards(history: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
+    if history.primary_missing_since.is_none() {
         return;
     }
     let lists = || one_per_peer_list(reports.iter().copied());
@@ -98,15 +98,15 @@ fn record_unserved_shards(past: &mut ObservationHistory, s: &Snapshot, reports: 
         let has_owner = reports.iter().any(|node| node.slots().overlaps(&listed.slots))
             || others.any(|(_, peer)| peer.slots.overlaps(&listed.slots));
         if !has_owner {
-            past.unserved_at.insert(*shard, s.now);
+            history.unserved_at.insert(*shard, s.now);
         }
     }
 }
 
 /// Stops tracking a successor once the in-sync set or its peers reflect the takeover, or it turns out
 /// to be a replica.
-fn drop_settled_takeovers(past: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
-    past.unrecorded_successors.retain(|shard, id| {
+fn drop_settled_takeovers(history: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
+    history.unrecorded_successors.retain(|shard, id| {
         let is_replica = reports.iter().any(|node| node.id == *id && node.slots().is_empty());
         let is_known = match s.recorded.in_sync.get(shard) {
             Some(set) => set.primary == *id || !set.members.contains_key(id),
@@ -116,12 +116,15 @@ fn drop_settled_takeovers(past: &mut ObservationHistory, s: &Snapshot, reports: 
     });
 }
 
-fn record_unresponsive_workers(past: &mut ObservationHistory, s: &Snapshot) {
-    past.unresponsive_workers.retain(|_, at| s.now.since(*at) < AVOIDED_MS);
+fn record_unresponsive_workers(history: &mut ObservationHistory, s: &Snapshot) {
+    history.unresponsive_workers.retain(|_, at| s.now.since(*at) < AVOIDED_MS);
     let transfers = &s.kubernetes.transfers;
-    let is_journal_silent = transfers.contact.as_ref().is_some_and(JournalContact::has_stopped_responding);
-    let journal =
-        transfers.active_journal().filter(|_| is_journal_silent).and_then(|(_, pod)| pod.worker.clone());
+    let is_journal_unresponsive =
+        transfers.contact.as_ref().is_some_and(JournalContact::has_stopped_responding);
+    let journal = transfers
+        .active_journal()
+        .filter(|_| is_journal_unresponsive)
+        .and_then(|(_, pod)| pod.worker.clone());
     let members = s.kubernetes.pods.values().filter(|pod| {
         let was_serving = pod.gate.is_some() && !pod.terminating;
         was_serving
@@ -131,6 +134,6 @@ fn record_unresponsive_workers(past: &mut ObservationHistory, s: &Snapshot) {
             )
     });
     for worker in members.filter_map(|pod| pod.worker.clone()).chain(journal) {
-        past.unresponsive_workers.insert(worker, s.now);
+        history.unresponsive_workers.insert(worker, s.now);
     }
 }

@@ -11,32 +11,32 @@ use crate::model::{NodeReport, Observed, Peer, Pod, ProbeFailure, Role, Shard, S
 /// unavailable, and a standby only reports losses once it becomes the leader.
 const REMEMBERED_MS: i64 = 3_600_000;
 
-/// Updates the history of losses. `past.copies` and `past.departed` must be up to date.
-pub(super) fn record_losses(past: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
+/// Updates the history of losses. `history.copies` and `history.departed` must be up to date.
+pub(super) fn record_losses(history: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
     if !s.recorded.formation_complete {
         return;
     }
-    record_absences(past, s, reports);
-    record_unknown_podless(&mut past.losses, s);
-    if past.losses.absent.is_empty() && past.losses.found.is_empty() {
+    record_absences(history, s, reports);
+    record_unknown_podless(&mut history.losses, s);
+    if history.losses.absent.is_empty() && history.losses.found.is_empty() {
         return;
     }
     for node in reports {
-        compare_returned(&mut past.losses, s, node);
+        compare_returning_node(&mut history.losses, s, node);
     }
-    compare_remembered(&mut past.losses, s);
+    run_deferred_comparisons(&mut history.losses, s);
     let lists: Vec<_> = one_per_peer_list(reports.iter().copied()).collect();
-    record_locked_out(&mut past.losses, s, &lists);
-    past.losses.found.retain(|loss| s.now.since(loss.at) < REMEMBERED_MS);
-    past.losses.absent.retain(|id, absence| {
+    record_locked_out(&mut history.losses, s, &lists);
+    history.losses.found.retain(|loss| s.now.since(loss.at) < REMEMBERED_MS);
+    history.losses.absent.retain(|id, absence| {
         let is_listed = lists.is_empty() || lists.iter().any(|node| node.peers.lines().contains_key(id));
         let has_shard = || s.kubernetes.pods.values().any(|pod| pod.shard == absence.shard);
         let awaits_comparison = absence.uncompared.is_some() && has_shard();
-        is_listed || past.departed.contains_key(id) || awaits_comparison
+        is_listed || history.departed.contains_key(id) || awaits_comparison
     });
 }
 
-fn record_absences(past: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
+fn record_absences(history: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
     let absence = |pod: &Pod, was_primary: bool| Absence {
         pod: Some(pod.name.clone()),
         shard: pod.shard,
@@ -52,7 +52,8 @@ fn record_absences(past: &mut ObservationHistory, s: &Snapshot, reports: &[&Node
             Some(Observed::Unreachable(_)) => {
                 let lines = one_per_peer_list(reports.iter().copied()).flat_map(|node| node.peers.iter());
                 for (id, peer) in lines.filter(|(_, peer)| peer.ip == pod.ip && !peer.handshake) {
-                    let known = past.losses.absent.entry(id.clone()).or_insert_with(|| absence(pod, false));
+                    let known =
+                        history.losses.absent.entry(id.clone()).or_insert_with(|| absence(pod, false));
                     if !known.is_compared {
                         known.was_primary |= !peer.slots.is_empty() || pod.role_label.is_some();
                         known.slots = known.slots.or(&peer.slots);
@@ -60,8 +61,8 @@ fn record_absences(past: &mut ObservationHistory, s: &Snapshot, reports: &[&Node
                 }
             }
             // The role label reveals a failover that this operator process did not observe.
-            Some(Observed::Reported(node)) if has_unseen_failover(past, pod, node) => {
-                past.losses.absent.entry(node.id.clone()).or_insert_with(|| absence(pod, true));
+            Some(Observed::Reported(node)) if has_unseen_failover(history, pod, node) => {
+                history.losses.absent.entry(node.id.clone()).or_insert_with(|| absence(pod, true));
             }
             Some(_) | None => {}
         }
@@ -106,40 +107,45 @@ fn record_locked_out(losses: &mut LossHistory, s: &Snapshot, lists: &[&NodeRepor
     }
 }
 
-fn has_unseen_failover(past: &ObservationHistory, pod: &Pod, node: &NodeReport) -> bool {
+fn has_unseen_failover(history: &ObservationHistory, pod: &Pod, node: &NodeReport) -> bool {
     let is_labelled = pod.role_label == Some(RoleLabel::Deposed) && !node.is_marked_stale();
-    is_labelled || past.copies.unresponsive_owners.contains(&node.id)
+    is_labelled || history.copies.unresponsive_owners.contains(&node.id)
 }
 
 /// Compares a node that has returned with the primary of its shard. A node that still claims slots
 /// may go on accepting writes, and is compared again.
-fn compare_returned(losses: &mut LossHistory, s: &Snapshot, node: &NodeReport) {
+fn compare_returning_node(losses: &mut LossHistory, s: &Snapshot, node: &NodeReport) {
     let Some(absence) = losses.absent.get_mut(&node.id) else { return };
-    let Some((primary, is_complete)) = primary_of(s, absence.shard) else {
+    let Some((primary, all_respond)) = primary_of(s, absence.shard) else {
         absence.uncompared = absence.was_primary.then(|| node.write_history.clone());
         return;
     };
     absence.uncompared = None;
     if primary.id == node.id {
         if !absence.is_compared {
-            let lost = lost_to_returned(s, absence.shard, node);
+            let lost = writes_lost_to_returning_node(s, absence.shard, node);
             absence.is_compared = lost.is_some() || !absence.was_primary;
             losses.found.extend(lost);
         }
         // Keep tracking the node while any member is unresponsive, since that member may have replaced
         // it.
-        if is_complete {
+        if all_respond {
             losses.absent.remove(&node.id);
         }
         return;
     }
-    let (own, theirs) = (&node.write_history, &primary.write_history);
-    let has_led = absence.was_primary || own.has_branched_from(theirs);
-    if has_led {
-        losses.found.extend(absence.compare(own, theirs, &primary.slots().or(node.slots()), s.now));
+    let (node_writes, primary_writes) = (&node.write_history, &primary.write_history);
+    let was_primary = absence.was_primary || node_writes.has_branched_from(primary_writes);
+    if was_primary {
+        losses.found.extend(absence.compare(
+            node_writes,
+            primary_writes,
+            &primary.slots().or(node.slots()),
+            s.now,
+        ));
     }
     if let Role::Replica { link, .. } = node.role {
-        absence.is_compared |= has_led;
+        absence.is_compared |= was_primary;
         let pod = absence.pod.as_ref().and_then(|name| s.kubernetes.pods.get(name));
         let is_labelled = pod.is_some_and(|pod| pod.role_label.is_some());
         if link.in_sync() && !is_labelled && !s.history.copies.unresponsive_owners.contains(&node.id) {
@@ -149,26 +155,36 @@ fn compare_returned(losses: &mut LossHistory, s: &Snapshot, node: &NodeReport) {
 }
 
 /// Compares the former primaries that returned while their shards had no responding primary.
-fn compare_remembered(losses: &mut LossHistory, s: &Snapshot) {
+fn run_deferred_comparisons(losses: &mut LossHistory, s: &Snapshot) {
     for (id, absence) in &mut losses.absent {
         if let Some((primary, _)) = primary_of(s, absence.shard) {
             absence.was_replaced = primary.id != *id;
-            if let Some(own) = absence.uncompared.take() {
-                losses.found.extend(absence.compare(&own, &primary.write_history, primary.slots(), s.now));
+            if let Some(node_writes) = absence.uncompared.take() {
+                losses.found.extend(absence.compare(
+                    &node_writes,
+                    &primary.write_history,
+                    primary.slots(),
+                    s.now,
+                ));
             }
         } else if absence.was_replaced
             && !s.recorded.shards_with_slots.contains(&absence.shard)
-            && let Some(own) = absence.uncompared.take()
+            && let Some(node_writes) = absence.uncompared.take()
         {
             // The shard was removed meanwhile, so no node shares a replication stream with it.
-            losses.found.extend(absence.compare(&own, &WriteHistory::default(), &Slots::none(), s.now));
+            losses.found.extend(absence.compare(
+                &node_writes,
+                &WriteHistory::default(),
+                &Slots::none(),
+                s.now,
+            ));
         }
     }
 }
 
 /// Returns the writes that the shard's labelled primary lost to `winner`, a replica that was elected on
 /// the other side of a partition and kept the slots after it healed.
-fn lost_to_returned(s: &Snapshot, shard: Shard, winner: &NodeReport) -> Option<LostWrites> {
+fn writes_lost_to_returning_node(s: &Snapshot, shard: Shard, winner: &NodeReport) -> Option<LostWrites> {
     let pod = s.kubernetes.pods.values().find(|pod| pod.shard == shard && pod.is_labelled_primary())?;
     let loser = s.valkey.nodes.get(&pod.uid)?.reported().filter(|node| node.id != winner.id)?;
     let extent = loser.write_history.lost_for(&winner.write_history, None)?;
@@ -180,6 +196,6 @@ fn primary_of(s: &Snapshot, shard: Shard) -> Option<(&NodeReport, bool)> {
     let members = s.kubernetes.pods.values().filter(|pod| pod.shard == shard);
     let observed: Vec<_> = members.filter_map(|pod| s.valkey.nodes.get(&pod.uid)).collect();
     let owners = observed.iter().filter_map(|seen| seen.reported()).filter(|node| !node.slots().is_empty());
-    let is_complete = observed.iter().all(|seen| seen.reported().is_some());
-    Some((owners.max_by_key(|node| node.epoch)?, is_complete))
+    let all_respond = observed.iter().all(|seen| seen.reported().is_some());
+    Some((owners.max_by_key(|node| node.epoch)?, all_respond))
 }

@@ -42,7 +42,7 @@ impl<'a> Member<'a> {
     ///
     /// A prestarted node may still list peers, which contact it if it reuses a removed node's address.
     pub fn is_prestarted(&self) -> bool {
-        let waits = || match self.observed {
+        let is_waiting_to_join = || match self.observed {
             Observed::Reported(node) => {
                 !node.replication_enabled
                     && node.slots().is_empty()
@@ -52,7 +52,7 @@ impl<'a> Member<'a> {
             Observed::NotProbed | Observed::Unreachable(ProbeFailure::Refused) => true,
             Observed::Unreachable(_) => self.pod.phase == Phase::Pending,
         };
-        self.pod.placement.prestarted && self.pod.gate.is_none() && self.is_staying() && waits()
+        self.pod.placement.prestarted && self.pod.gate.is_none() && self.is_staying() && is_waiting_to_join()
     }
 
     /// Whether the member still participates in the cluster: it is staying, or still owns slots.

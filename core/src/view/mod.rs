@@ -214,8 +214,8 @@ impl<'a> ClusterView<'a> {
     pub fn is_alive(&self, member: &Member<'_>) -> bool {
         let mut lines =
             self.lists.lines().filter(|(_, peer)| peer.ip.is_some() && peer.ip == member.pod.ip).peekable();
-        let is_silent = *member.observed == Observed::Unreachable(ProbeFailure::Timeout);
-        let is_reached = is_silent && lines.peek().is_some() && lines.all(|(_, peer)| peer.is_reached());
+        let has_timed_out = *member.observed == Observed::Unreachable(ProbeFailure::Timeout);
+        let is_reached = has_timed_out && lines.peek().is_some() && lines.all(|(_, peer)| peer.is_reached());
         let has_worker = self.snapshot.worker_of(member.pod).is_some_and(|worker| !worker.is_given_up());
         has_worker && (member.replies_with_error() || is_reached)
     }

@@ -86,23 +86,23 @@ pub struct PeerLists<'a> {
 impl<'a> PeerLists<'a> {
     pub(crate) fn new(responsive: impl Iterator<Item = (Member<'a>, &'a NodeReport)>) -> Self {
         let mut all: Vec<PeerList<'a>> = Vec::new();
-        let mut at: BTreeMap<*const BTreeMap<NodeId, Peer>, usize> = BTreeMap::new();
+        let mut list_indexes: BTreeMap<*const BTreeMap<NodeId, Peer>, usize> = BTreeMap::new();
         let mut owners = BTreeMap::new();
         for (member, node) in responsive {
-            let i = *at.entry(node.peers.list_identity()).or_insert(all.len());
-            let owns = !node.slots().is_empty();
-            if owns {
+            let i = *list_indexes.entry(node.peers.list_identity()).or_insert(all.len());
+            let owns_slots = !node.slots().is_empty();
+            if owns_slots {
                 owners.insert(&node.id, i);
             }
             if let Some(list) = all.get_mut(i) {
                 list.holders.push((member, node));
             } else {
-                let (lines, of) = (node.peers.lines(), vec![(member, node)]);
+                let (lines, holders) = (node.peers.lines(), vec![(member, node)]);
                 let listed_owners = lines.values().filter(|p| is_owner(p)).count();
                 let reached_owners = lines.values().filter(|p| is_reached_owner(p)).count();
                 all.push(PeerList {
                     lines,
-                    holders: of,
+                    holders,
                     owners: 0,
                     witnesses: 0,
                     voters: 0,
@@ -111,9 +111,9 @@ impl<'a> PeerLists<'a> {
                 });
             }
             if let Some(list) = all.get_mut(i) {
-                list.owners += usize::from(owns);
-                list.witnesses += usize::from(owns && !node.peers.is_inferred());
-                list.voters += usize::from(owns && !node.loading);
+                list.owners += usize::from(owns_slots);
+                list.witnesses += usize::from(owns_slots && !node.peers.is_inferred());
+                list.voters += usize::from(owns_slots && !node.loading);
             }
         }
         let listed =
@@ -164,17 +164,21 @@ impl<'a> PeerLists<'a> {
         self.voters
     }
 
-    /// Returns the number of other responsive slot owners if `listed` holds for this node's line in all
+    /// Returns the number of other responsive slot owners if `predicate` holds for this node's line in all
     /// their lists, and `None` otherwise.
-    pub fn count_if_all_owners(&self, id: &NodeId, listed: impl Fn(Option<&Peer>) -> bool) -> Option<usize> {
+    pub fn count_if_all_owners(
+        &self,
+        id: &NodeId,
+        predicate: impl Fn(Option<&Peer>) -> bool,
+    ) -> Option<usize> {
         let owners: usize = self.owner_lists(id).map(|(count, _)| count).sum();
-        let owners_listing = self.count_owners_if(id, listed);
+        let owners_listing = self.count_owners_if(id, predicate);
         (owners_listing == owners).then_some(owners)
     }
 
-    /// Counts the other responsive slot owners whose line for this node satisfies `listed`.
-    pub fn count_owners_if(&self, id: &NodeId, listed: impl Fn(Option<&Peer>) -> bool) -> usize {
-        self.owner_lists(id).filter(|(_, list)| listed(list.line(id))).map(|(count, _)| count).sum()
+    /// Counts the other responsive slot owners whose line for this node satisfies `predicate`.
+    pub fn count_owners_if(&self, id: &NodeId, predicate: impl Fn(Option<&Peer>) -> bool) -> usize {
+        self.owner_lists(id).filter(|(_, list)| predicate(list.line(id))).map(|(count, _)| count).sum()
     }
 
     /// Returns the slot owners' lists, each with the number of owners other than `id` that share it.
@@ -182,9 +186,10 @@ impl<'a> PeerLists<'a> {
         &'l self,
         id: &NodeId,
     ) -> impl Iterator<Item = (usize, &'l PeerList<'a>)> + use<'l, 'a> {
-        let itself = self.owners.get(id).copied();
-        let other_owners =
-            move |(i, list): (usize, &'l PeerList<'a>)| (list.owners - usize::from(itself == Some(i)), list);
+        let own_list = self.owners.get(id).copied();
+        let other_owners = move |(i, list): (usize, &'l PeerList<'a>)| {
+            (list.owners - usize::from(own_list == Some(i)), list)
+        };
         self.all.iter().enumerate().map(other_owners).filter(|(count, _)| *count > 0)
     }
 
@@ -204,11 +209,11 @@ impl<'a> PeerLists<'a> {
         &self,
         node: &NodeReport,
         cached: fn(&PeerList<'a>) -> usize,
-        counts: fn(&Peer) -> bool,
+        predicate: fn(&Peer) -> bool,
     ) -> usize {
         let list = self.all.iter().find(|list| std::ptr::eq(list.lines, node.peers.lines()));
-        let Some(list) = list else { return node.peers.values().filter(|p| counts(p)).count() };
-        cached(list) - usize::from(node.peers.lines().get(&node.id).is_some_and(counts))
+        let Some(list) = list else { return node.peers.values().filter(|p| predicate(p)).count() };
+        cached(list) - usize::from(node.peers.lines().get(&node.id).is_some_and(predicate))
     }
 }
 

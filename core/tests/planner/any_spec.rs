@@ -27,7 +27,7 @@ fn store(spec: &Value) -> Option<String> {
     working_spec::to_store(&cluster(spec), None, &SpecSource::Current, Proven::All)
 }
 
-fn crashed(shards: u16) -> Snapshot {
+fn cluster_with_crashed_primary(shards: u16) -> Snapshot {
     parse_world(&[&format!("cluster {shards}x1 healthy"), "dead 0-0 Refused", "pod 0-0 finished=900000:100"])
         .unwrap()
 }
@@ -38,7 +38,7 @@ fn steps_with(mut s: Snapshot, desired: Desired) -> Vec<Step> {
     plan(&s, &FailureBackoff::default()).steps.into_iter().map(|proposal| proposal.step).collect()
 }
 
-fn promoted(steps: &[Step]) -> Option<&str> {
+fn promoted_pod(steps: &[Step]) -> Option<&str> {
     steps.iter().find_map(|step| match step {
         Step::Node(NodeStep::ForceFailover { on, .. }) => Some(on.pod.as_str()),
         _ => None,
@@ -53,22 +53,22 @@ fn crash_fails_over_with_any_spec() {
     for shards in [1, 2, 3].into_iter().cycle().take(SPECS) {
         let before = json!({"shards": shards, "replicas": 1});
         let mut spec = before.clone();
-        let made = generate_object(schema, &mut |n| rng.random_range(0..n)).object;
+        let generated = generate_object(schema, &mut |n| rng.random_range(0..n)).object;
         // `paused` is skipped, because it is the only field that disables failovers.
-        for (field, value) in made["spec"].as_object().unwrap() {
+        for (field, value) in generated["spec"].as_object().unwrap() {
             if field != "paused" && rng.random_bool(0.3) {
                 spec[field] = value.clone();
             }
         }
         let desired = working_spec::choose(&cluster(&spec), store(&before).as_deref(), false).unwrap();
         let is_invalid = desired.source.error().is_some();
-        let steps = steps_with(crashed(shards), desired);
-        assert_eq!(promoted(&steps), Some("valkey-c-0-1"), "{spec}");
+        let steps = steps_with(cluster_with_crashed_primary(shards), desired);
+        assert_eq!(promoted_pod(&steps), Some("valkey-c-0-1"), "{spec}");
         if is_invalid {
             invalid += 1;
             assert_eq!(
                 steps,
-                steps_with(crashed(shards), api::desired(&cluster(&before)).unwrap()),
+                steps_with(cluster_with_crashed_primary(shards), api::desired(&cluster(&before)).unwrap()),
                 "{spec}"
             );
         } else {
@@ -85,8 +85,11 @@ fn crash_fails_over_with_any_spec() {
 fn invalid_spec_without_fallback_only_fails_over() {
     let sidecar = json!({"name": "agent", "image": "agent", "env": [{"name": "DEBUG", "value": true}]});
     let spec = json!({"shards": 1, "replicas": 1, "containers": [sidecar]});
-    let steps = steps_with(crashed(1), working_spec::choose(&cluster(&spec), None, false).unwrap());
-    assert_eq!(promoted(&steps), Some("valkey-c-0-1"));
+    let steps = steps_with(
+        cluster_with_crashed_primary(1),
+        working_spec::choose(&cluster(&spec), None, false).unwrap(),
+    );
+    assert_eq!(promoted_pod(&steps), Some("valkey-c-0-1"));
     assert!(!steps.iter().any(|step| matches!(step.kind(), StepKind::CreatePod | StepKind::DeletePod)));
 }
 

@@ -23,7 +23,7 @@ struct Cluster {
     /// The backup that the cluster's data descends from, unless data was lost since.
     parent: Option<String>,
     /// The newest backup in its status.
-    listed: Option<String>,
+    newest_in_status: Option<String>,
     /// Whether keys were deleted since the last backup without the operator's knowledge.
     is_flushed: bool,
 }
@@ -37,9 +37,9 @@ struct World {
     clusters: Vec<Cluster>,
     manifests: BTreeMap<String, (Backup, Ledger)>,
     /// The parent and the true time of each backup that was ever made.
-    truth: BTreeMap<String, (Option<String>, Moment)>,
+    true_history: BTreeMap<String, (Option<String>, Moment)>,
     /// The last backup before each data loss.
-    guarded: BTreeSet<String>,
+    pre_loss_backups: BTreeSet<String>,
     released: BTreeSet<String>,
 }
 
@@ -56,8 +56,8 @@ impl World {
             skews: [0; 3],
             clusters: Vec::new(),
             manifests: BTreeMap::new(),
-            truth: BTreeMap::new(),
-            guarded: BTreeSet::new(),
+            true_history: BTreeMap::new(),
+            pre_loss_backups: BTreeSet::new(),
             released: BTreeSet::new(),
         };
         for name in ["shop", ["shop", "staging"][world.rng.random_range(0..2)]] {
@@ -74,7 +74,7 @@ impl World {
             keep: Retention::new(self.rng.random_range(1..4), self.rng.random_range(0..2)),
             origin: Origin::default(),
             parent: None,
-            listed: None,
+            newest_in_status: None,
             is_flushed: false,
         }
     }
@@ -94,12 +94,12 @@ impl World {
     }
 
     /// Returns a backup without a lineage, and records its parent.
-    fn snapshot(&mut self, at: usize) -> Backup {
+    fn snapshot(&mut self, index: usize) -> Backup {
         self.now = self.now.plus_ms(self.rng.random_range(HOUR..12 * HOUR));
-        let (clocks, cluster) = (self.clocks(), &mut self.clusters[at]);
+        let (clocks, cluster) = (self.clocks(), &mut self.clusters[index]);
         let name = format!("{:015}-{}", clocks.pod.0, cluster.key.uid);
-        self.truth.insert(name.clone(), (cluster.parent.replace(name.clone()), self.now));
-        cluster.listed = Some(name.clone());
+        self.true_history.insert(name.clone(), (cluster.parent.replace(name.clone()), self.now));
+        cluster.newest_in_status = Some(name.clone());
         Backup {
             name,
             cluster: cluster.key.clone(),
@@ -114,9 +114,9 @@ impl World {
         }
     }
 
-    fn back_up(&mut self, at: usize, counts: &mut Counts) {
-        let (mut backup, mut catalog, now) = (self.snapshot(at), self.catalog(), self.clocks());
-        let cluster = &mut self.clusters[at];
+    fn back_up(&mut self, index: usize, counts: &mut Counts) {
+        let (mut backup, mut catalog, now) = (self.snapshot(index), self.catalog(), self.clocks());
+        let cluster = &mut self.clusters[index];
         let has_lost_keys = std::mem::take(&mut cluster.is_flushed);
         let ledger;
         (backup.lineage, ledger) =
@@ -124,12 +124,12 @@ impl World {
         self.manifests.insert(backup.name.clone(), (backup, ledger));
         for name in catalog.expired(&cluster.key, &cluster.keep, now) {
             assert!(
-                !self.guarded.contains(&name) || self.released.contains(&name),
+                !self.pre_loss_backups.contains(&name) || self.released.contains(&name),
                 "{name} is from before a loss"
             );
             assert!(!cluster.keep.pinned.contains(&name), "{name} is pinned");
             assert!(
-                self.now.since(self.truth[&name].1) > i64::from(cluster.keep.days) * 24 * HOUR,
+                self.now.since(self.true_history[&name].1) > i64::from(cluster.keep.days) * 24 * HOUR,
                 "{name} is young"
             );
             assert_eq!(self.manifests.remove(&name).unwrap().0.cluster, cluster.key);
@@ -137,21 +137,21 @@ impl World {
                 .entry(if self.released.contains(&name) { "released and deleted" } else { "deleted" })
                 .or_default() += 1;
         }
-        let own = self.manifests.values().filter(|(backup, _)| backup.cluster == cluster.key).count();
+        let remaining = self.manifests.values().filter(|(backup, _)| backup.cluster == cluster.key).count();
         let allowed =
             cluster.keep.last as usize + cluster.keep.pinned.len() + catalog.held(&cluster.key).len();
-        assert!(cluster.keep.days > 0 || own <= allowed, "{own} backups are left");
+        assert!(cluster.keep.days > 0 || remaining <= allowed, "{remaining} backups are left");
     }
 
-    fn break_history(&mut self, at: usize) {
-        let cluster = &mut self.clusters[at];
-        self.guarded.extend(cluster.parent.take().filter(|_| cluster.listed.is_some()));
+    fn break_history(&mut self, index: usize) {
+        let cluster = &mut self.clusters[index];
+        self.pre_loss_backups.extend(cluster.parent.take().filter(|_| cluster.newest_in_status.is_some()));
     }
 
-    fn record_loss(&mut self, at: usize, last_good: Option<String>) {
+    fn record_loss(&mut self, index: usize, last_good: Option<String>) {
         let (lost_at, mark) =
             (Some(self.clocks().operator.plus_ms(1)), Fingerprint::new(self.rng.random::<u64>().to_string()));
-        let origin = &mut self.clusters[at].origin;
+        let origin = &mut self.clusters[index].origin;
         *origin = Origin {
             mark,
             cause: LineageCause::ShardLost,
@@ -162,29 +162,29 @@ impl World {
         };
     }
 
-    fn lose_shard(&mut self, at: usize) {
-        self.break_history(at);
-        self.record_loss(at, self.clusters[at].listed.clone());
+    fn lose_shard(&mut self, index: usize) {
+        self.break_history(index);
+        self.record_loss(index, self.clusters[index].newest_in_status.clone());
     }
 
     /// Loses a shard during a backup that finishes before the operator can stop it. With
     /// `keep.last: 1`, only the key count comparison stops the damaged backup from deleting its
     /// predecessor.
-    fn lose_shard_during_backup(&mut self, at: usize, counts: &mut Counts) {
-        let cluster = &mut self.clusters[at];
-        let last_good = cluster.listed.clone();
-        self.guarded.extend(cluster.parent.clone().filter(|_| last_good.is_some()));
+    fn lose_shard_during_backup(&mut self, index: usize, counts: &mut Counts) {
+        let cluster = &mut self.clusters[index];
+        let last_good = cluster.newest_in_status.clone();
+        self.pre_loss_backups.extend(cluster.parent.clone().filter(|_| last_good.is_some()));
         cluster.is_flushed |= cluster.keep.last == 1;
-        self.back_up(at, counts);
-        self.clusters[at].parent = None;
-        self.record_loss(at, last_good);
-        self.back_up(at, counts);
+        self.back_up(index, counts);
+        self.clusters[index].parent = None;
+        self.record_loss(index, last_good);
+        self.back_up(index, counts);
     }
 
     /// Recreates the cluster, either empty or from a full or partial restore of the newest or a random
     /// backup.
-    fn recreate(&mut self, at: usize) {
-        let name = self.clusters[at].key.name.clone();
+    fn recreate(&mut self, index: usize) {
+        let name = self.clusters[index].key.name.clone();
         let (mut cluster, catalog) = (self.new_cluster(&name), self.catalog());
         let source = match self.rng.random_range(0..5) {
             0 => None,
@@ -198,20 +198,20 @@ impl World {
             cluster.origin = Origin { mark, cause, source: Some(source.name.clone()), ..Origin::default() };
             cluster.parent = is_complete.then(|| source.name.clone());
         }
-        self.clusters[at] = cluster;
+        self.clusters[index] = cluster;
     }
 
-    fn release_all(&mut self, at: usize, counts: &mut Counts) {
-        self.back_up(at, counts);
-        let held = self.catalog().held(&self.clusters[at].key).into_iter().map(|held| held.backup.name);
-        self.clusters[at].keep.released = held.collect();
-        self.released.extend(self.clusters[at].keep.released.clone());
-        self.back_up(at, counts);
-        assert_eq!(self.catalog().held(&self.clusters[at].key), []);
+    fn release_all(&mut self, index: usize, counts: &mut Counts) {
+        self.back_up(index, counts);
+        let held = self.catalog().held(&self.clusters[index].key).into_iter().map(|held| held.backup.name);
+        self.clusters[index].keep.released = held.collect();
+        self.released.extend(self.clusters[index].keep.released.clone());
+        self.back_up(index, counts);
+        assert_eq!(self.catalog().held(&self.clusters[index].key), []);
     }
 
     fn ancestry<'a>(&'a self, name: &'a String) -> impl Iterator<Item = &'a String> {
-        std::iter::successors(Some(name), |name| self.truth[*name].0.as_ref())
+        std::iter::successors(Some(name), |name| self.true_history[*name].0.as_ref())
     }
 
     /// Checks that `latest` only selects a backup if every other backup is its ancestor or was released
@@ -223,8 +223,8 @@ impl World {
                 assert_eq!(chosen.cluster.name, key.name);
                 let covered: BTreeSet<&String> =
                     self.released.iter().chain([&chosen.name]).flat_map(|name| self.ancestry(name)).collect();
-                let newer_backups_warning = self.manifests.keys().find(|name| !covered.contains(name));
-                assert_eq!(newer_backups_warning, None, "latest has taken {}", chosen.name);
+                let uncovered = self.manifests.keys().find(|name| !covered.contains(name));
+                assert_eq!(uncovered, None, "latest has taken {}", chosen.name);
                 let spans_clusters =
                     self.ancestry(&chosen.name).any(|name| !name.ends_with(&chosen.cluster.uid));
                 if spans_clusters { "taken after a restore" } else { "taken" }
@@ -253,19 +253,21 @@ impl World {
     }
 
     fn step(&mut self, writers: usize, counts: &mut Counts) {
-        let at = self.rng.random_range(0..writers);
+        let index = self.rng.random_range(0..writers);
         match self.rng.random_range(0..20) {
-            0 => self.lose_shard(at),
+            0 => self.lose_shard(index),
             1 => {
-                self.break_history(at);
-                self.clusters[at].is_flushed = true;
+                self.break_history(index);
+                self.clusters[index].is_flushed = true;
             }
-            2 => self.lose_shard_during_backup(at, counts),
-            3 | 4 => self.recreate(at),
-            5 | 6 => self.release_all(at, counts),
-            7 => self.clusters[at].keep.pinned.extend(self.manifests.keys().choose(&mut self.rng).cloned()),
+            2 => self.lose_shard_during_backup(index, counts),
+            3 | 4 => self.recreate(index),
+            5 | 6 => self.release_all(index, counts),
+            7 => {
+                self.clusters[index].keep.pinned.extend(self.manifests.keys().choose(&mut self.rng).cloned());
+            }
             8 | 9 => self.skews[self.wrong_clock] = self.rng.random_range(-1..=1) * YEAR,
-            _ => self.back_up(at, counts),
+            _ => self.back_up(index, counts),
         }
     }
 }
@@ -303,14 +305,14 @@ fn latest_legacy_backup(history: &[(&str, u64)]) -> Result<u64, String> {
 fn legacy_backups_compare_by_key_count() {
     assert_eq!(latest_legacy_backup(&[("a", 1000), ("a", 500)]), Ok(500));
     assert_eq!(latest_legacy_backup(&[("a", 1000), ("b", 990), ("c", 2000)]), Ok(2000), "restored twice");
-    for doubtful in [
+    for ambiguous in [
         &[("a", 1000), ("a", 0), ("a", 0)][..],
         &[("a", 30_000), ("b", 8159)],
         &[("a", 1000), ("b", 1000), ("a", 1000)],
     ] {
         assert!(
-            latest_legacy_backup(doubtful).unwrap_err().starts_with("latest is ambiguous"),
-            "{doubtful:?}"
+            latest_legacy_backup(ambiguous).unwrap_err().starts_with("latest is ambiguous"),
+            "{ambiguous:?}"
         );
     }
 }
@@ -319,12 +321,12 @@ fn legacy_backups_compare_by_key_count() {
 fn loss_detection_uses_keys_and_bytes() {
     // Each shard is given as its key count and bytes per slot.
     let contents = |shards: &[(u64, u64)]| {
-        let slots = |at: usize| Slots::share(at.try_into().unwrap(), shards.len().try_into().unwrap());
-        let sizes = |(at, (_, bytes)): (usize, &(u64, u64))| {
-            slots(at).iter().map(|slot| (slot, *bytes)).collect::<Vec<_>>()
+        let slots = |index: usize| Slots::share(index.try_into().unwrap(), shards.len().try_into().unwrap());
+        let sizes = |(index, (_, bytes)): (usize, &(u64, u64))| {
+            slots(index).iter().map(|slot| (slot, *bytes)).collect::<Vec<_>>()
         };
         Contents {
-            shards: shards.iter().enumerate().map(|(at, (keys, _))| (slots(at), *keys)).collect(),
+            shards: shards.iter().enumerate().map(|(index, (keys, _))| (slots(index), *keys)).collect(),
             bytes: shards.iter().enumerate().flat_map(sizes).collect(),
         }
     };
@@ -371,8 +373,8 @@ fn clone_never_supersedes_pre_loss_backup() {
 #[test]
 fn detects_shared_directory_despite_frequent_backups() {
     let (mut world, _) = production_and_clone();
-    for at in [0, 1, 1] {
-        world.back_up(at, &mut Counts::new());
+    for index in [0, 1, 1] {
+        world.back_up(index, &mut Counts::new());
     }
     let held = world.catalog().held(&world.clusters[1].key);
     assert_eq!(held.iter().map(|held| held.reason).collect::<Vec<_>>(), [HoldReason::OtherCluster]);

@@ -14,7 +14,7 @@ type Chosen = BTreeMap<Shard, usize>;
 const BOTH: BalanceScope = BalanceScope { workers: true, zones: true };
 
 /// Returns every possible choice of primaries.
-fn all(choices: &Choices) -> impl Iterator<Item = Chosen> + '_ {
+fn all_assignments(choices: &Choices) -> impl Iterator<Item = Chosen> + '_ {
     let total: usize = choices.values().map(Vec::len).product();
     (0..total).map(|mut code| {
         choices
@@ -52,21 +52,21 @@ fn zone(location: &Location<'static>) -> Option<&'static str> {
     location.zone
 }
 
-fn difference(loads: &[usize]) -> usize {
+fn imbalance(loads: &[usize]) -> usize {
     loads.iter().max().unwrap_or(&0) - loads.iter().min().unwrap_or(&0)
 }
 
-fn squares(loads: &[usize]) -> usize {
+fn sum_of_squares(loads: &[usize]) -> usize {
     loads.iter().map(|n| n * n).sum()
 }
 
 /// Returns a choice's worker imbalance, its zone imbalance and the number of primaries that it moves.
 fn cost(choices: &Choices, chosen: &Chosen, from: &Chosen) -> (usize, usize, usize) {
     let moved = chosen.iter().filter(|(shard, i)| from[shard] != **i).count();
-    (squares(&loads(choices, chosen, worker)), squares(&loads(choices, chosen, zone)), moved)
+    (sum_of_squares(&loads(choices, chosen, worker)), sum_of_squares(&loads(choices, chosen, zone)), moved)
 }
 
-fn random(rng: &mut StdRng) -> Choices {
+fn random_choices(rng: &mut StdRng) -> Choices {
     let workers = ["w1", "w2", "w3", "w4", "w5"];
     let zoned = rng.random_bool(0.8);
     let zones: Vec<&'static str> = workers.iter().map(|_| ["a", "b", "c"][rng.random_range(0..3)]).collect();
@@ -79,18 +79,19 @@ fn random(rng: &mut StdRng) -> Choices {
 #[test]
 fn spread_matches_exhaustive_search() {
     for seed in 0..3000 {
-        let choices = random(&mut StdRng::seed_from_u64(seed));
+        let choices = random_choices(&mut StdRng::seed_from_u64(seed));
         let chosen = spread_evenly(&choices, BOTH);
-        let got =
-            (difference(&loads(&choices, &chosen, worker)), difference(&loads(&choices, &chosen, zone)));
+        let actual =
+            (imbalance(&loads(&choices, &chosen, worker)), imbalance(&loads(&choices, &chosen, zone)));
         let even = |c: &Chosen| {
-            difference(&loads(&choices, c, worker)) <= 1 && difference(&loads(&choices, c, zone)) <= 1
+            imbalance(&loads(&choices, c, worker)) <= 1 && imbalance(&loads(&choices, c, zone)) <= 1
         };
-        if all(&choices).any(|c| even(&c)) {
-            assert!(got.0 <= 1 && got.1 <= 1, "seed {seed}: {got:?} for {choices:?}");
+        if all_assignments(&choices).any(|c| even(&c)) {
+            assert!(actual.0 <= 1 && actual.1 <= 1, "seed {seed}: {actual:?} for {choices:?}");
         }
-        let least = all(&choices).map(|c| difference(&loads(&choices, &c, worker))).min().unwrap();
-        assert!(got.0 <= least.max(1), "seed {seed}: {got:?} instead of {least} for {choices:?}");
+        let optimum =
+            all_assignments(&choices).map(|c| imbalance(&loads(&choices, &c, worker))).min().unwrap();
+        assert!(actual.0 <= optimum.max(1), "seed {seed}: {actual:?} instead of {optimum} for {choices:?}");
     }
 }
 
@@ -98,19 +99,21 @@ fn spread_matches_exhaustive_search() {
 fn converges_with_fewest_failovers() {
     for seed in 0..2000 {
         let mut rng = StdRng::seed_from_u64(seed);
-        let choices = random(&mut rng);
-        let mut now: Chosen = choices.iter().map(|(s, o)| (*s, rng.random_range(0..o.len()))).collect();
-        let best = all(&choices).map(|c| cost(&choices, &c, &now)).min().unwrap();
-        let desired = even_out(&choices, &now, BOTH);
-        assert_eq!(cost(&choices, &desired, &now), best, "seed {seed}: {choices:?} from {now:?}");
+        let choices = random_choices(&mut rng);
+        let mut current: Chosen = choices.iter().map(|(s, o)| (*s, rng.random_range(0..o.len()))).collect();
+        let best = all_assignments(&choices).map(|c| cost(&choices, &c, &current)).min().unwrap();
+        let desired = even_out(&choices, &current, BOTH);
+        assert_eq!(cost(&choices, &desired, &current), best, "seed {seed}: {choices:?} from {current:?}");
         // Replanning after each failover must not change the total number of failovers.
         for left in (0..best.2).rev() {
-            let (shard, to) =
-                even_out(&choices, &now, BOTH).into_iter().find(|(s, i)| now[s] != *i).expect("one is left");
-            now.insert(shard, to);
-            assert_eq!(cost(&choices, &even_out(&choices, &now, BOTH), &now).2, left, "seed {seed}");
+            let (shard, to) = even_out(&choices, &current, BOTH)
+                .into_iter()
+                .find(|(s, i)| current[s] != *i)
+                .expect("one is left");
+            current.insert(shard, to);
+            assert_eq!(cost(&choices, &even_out(&choices, &current, BOTH), &current).2, left, "seed {seed}");
         }
-        assert_eq!(even_out(&choices, &now, BOTH), now, "seed {seed}: quiet");
+        assert_eq!(even_out(&choices, &current, BOTH), current, "seed {seed}: quiet");
     }
 }
 
@@ -118,11 +121,11 @@ fn converges_with_fewest_failovers() {
 fn empty_scope_moves_no_primaries() {
     for seed in 0..200 {
         let mut rng = StdRng::seed_from_u64(seed);
-        let choices = random(&mut rng);
-        let now: Chosen = choices.iter().map(|(s, o)| (*s, rng.random_range(0..o.len()))).collect();
+        let choices = random_choices(&mut rng);
+        let current: Chosen = choices.iter().map(|(s, o)| (*s, rng.random_range(0..o.len()))).collect();
         assert_eq!(
-            even_out(&choices, &now, BalanceScope { workers: false, zones: false }),
-            now,
+            even_out(&choices, &current, BalanceScope { workers: false, zones: false }),
+            current,
             "seed {seed}"
         );
     }

@@ -48,7 +48,7 @@ struct History {
     now: Moment,
     shards: Vec<Shard>,
     /// The slot that is being moved, its source and its target.
-    open: Option<(u16, usize, usize)>,
+    migration: Option<(u16, usize, usize)>,
     pod: Pod,
     segments: Vec<(Header, Vec<Vec<Command>>)>,
     backup: Option<(Base, Vec<Snapshot>, Vec<Counters>)>,
@@ -71,7 +71,7 @@ fn state_of(commands: &[Command]) -> Counters {
     counters
 }
 
-fn only(slot: u16) -> Slots {
+fn single_slot(slot: u16) -> Slots {
     [slot].into_iter().collect()
 }
 
@@ -82,15 +82,19 @@ fn index(offset: u64) -> usize {
 impl History {
     fn new(seed: u64) -> Self {
         let mut shards: Vec<Shard> = (0..SHARDS)
-            .map(|at| Shard { id: format!("{at}"), epoch: at as u64, ..Shard::default() })
+            .map(|shard_index| Shard {
+                id: format!("{shard_index}"),
+                epoch: shard_index as u64,
+                ..Shard::default()
+            })
             .collect();
-        shards[0].slots = Slots::all().minus(&only(1));
-        shards[1].slots = only(1);
+        shards[0].slots = Slots::all().minus(&single_slot(1));
+        shards[1].slots = single_slot(1);
         Self {
             random: StdRng::seed_from_u64(seed),
             now: Moment(0),
             shards,
-            open: None,
+            migration: None,
             pod: Pod::default(),
             segments: Vec::new(),
             backup: None,
@@ -105,9 +109,9 @@ impl History {
 
     fn write(&mut self) {
         let slot = self.random.random_range(0..COUNTERS);
-        let holder = match self.open {
-            Some((open, from, to))
-                if open == slot && !state_of(&self.shards[from].stream).contains_key(&slot) =>
+        let holder = match self.migration {
+            Some((migrating, from, to))
+                if migrating == slot && !state_of(&self.shards[from].stream).contains_key(&slot) =>
             {
                 to
             }
@@ -119,19 +123,19 @@ impl History {
 
     /// Advances a migration by one step: starts it, moves the slot's key, or finishes it.
     fn migrate(&mut self) {
-        let Some((slot, from, to)) = self.open else {
+        let Some((slot, from, to)) = self.migration else {
             let (slot, to) = (self.random.random_range(0..COUNTERS), self.random.random_range(0..SHARDS));
-            self.open = Some((slot, self.owner_of(slot), to)).filter(|(_, from, to)| from != to);
+            self.migration = Some((slot, self.owner_of(slot), to)).filter(|(_, from, to)| from != to);
             return;
         };
         if let Some(value) = state_of(&self.shards[from].stream).get(&slot) {
             self.shards[to].stream.push((slot, Some(*value)));
             self.shards[from].stream.push((slot, None));
         } else {
-            self.shards[from].slots = self.shards[from].slots.minus(&only(slot));
-            self.shards[to].slots = self.shards[to].slots.or(&only(slot));
+            self.shards[from].slots = self.shards[from].slots.minus(&single_slot(slot));
+            self.shards[to].slots = self.shards[to].slots.or(&single_slot(slot));
             self.shards[to].epoch = self.next_epoch();
-            self.open = None;
+            self.migration = None;
         }
         // `MIGRATE` and `SETSLOT` are not lost by a failover here.
         for end in [from, to] {
@@ -143,9 +147,9 @@ impl History {
         self.shards.iter().map(|shard| shard.epoch).max().unwrap() + 1
     }
 
-    fn fail_over(&mut self, at: usize) {
-        let (epoch, shard) = (self.next_epoch(), &mut self.shards[at]);
-        let former = std::mem::replace(&mut shard.id, format!("{at}.{epoch}"));
+    fn fail_over(&mut self, shard_index: usize) {
+        let (epoch, shard) = (self.next_epoch(), &mut self.shards[shard_index]);
+        let former = std::mem::replace(&mut shard.id, format!("{shard_index}.{epoch}"));
         shard.stream.truncate(shard.replicated);
         self.pod.links.remove(&former);
         self.pod.recorder.note_unlinked(&former, self.now);
@@ -153,12 +157,20 @@ impl History {
             (epoch, Some(StreamPosition { id: former, offset: shard.replicated as u64 }));
     }
 
-    fn primary(&self, at: usize) -> Primary {
-        let (shard, node) = (&self.shards[at], |at: usize| NodeId::new(at.to_string()));
-        let outgoing = self.open.filter(|open| open.1 == at).map(|(slot, _, to)| (node(to), only(slot)));
-        let incoming = self.open.filter(|open| open.2 == at).map(|(slot, ..)| only(slot)).unwrap_or_default();
+    fn primary(&self, shard_index: usize) -> Primary {
+        let (shard, node) =
+            (&self.shards[shard_index], |shard_index: usize| NodeId::new(shard_index.to_string()));
+        let outgoing = self
+            .migration
+            .filter(|migration| migration.1 == shard_index)
+            .map(|(slot, _, to)| (node(to), single_slot(slot)));
+        let incoming = self
+            .migration
+            .filter(|migration| migration.2 == shard_index)
+            .map(|(slot, ..)| single_slot(slot))
+            .unwrap_or_default();
         Primary {
-            node: node(at),
+            node: node(shard_index),
             version: Version::new(9, 1, 0),
             end: StreamPosition { id: shard.id.clone(), offset: shard.stream.len() as u64 },
             branch: shard.branch.clone(),
@@ -179,18 +191,20 @@ impl History {
     fn round(&mut self) {
         let mut seen = Vec::new();
         let first = self.random.random_range(0..SHARDS);
-        for at in (0..SHARDS).map(|at| (at + first) % SHARDS) {
-            seen.extend(self.random.random_bool(0.9).then(|| (at, self.primary(at))));
+        for shard_index in (0..SHARDS).map(|shard_index| (shard_index + first) % SHARDS) {
+            seen.extend(self.random.random_bool(0.9).then(|| (shard_index, self.primary(shard_index))));
             self.advance_cluster();
         }
         let targets: BTreeSet<&NodeId> =
             seen.iter().flat_map(|(_, primary)| primary.outgoing.keys()).collect();
-        let again = (0..SHARDS).map(|at| self.primary(at)).filter(|primary| targets.contains(&primary.node));
+        let rechecked = (0..SHARDS)
+            .map(|shard_index| self.primary(shard_index))
+            .filter(|primary| targets.contains(&primary.node));
         let is_linked = |primary: &Primary| self.pod.links.contains_key(&primary.end.id);
-        let again: Vec<Primary> = again.filter(is_linked).collect();
+        let rechecked: Vec<Primary> = rechecked.filter(is_linked).collect();
         let (linked, new): (Vec<Primary>, _) =
             seen.into_iter().map(|(_, primary)| primary).partition(is_linked);
-        self.pod.recorder.observe(&linked, &again, self.now);
+        self.pod.recorder.observe(&linked, &rechecked, self.now);
         for primary in new {
             let from = self.pod.recorder.resume(&primary, self.now).unwrap();
             self.pod.links.insert(primary.end.id.clone(), from);
@@ -206,8 +220,8 @@ impl History {
         }
     }
 
-    fn read(&mut self, at: usize) {
-        let shard = &self.shards[at];
+    fn read(&mut self, shard_index: usize) {
+        let shard = &self.shards[shard_index];
         let Some(read) = self.pod.links.get_mut(&shard.id) else { return };
         let (from, end) = (std::mem::replace(read, shard.stream.len() as u64), shard.stream.len() as u64);
         self.pod.recorder.note_read(&shard.id, (end, end), &[]);
@@ -262,7 +276,7 @@ impl History {
     }
 
     /// Replays a [`Leg`] using only the backup and the segments.
-    fn play(&self, leg: &Leg, snapshots: &[Counters], first: usize) -> Counters {
+    fn replay_leg(&self, leg: &Leg, snapshots: &[Counters], first: usize) -> Counters {
         let snapshot = leg.route.shard.filter(|_| leg.since <= leg.route.start());
         let (mut counters, mut next) =
             (snapshot.map(|at| snapshots[at].clone()).unwrap_or_default(), leg.route.start());
@@ -295,7 +309,7 @@ impl History {
         self.segments[first..].iter().for_each(|(header, _)| routes.add(header));
         let replay = routes.replay(&Slots::all());
         let legs = replay.importers.iter().chain(&replay.owners);
-        Some((legs.flat_map(|leg| self.play(leg, states, first)).collect(), replay.behind.is_empty()))
+        Some((legs.flat_map(|leg| self.replay_leg(leg, states, first)).collect(), replay.behind.is_empty()))
     }
 
     /// Describes a slot's recent segments for a failure message.
@@ -330,7 +344,7 @@ impl History {
     /// Lets the journal read and store every write while the cluster is idle.
     fn catch_up(&mut self) {
         self.now = self.now.plus_ms(20);
-        let all: Vec<Primary> = (0..SHARDS).map(|at| self.primary(at)).collect();
+        let all: Vec<Primary> = (0..SHARDS).map(|shard_index| self.primary(shard_index)).collect();
         for primary in
             all.iter().filter(|primary| !self.pod.links.contains_key(&primary.end.id)).collect::<Vec<_>>()
         {
@@ -338,7 +352,7 @@ impl History {
             self.pod.links.insert(primary.end.id.clone(), from);
         }
         self.pod.recorder.observe(&all, &all, self.now);
-        (0..SHARDS).for_each(|at| self.read(at));
+        (0..SHARDS).for_each(|shard_index| self.read(shard_index));
         self.store_segment();
     }
 
@@ -406,7 +420,7 @@ fn empty_shard_restart_requires_new_snapshot() {
         history.now = history.now.plus_ms(3_000);
         history.shards[1] = Shard { id: "new".to_owned(), ..Shard::default() };
         history.catch_up();
-        (history.shards[1].slots, history.shards[1].epoch) = (only(1), 9);
+        (history.shards[1].slots, history.shards[1].epoch) = (single_slot(1), 9);
         (0..2).for_each(|_| history.catch_up());
         assert_eq!(history.refill(), Some((Counters::from([(1, 7)]), false)));
         assert!(history.pod.recorder.needs_snapshot());

@@ -29,12 +29,12 @@ const KINDS: [Kind; 7] =
     [Kind::Tenants, Kind::Zipf, Kind::HotKey, Kind::Slope, Kind::Sparse, Kind::Zeros, Kind::Huge];
 
 fn weights(kind: Kind, rng: &mut StdRng) -> PerSlot {
-    let usual = |slot: u16| match kind {
+    let base_weight = |slot: u16| match kind {
         Kind::Tenants | Kind::HotKey => rng.random_range(500..1500),
         Kind::Slope => u64::from(slot),
         Kind::Zipf | Kind::Sparse | Kind::Zeros | Kind::Huge => 0,
     };
-    let mut all: Vec<u64> = (0..SLOTS).map(usual).collect();
+    let mut all: Vec<u64> = (0..SLOTS).map(base_weight).collect();
     let (count, heaviest) = match kind {
         Kind::Tenants => (rng.random_range(5..200), 10_000_000),
         Kind::Zipf => (10_000, 10_000_000),
@@ -50,7 +50,7 @@ fn weights(kind: Kind, rng: &mut StdRng) -> PerSlot {
     (0..SLOTS).zip(all).collect()
 }
 
-fn even(shards: u16) -> Layout {
+fn even_layout(shards: u16) -> Layout {
     (0..shards).map(|i| (Shard(i), Slots::share(i, shards))).collect()
 }
 
@@ -70,8 +70,10 @@ fn facts(owners: Layout, weights: PerSlot) -> LoadFacts {
 }
 
 /// Limits the shards' free memory and makes some slots large.
-fn limit(facts: &mut LoadFacts, rng: &mut StdRng) {
-    let mut size = |most: u64| if rng.random_bool(0.05) { most + 1 } else { rng.random_range(0..most / 500) };
+fn limit_memory(facts: &mut LoadFacts, rng: &mut StdRng) {
+    let mut size = |max_size: u64| {
+        if rng.random_bool(0.05) { max_size + 1 } else { rng.random_range(0..max_size / 500) }
+    };
     facts.load.bytes = (0..SLOTS).map(|slot| (slot, size(LARGE_BYTES))).collect();
     facts.load.keys = (0..SLOTS).map(|slot| (slot, size(1000))).collect();
     for room in facts.room.values_mut() {
@@ -80,13 +82,13 @@ fn limit(facts: &mut LoadFacts, rng: &mut StdRng) {
 }
 
 /// Returns clusters of all sizes under all kinds of load, with and without limits.
-fn generated(seed: u64) -> Vec<(String, LoadFacts)> {
+fn generate_clusters(seed: u64) -> Vec<(String, LoadFacts)> {
     let (mut rng, mut all) = (StdRng::seed_from_u64(seed), Vec::new());
     for (shards, kind) in SHARDS.into_iter().flat_map(|shards| KINDS.map(|kind| (shards, kind))) {
-        let free = facts(even(shards), weights(kind, &mut rng));
-        let mut limited = free.clone();
-        limit(&mut limited, &mut rng);
-        all.push((format!("{shards} shards, {kind:?}"), free));
+        let unlimited = facts(even_layout(shards), weights(kind, &mut rng));
+        let mut limited = unlimited.clone();
+        limit_memory(&mut limited, &mut rng);
+        all.push((format!("{shards} shards, {kind:?}"), unlimited));
         all.push((format!("{shards} shards, {kind:?}, limited"), limited));
     }
     all
@@ -97,7 +99,7 @@ fn busiest(facts: &LoadFacts, layout: &Layout) -> u64 {
 }
 
 /// Returns the bytes that arrive at each shard that gets slots.
-fn arriving(facts: &LoadFacts, layout: &Layout) -> BTreeMap<Shard, u64> {
+fn incoming_bytes(facts: &LoadFacts, layout: &Layout) -> BTreeMap<Shard, u64> {
     let bytes = |(shard, slots): (&Shard, &Slots)| {
         let new = facts.owners.get(shard).map_or_else(|| slots.clone(), |own| slots.minus(own));
         (*shard, facts.load.bytes.sum(&new))
@@ -112,13 +114,13 @@ fn ranges(layout: &Layout) -> usize {
 #[test]
 fn round_converges_within_memory_limits() {
     let mut rounds = 0;
-    for (name, facts) in generated(1) {
+    for (name, facts) in generate_clusters(1) {
         let Some(layout) = round_layout(&facts) else { continue };
         rounds += 1;
         assert!(covers_all_slots_once(&layout) && layout.keys().eq(facts.owners.keys()), "{name}");
         let (before, after) = (busiest(&facts, &facts.owners), busiest(&facts, &layout));
         assert!(after < before && u128::from(after) * 10 <= u128::from(before) * 9, "{name}");
-        let arrived = arriving(&facts, &layout);
+        let arrived = incoming_bytes(&facts, &layout);
         assert!(arrived.iter().all(|(shard, bytes)| *bytes <= facts.room[shard]), "{name}");
         let room = facts.room.iter().map(|(shard, room)| (*shard, room - arrived[shard])).collect();
         assert_eq!(round_layout(&LoadFacts { owners: layout, room, ..facts }), None, "{name}");
@@ -130,10 +132,10 @@ fn round_converges_within_memory_limits() {
 fn unconstrained_round_is_near_optimal() {
     let mut rng = StdRng::seed_from_u64(2);
     for (shards, kind) in SHARDS.into_iter().flat_map(|shards| KINDS[..4].iter().map(move |k| (shards, *k))) {
-        let facts = facts(even(shards), weights(kind, &mut rng));
+        let facts = facts(even_layout(shards), weights(kind, &mut rng));
         let layout = round_layout(&facts).unwrap_or_else(|| facts.owners.clone());
-        let least = facts.load.mean(shards.into()).max(facts.load.weights.ranked(&Slots::all())[0].1);
-        let percent = busiest(&facts, &layout) * 100 / least;
+        let lower_bound = facts.load.mean(shards.into()).max(facts.load.weights.ranked(&Slots::all())[0].1);
+        let percent = busiest(&facts, &layout) * 100 / lower_bound;
         assert!(percent < 125, "{shards} shards, {kind:?}: {percent} %");
     }
 }
@@ -142,7 +144,7 @@ fn unconstrained_round_is_near_optimal() {
 fn moves_only_hot_hash_tags() {
     let tags = [685, 1200, 2300, 3100, 4000, 5000];
     let weight = |slot| (slot, if tags.contains(&slot) { 2_730_000 } else { 1000 });
-    let facts = facts(even(3), (0..SLOTS).map(weight).collect());
+    let facts = facts(even_layout(3), (0..SLOTS).map(weight).collect());
     let layout = round_layout(&facts).unwrap();
     assert!(busiest(&facts, &layout) * 100 < facts.load.mean(3) * 105);
     let moved: Vec<u16> = facts.owners[&Shard(0)].minus(&layout[&Shard(0)]).iter().collect();
@@ -152,11 +154,11 @@ fn moves_only_hot_hash_tags() {
 #[test]
 fn distinguishes_no_room_from_hot_slot() {
     let mut seen = [0; 3];
-    for (name, facts) in generated(3) {
+    for (name, facts) in generate_clusters(3) {
         let Some(found) = imbalance(&facts) else { continue };
         let room = facts.room.keys().map(|shard| (*shard, u64::MAX)).collect();
-        let helps = (round_layout(&facts), round_layout(&LoadFacts { room, ..facts }));
-        match (found.remedy, helps) {
+        let layouts = (round_layout(&facts), round_layout(&LoadFacts { room, ..facts }));
+        match (found.remedy, layouts) {
             (BalanceRemedy::Round(layout), (Some(same), _)) if layout == same => seen[0] += 1,
             (BalanceRemedy::NoRoom, (None, Some(_))) => seen[1] += 1,
             (BalanceRemedy::HotSlot, (None, None)) => seen[2] += 1,
@@ -169,19 +171,20 @@ fn distinguishes_no_room_from_hot_slot() {
 #[test]
 fn scaling_respects_load_and_memory() {
     let mut rng = StdRng::seed_from_u64(4);
-    for (name, mut facts) in generated(4) {
+    for (name, mut facts) in generate_clusters(4) {
         // Half of the clusters have had a round.
         if let Some(layout) = round_layout(&facts).filter(|_| rng.random_bool(0.5)) {
             facts.owners = layout;
         }
-        let have = u16::try_from(facts.owners.len()).unwrap();
-        let desired = [have + 1, have - 1, have * 2, have / 2][rng.random_range(0..4)].clamp(1, 1000);
+        let current = u16::try_from(facts.owners.len()).unwrap();
+        let desired =
+            [current + 1, current - 1, current * 2, current / 2][rng.random_range(0..4)].clamp(1, 1000);
         let layout = scaled_layout(&facts, desired);
-        let counted = layout_after(&facts.owners, &balancing_moves(&facts.owners, desired));
-        assert!(covers_all_slots_once(&layout) && layout.keys().eq(even(desired).keys()), "{name}");
-        assert!(busiest(&facts, &layout) <= busiest(&facts, &counted), "{name}");
-        let forced = arriving(&facts, &counted);
-        for (shard, bytes) in arriving(&facts, &layout) {
+        let by_slot_count = layout_after(&facts.owners, &balancing_moves(&facts.owners, desired));
+        assert!(covers_all_slots_once(&layout) && layout.keys().eq(even_layout(desired).keys()), "{name}");
+        assert!(busiest(&facts, &layout) <= busiest(&facts, &by_slot_count), "{name}");
+        let forced = incoming_bytes(&facts, &by_slot_count);
+        for (shard, bytes) in incoming_bytes(&facts, &layout) {
             let room = facts.room.get(&shard).copied().unwrap_or(facts.room_of_new_shard);
             assert!(bytes <= room.max(forced[&shard]), "{name}: shard {shard}");
         }
@@ -191,7 +194,7 @@ fn scaling_respects_load_and_memory() {
 #[test]
 fn many_rounds_leave_few_ranges() {
     let mut rng = StdRng::seed_from_u64(5);
-    let (mut owners, mut rounds) = (even(6), 0);
+    let (mut owners, mut rounds) = (even_layout(6), 0);
     for turn in 0..300 {
         let kind = [Kind::Tenants, Kind::Tenants, Kind::Zipf, Kind::HotKey][turn % 4];
         if let Some(layout) = round_layout(&facts(owners.clone(), weights(kind, &mut rng))) {

@@ -25,13 +25,15 @@ fn cases_match_expected_plans() {
             let title = lines.next().unwrap_or_default();
             let lines: Vec<&str> = lines.filter(|l| !l.is_empty()).collect();
             let snapshot = plan_world::parse_world(&lines).map_err(|why| format!("case {title}: {why}"))?;
-            let got = plan(&snapshot, &FailureBackoff::default());
-            if let Some(harm) = got.steps.iter().find(|p| file == LIES && !is_harmless(&p.step, &snapshot)) {
-                return Err(format!("case {title}: {} was planned from a false report", harm.step));
+            let actual = plan(&snapshot, &FailureBackoff::default());
+            if let Some(harmful) =
+                actual.steps.iter().find(|p| file == FALSE_REPORTS && !is_harmless(&p.step, &snapshot))
+            {
+                return Err(format!("case {title}: {} was planned from a false report", harmful.step));
             }
-            write!(out, "\ncase {input}\n{SEPARATOR}{got}").unwrap();
+            write!(out, "\ncase {input}\n{SEPARATOR}{actual}").unwrap();
             if file == FENCES {
-                write_fences(&mut out, &got, &snapshot);
+                write_fences(&mut out, &actual, &snapshot);
             }
         }
         Ok(out)
@@ -56,7 +58,7 @@ fn write_fences(out: &mut String, plan: &Plan, s: &Snapshot) {
 }
 
 /// The cases with nodes that report false data.
-const LIES: &str = "lies";
+const FALSE_REPORTS: &str = "lies";
 
 /// Whether a step is acceptable as the result of a false report: introductions and labels that can
 /// be undone, and `CLUSTER FORGET` of an id that its own node no longer uses.
@@ -66,8 +68,8 @@ fn is_harmless(step: &Step, s: &Snapshot) -> bool {
             true
         }
         Step::Node(NodeStep::Forget { id, .. }) => {
-            let its_pod = PodUid::new(id.as_str().replacen('n', "u", 1));
-            s.valkey.nodes.get(&its_pod).and_then(Observed::reported).is_some_and(|report| report.id != *id)
+            let pod_uid = PodUid::new(id.as_str().replacen('n', "u", 1));
+            s.valkey.nodes.get(&pod_uid).and_then(Observed::reported).is_some_and(|report| report.id != *id)
         }
         _ => false,
     }

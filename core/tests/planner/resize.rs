@@ -29,7 +29,7 @@ fn set_spec(s: &mut Snapshot, text: &str) {
 
 /// Returns a cluster with one shard and one replica whose `spec.resources` has just changed. Like Pods
 /// from release 0.3.0, its Pods have no recorded resources.
-fn changed(before: &str, after: &str) -> Snapshot {
+fn with_changed_resources(before: &str, after: &str) -> Snapshot {
     let mut s = parse_world(&["cluster 1x1 healthy"]).unwrap();
     set_spec(&mut s, before);
     s.recorded.shape = Some(DataLayout { shards: 1, revision: s.revision.clone() });
@@ -60,7 +60,7 @@ fn apply(pod: &mut PodResources) {
     pod.applied = Some(pod.requested.clone());
 }
 
-fn planned(s: &mut Snapshot) -> String {
+fn plan_text(s: &mut Snapshot) -> String {
     add_rollout(s);
     plan(s, &FailureBackoff::default()).to_string()
 }
@@ -87,7 +87,11 @@ fn changes_in_place() {
         ("requests.cpu=2", "requests.cpu=0.5"),
         ("limits.memory=1Gi limits.cpu=1", "limits.memory=1.1Gi limits.cpu=2"),
     ] {
-        assert_eq!(steps(&mut changed(before, after)), [StepKind::ResizePod], "{before} to {after}");
+        assert_eq!(
+            steps(&mut with_changed_resources(before, after)),
+            [StepKind::ResizePod],
+            "{before} to {after}"
+        );
     }
 }
 
@@ -102,9 +106,13 @@ fn changes_that_replace_pods() {
         ("limits.memory=256Mi requests.cpu=1", LARGE),
         (SMALL, "limits.memory=1Gi limits.ephemeral-storage=1Gi"),
     ] {
-        assert_eq!(steps(&mut changed(before, after)), [StepKind::CreatePod], "{before} to {after}");
+        assert_eq!(
+            steps(&mut with_changed_resources(before, after)),
+            [StepKind::CreatePod],
+            "{before} to {after}"
+        );
     }
-    let mut s = changed(SMALL, LARGE);
+    let mut s = with_changed_resources(SMALL, LARGE);
     s.desired.template.restarted_at = Some("now".to_owned());
     set_spec(&mut s, LARGE);
     assert_eq!(steps(&mut s), [StepKind::CreatePod]);
@@ -112,7 +120,7 @@ fn changes_that_replace_pods() {
 
 #[test]
 fn limit_range_defaults_are_ignored() {
-    let mut s = changed(SMALL, LARGE);
+    let mut s = with_changed_resources(SMALL, LARGE);
     for name in [PRIMARY, REPLICA] {
         let pod = pod(&mut s, name);
         pod.requested = resources("limits.memory=256Mi requests.memory=256Mi limits.cpu=1 requests.cpu=10m");
@@ -123,8 +131,8 @@ fn limit_range_defaults_are_ignored() {
 
 #[test]
 fn primary_follows_its_replica() {
-    let mut s = changed(SMALL, LARGE);
-    assert!(planned(&mut s).starts_with(&format!("resize {REPLICA}")));
+    let mut s = with_changed_resources(SMALL, LARGE);
+    assert!(plan_text(&mut s).starts_with(&format!("resize {REPLICA}")));
     request(&mut s, REPLICA);
     assert_eq!(steps(&mut s), []);
     apply(pod(&mut s, REPLICA));
@@ -133,15 +141,15 @@ fn primary_follows_its_replica() {
 
 #[test]
 fn retries_request_after_operator_crash() {
-    let mut s = changed(SMALL, LARGE);
+    let mut s = with_changed_resources(SMALL, LARGE);
     request(&mut s, REPLICA).requested = resources(SMALL).with_default_requests();
     s.now = s.now.plus_ms(600_000);
-    assert!(planned(&mut s).starts_with(&format!("resize {REPLICA}")));
+    assert!(plan_text(&mut s).starts_with(&format!("resize {REPLICA}")));
 }
 
 #[test]
 fn fallback_names_its_cause() {
-    let mut s = changed(SMALL, LARGE);
+    let mut s = with_changed_resources(SMALL, LARGE);
     let condition = |is_infeasible| Some(ResizeCondition { is_infeasible, message: "no room".to_owned() });
     request(&mut s, REPLICA).condition = condition(true);
     assert!(failure(&mut s, REPLICA).unwrap().ends_with("Infeasible: no room"));
@@ -156,7 +164,7 @@ fn fallback_names_its_cause() {
 
 #[test]
 fn revert_cancels_request_without_shrinking() {
-    let mut s = changed(SMALL, SMALL);
+    let mut s = with_changed_resources(SMALL, SMALL);
     request(&mut s, REPLICA);
     assert_eq!(steps(&mut s), [StepKind::ResizePod]);
     apply(pod(&mut s, REPLICA));
@@ -165,7 +173,7 @@ fn revert_cancels_request_without_shrinking() {
 
 #[test]
 fn growth_never_purges() {
-    let mut s = changed(SMALL, LARGE);
+    let mut s = with_changed_resources(SMALL, LARGE);
     s.desired.purge = true;
     assert_eq!(steps(&mut s), [StepKind::ResizePod]);
     pod(&mut s, PRIMARY).applied = None;
@@ -177,19 +185,19 @@ fn growth_never_purges() {
 
 #[test]
 fn backlog_growth_waits_for_maxmemory() {
-    let mut s = changed(LARGE, LARGE);
+    let mut s = with_changed_resources(LARGE, LARGE);
     let full = "node 0-0 config.maxmemory=174483046 config.repl-backlog-size=8388608 used=174000000";
     change_world(&mut s, &["pod 0-0 memory=1073741824", "pod 0-1 memory=268435456", full]).unwrap();
-    assert!(!planned(&mut s).contains("repl-backlog-size"));
+    assert!(!plan_text(&mut s).contains("repl-backlog-size"));
     change_world(&mut s, &["pod 0-1 memory=1073741824"]).unwrap();
-    assert!(planned(&mut s).contains("repl-backlog-size"));
+    assert!(plan_text(&mut s).contains("repl-backlog-size"));
 }
 
 #[test]
 fn backlog_fits_smallest_member() {
-    let mut s = changed(LARGE, LARGE);
+    let mut s = with_changed_resources(LARGE, LARGE);
     let replacement = "node 0-1 config.repl-backlog-size=33554432";
     change_world(&mut s, &["pod 0-0 memory=268435456", "pod 0-1 memory=1073741824", replacement]).unwrap();
-    let plan = planned(&mut s);
+    let plan = plan_text(&mut s);
     assert!(plan.lines().any(|step| step.contains(REPLICA) && step.contains("repl-backlog-size")), "{plan}");
 }

@@ -29,12 +29,12 @@ fn data(bytes: impl IntoIterator<Item = (u16, u64)>) -> SourceData {
     SourceData { bytes: bytes.into_iter().collect(), ..SourceData::default() }
 }
 
-fn even(shards: u16) -> Vec<Slots> {
+fn even_layout(shards: u16) -> Vec<Slots> {
     (0..shards).map(|shard| Slots::share(shard, shards)).collect()
 }
 
 /// Runs up to two Pods on shards with the `current` slots, and returns the layout that is loaded.
-fn loaded(shape: Shape, current: &[Slots], data: &SourceData) -> Result<Vec<Slots>, TooLarge> {
+fn loaded_layout(shape: Shape, current: &[Slots], data: &SourceData) -> Result<Vec<Slots>, TooLarge> {
     let config = shape.maxmemory.iter().map(|size| ("maxmemory".to_owned(), size.to_string()));
     let budget = MemoryBudget::new(shape.limit, &config.collect::<BTreeMap<_, _>>());
     let maxmemory = shape.maxmemory.unwrap_or(budget.data + budget.client_buffers);
@@ -70,7 +70,7 @@ fn loaded(shape: Shape, current: &[Slots], data: &SourceData) -> Result<Vec<Slot
 #[test]
 fn splits_tenants_with_even_slot_counts() {
     let tenants = data((0..60).map(|tenant| (tenant * 131, 3 * MIB / 2)));
-    let layout = loaded(shape(2, 128), &even(2), &tenants).unwrap();
+    let layout = loaded_layout(shape(2, 128), &even_layout(2), &tenants).unwrap();
     let sizes: Vec<_> = layout.iter().map(|slots| (tenants.bytes.sum(slots), slots.len())).collect();
     assert_eq!(sizes, [(45 * MIB, 8192); 2]);
 }
@@ -78,10 +78,13 @@ fn splits_tenants_with_even_slot_counts() {
 #[test]
 fn keeps_adequate_or_optimal_layout() {
     let uneven = ["0-99".parse().unwrap(), "100-16383".parse().unwrap()];
-    assert_eq!(loaded(shape(2, 128), &uneven, &data((0..16384).map(|slot| (slot, 1000)))).unwrap(), uneven);
     assert_eq!(
-        loaded(shape(3, 128), &even(3), &data((0..16384).map(|slot| (slot, 15_900)))).unwrap(),
-        even(3)
+        loaded_layout(shape(2, 128), &uneven, &data((0..16384).map(|slot| (slot, 1000)))).unwrap(),
+        uneven
+    );
+    assert_eq!(
+        loaded_layout(shape(3, 128), &even_layout(3), &data((0..16384).map(|slot| (slot, 15_900)))).unwrap(),
+        even_layout(3)
     );
 }
 
@@ -92,18 +95,19 @@ fn falls_back_to_source_layout() {
     let mut source = data((0..).zip(sizes.iter().map(|size| size * MIB)));
     source.shards = ["0-5", "6-11", "12-16383"].map(|slots| slots.parse().unwrap()).into();
     let exact = Shape { maxmemory: Some(26 * MIB), ..shape(3, 128) };
-    assert!(loaded(exact, &even(3), &source).is_ok());
+    assert!(loaded_layout(exact, &even_layout(3), &source).is_ok());
 }
 
 #[test]
 fn thousand_shard_layout_fits_result_message() {
     let skewed = data((0..16384).map(|slot| (slot, if slot < 4000 { 6 * MIB } else { MIB })));
-    assert!(loaded(shape(1000, 128), &even(1000), &skewed).is_ok());
+    assert!(loaded_layout(shape(1000, 128), &even_layout(1000), &skewed).is_ok());
 }
 
 #[test]
 fn suggests_only_viable_remedies() {
-    let advice = |shape, data: &SourceData| loaded(shape, &even(2), data).unwrap_err().to_string();
+    let advice =
+        |shape, data: &SourceData| loaded_layout(shape, &even_layout(2), data).unwrap_err().to_string();
     let uniform = data((0..16384).map(|slot| (slot, 12 << 10)));
     assert_eq!(
         advice(shape(2, 128), &uniform),
@@ -120,27 +124,34 @@ fn suggests_only_viable_remedies() {
 #[test]
 fn either_remedy_makes_data_fit() {
     let mut state = 1_u64;
-    let mut below = |end: u64| {
+    let mut random_below = |end: u64| {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (state >> 33) % end
     };
     let mut refusals = 0;
     for case in 0..60 {
-        let (background, tenants) = (below(2) * below(20_000), [1, 5, 60, 700][case % 4]);
-        let mut bytes: Vec<(u16, u64)> = (0..16384).map(|slot| (slot, below(background + 1))).collect();
-        bytes.extend((0..tenants).map(|_| (u16::try_from(below(9000)).unwrap(), below(300 * MIB / tenants))));
-        let source = SourceData { largest_value: below(2) * below(30 * MIB), ..data(bytes) };
+        let (background, tenants) = (random_below(2) * random_below(20_000), [1, 5, 60, 700][case % 4]);
+        let mut bytes: Vec<(u16, u64)> =
+            (0..16384).map(|slot| (slot, random_below(background + 1))).collect();
+        bytes.extend(
+            (0..tenants)
+                .map(|_| (u16::try_from(random_below(9000)).unwrap(), random_below(300 * MIB / tenants))),
+        );
+        let source = SourceData { largest_value: random_below(2) * random_below(30 * MIB), ..data(bytes) };
         // A refill loads only some of the shards.
-        let current: Vec<Slots> = even(4).into_iter().step_by(1 + case % 3).collect();
+        let current: Vec<Slots> = even_layout(4).into_iter().step_by(1 + case % 3).collect();
         let shards = u16::try_from(current.len()).unwrap();
-        let before = Shape { maxmemory: (below(3) == 0).then_some(50 * MIB), ..shape(shards, 128) };
-        let Err(why) = loaded(before, &current, &source) else { continue };
+        let before = Shape { maxmemory: (random_below(3) == 0).then_some(50 * MIB), ..shape(shards, 128) };
+        let Err(why) = loaded_layout(before, &current, &source) else { continue };
         refusals += 1;
         let (limit, maxmemory) = (why.limit.unwrap_or(before.limit), why.maxmemory.or(before.maxmemory));
         let more =
             why.more_shards.map(|more| Shape { shards: shards + u16::try_from(more).unwrap(), ..before });
         for remedied in more.into_iter().chain([Shape { shards, limit, maxmemory }]) {
-            assert!(loaded(remedied, &current, &source).is_ok(), "case {case}: {remedied:?} after: {why}");
+            assert!(
+                loaded_layout(remedied, &current, &source).is_ok(),
+                "case {case}: {remedied:?} after: {why}"
+            );
         }
     }
     assert!((15..55).contains(&refusals), "{refusals}");

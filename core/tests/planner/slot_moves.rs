@@ -7,11 +7,11 @@ use rand::{Rng, SeedableRng};
 use valkey_cluster_core::model::{SLOTS, Shard, SlotRange, Slots};
 use valkey_cluster_core::plan::algorithms::slot_moves::{SlotMove, balancing_moves};
 
-fn even(shards: u16) -> BTreeMap<Shard, Slots> {
+fn even_layout(shards: u16) -> BTreeMap<Shard, Slots> {
     (0..shards).map(|i| (Shard(i), Slots::share(i, shards))).collect()
 }
 
-fn after(owners: &BTreeMap<Shard, Slots>, moves: &[SlotMove]) -> BTreeMap<Shard, Slots> {
+fn apply_moves(owners: &BTreeMap<Shard, Slots>, moves: &[SlotMove]) -> BTreeMap<Shard, Slots> {
     let mut out = owners.clone();
     for m in moves {
         let from = out.entry(m.from).or_default();
@@ -25,8 +25,8 @@ fn after(owners: &BTreeMap<Shard, Slots>, moves: &[SlotMove]) -> BTreeMap<Shard,
 
 /// Checks that the moves lead to complete, balanced shards, and that only surplus slots move.
 fn assert_balanced(owners: &BTreeMap<Shard, Slots>, desired: u16) -> BTreeMap<Shard, Slots> {
-    let found = balancing_moves(owners, desired);
-    let out = after(owners, &found);
+    let moves = balancing_moves(owners, desired);
+    let out = apply_moves(owners, &moves);
     let total: u16 = owners.values().map(Slots::len).sum();
     let sizes: Vec<u16> = (0..desired).map(|i| out.get(&Shard(i)).map_or(0, Slots::len)).collect();
     let (min, max) = (sizes.iter().min().unwrap(), sizes.iter().max().unwrap());
@@ -34,12 +34,13 @@ fn assert_balanced(owners: &BTreeMap<Shard, Slots>, desired: u16) -> BTreeMap<Sh
     assert_eq!(sizes.iter().sum::<u16>(), total);
     assert!(out.iter().all(|(s, slots)| s.0 < desired || slots.is_empty()));
     // To minimize moves, the largest shards keep the slots left over from the division.
-    let mut have: Vec<u16> = (0..desired).map(|i| owners.get(&Shard(i)).map_or(0, Slots::len)).collect();
-    have.sort_unstable_by(|a, b| b.cmp(a));
-    let larger = usize::from(total % desired);
-    let size = |i: usize| total / desired + u16::from(i < larger);
-    let kept: u16 = have.iter().enumerate().map(|(i, n)| (*n).min(size(i))).sum();
-    assert_eq!(found.iter().map(|m| m.slots.len()).sum::<u16>(), total - kept);
+    let mut initial_sizes: Vec<u16> =
+        (0..desired).map(|i| owners.get(&Shard(i)).map_or(0, Slots::len)).collect();
+    initial_sizes.sort_unstable_by(|a, b| b.cmp(a));
+    let remainder = usize::from(total % desired);
+    let size = |i: usize| total / desired + u16::from(i < remainder);
+    let unmoved: u16 = initial_sizes.iter().enumerate().map(|(i, n)| (*n).min(size(i))).sum();
+    assert_eq!(moves.iter().map(|m| m.slots.len()).sum::<u16>(), total - unmoved);
     assert!(balancing_moves(&out, desired).is_empty(), "replanning moves nothing");
     out
 }
@@ -47,21 +48,21 @@ fn assert_balanced(owners: &BTreeMap<Shard, Slots>, desired: u16) -> BTreeMap<Sh
 #[test]
 fn scaling_moves_minimal_contiguous_ranges() {
     for (from, to) in [(3, 4), (4, 3), (3, 6), (6, 3), (1, 3), (3, 1), (1, 1000), (1000, 1), (5, 7)] {
-        assert_balanced(&even(from), to);
+        assert_balanced(&even_layout(from), to);
     }
-    let three = balancing_moves(&even(3), 4);
+    let three = balancing_moves(&even_layout(3), 4);
     assert_eq!(
         three.iter().map(|m| m.slots.to_string()).collect::<Vec<_>>(),
         ["4096-5460", "9557-10921", "15018-16383"]
     );
-    let six = balancing_moves(&even(3), 6);
+    let six = balancing_moves(&even_layout(3), 6);
     assert!(six.iter().all(|m| m.slots.ranges().len() == 1) && six.len() <= 5, "{six:?}");
 }
 
 #[test]
 fn scaling_round_trip_restores_ranges() {
-    let four = after(&even(3), &balancing_moves(&even(3), 4));
-    let three = after(&four, &balancing_moves(&four, 3));
+    let four = apply_moves(&even_layout(3), &balancing_moves(&even_layout(3), 4));
+    let three = apply_moves(&four, &balancing_moves(&four, 3));
     // The one leftover slot may end up in a different shard.
     let ranges: usize = three.values().map(|s| s.ranges().len()).sum();
     assert!(ranges <= 4, "{three:?}");
@@ -69,8 +70,8 @@ fn scaling_round_trip_restores_ranges() {
 
 #[test]
 fn replanning_midway_adds_no_moves() {
-    let all = balancing_moves(&even(3), 4);
-    let half = after(&even(3), all.get(..1).unwrap());
+    let all = balancing_moves(&even_layout(3), 4);
+    let half = apply_moves(&even_layout(3), all.get(..1).unwrap());
     let left: u16 = balancing_moves(&half, 4).iter().map(|m| m.slots.len()).sum();
     assert_eq!(left, all.iter().skip(1).map(|m| m.slots.len()).sum::<u16>());
 }
@@ -81,17 +82,17 @@ fn random_owners_become_even() {
     for _ in 0..200 {
         let shards = rng.random_range(1..8u16);
         let mut owners: BTreeMap<Shard, Slots> = BTreeMap::new();
-        let mut at = 0;
-        while at < SLOTS {
-            let last = (at + rng.random_range(0..3000)).min(SLOTS - 1);
+        let mut first_slot = 0;
+        while first_slot < SLOTS {
+            let last = (first_slot + rng.random_range(0..3000)).min(SLOTS - 1);
             let shard = owners.entry(Shard(rng.random_range(0..shards))).or_default();
             // Some slots have no known owner.
             if rng.random_bool(0.9) {
-                *shard = shard.or(&Slots::from_ranges([SlotRange { first: at, last }]));
+                *shard = shard.or(&Slots::from_ranges([SlotRange { first: first_slot, last }]));
             }
-            at = last + 1;
+            first_slot = last + 1;
         }
         assert_balanced(&owners, rng.random_range(1..8));
     }
-    assert!(balancing_moves(&even(3), 0).is_empty());
+    assert!(balancing_moves(&even_layout(3), 0).is_empty());
 }

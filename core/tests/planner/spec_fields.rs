@@ -169,18 +169,18 @@ fn spec_schema() -> Value {
 }
 
 /// Collects the leaf fields in schema order.
-fn leaves(schema: &Value, steps: &[String], required: bool, out: &mut Vec<Field>) {
+fn collect_leaves(schema: &Value, steps: &[String], required: bool, out: &mut Vec<Field>) {
     let path = steps.join(".").replace(".[]", "[]");
-    let known = SAMPLES.iter().any(|(sample, ..)| *sample == path);
-    if let Some(properties) = schema["properties"].as_object().filter(|_| !known) {
+    let has_sample = SAMPLES.iter().any(|(sample, ..)| *sample == path);
+    if let Some(properties) = schema["properties"].as_object().filter(|_| !has_sample) {
         for (name, property) in properties {
             let needed = schema["required"].as_array().is_some_and(|all| all.contains(&json!(name)));
             let steps: Vec<String> = steps.iter().cloned().chain([name.clone()]).collect();
-            leaves(property, &steps, needed, out);
+            collect_leaves(property, &steps, needed, out);
         }
-    } else if schema["items"]["properties"].is_object() && !known {
+    } else if schema["items"]["properties"].is_object() && !has_sample {
         let steps: Vec<String> = steps.iter().cloned().chain(["[]".to_owned()]).collect();
-        leaves(&schema["items"], &steps, true, out);
+        collect_leaves(&schema["items"], &steps, true, out);
     } else {
         out.push(Field { path, steps: steps.to_vec(), schema: schema.clone(), required });
     }
@@ -191,10 +191,10 @@ fn values(field: &Field) -> Vec<Value> {
     if let Some((_, a, b)) = SAMPLES.iter().find(|(path, ..)| *path == field.path) {
         return [a, b].iter().map(|text| serde_json::from_str(text).unwrap()).collect();
     }
-    of_type(&field.schema)
+    sample_values(&field.schema)
 }
 
-fn of_type(schema: &Value) -> Vec<Value> {
+fn sample_values(schema: &Value) -> Vec<Value> {
     if let Some(all) = schema["enum"].as_array() {
         return all.clone();
     }
@@ -205,23 +205,23 @@ fn of_type(schema: &Value) -> Vec<Value> {
         Some("boolean") => vec![json!(true), json!(false)],
         Some("integer") => vec![json!(2), json!(3)],
         Some("string") => vec![json!("abc"), json!("abd")],
-        Some("array") => of_type(&schema["items"]).into_iter().map(|item| json!([item])).collect(),
+        Some("array") => sample_values(&schema["items"]).into_iter().map(|item| json!([item])).collect(),
         Some("object") => {
-            of_type(&schema["additionalProperties"]).into_iter().map(|v| json!({"a": v})).collect()
+            sample_values(&schema["additionalProperties"]).into_iter().map(|v| json!({"a": v})).collect()
         }
         _ => Vec::new(),
     }
 }
 
 /// Returns the smallest valid value: only required fields.
-fn smallest(schema: &Value) -> Value {
+fn minimal_value(schema: &Value) -> Value {
     if !schema["properties"].is_object() {
-        return of_type(schema).into_iter().next().unwrap_or(Value::Null);
+        return sample_values(schema).into_iter().next().unwrap_or(Value::Null);
     }
     let names = schema["required"].as_array().cloned().unwrap_or_default();
     let value = |name: &Value| {
         let name = name.as_str().unwrap();
-        (name.to_owned(), smallest(&schema["properties"][name]))
+        (name.to_owned(), minimal_value(&schema["properties"][name]))
     };
     Value::Object(names.iter().map(value).collect::<Map<_, _>>())
 }
@@ -229,32 +229,32 @@ fn smallest(schema: &Value) -> Value {
 /// Returns a spec in which the field has this value and all parent fields exist.
 fn spec_with(field: &Field, value: Option<&Value>) -> Value {
     let mut spec = json!({"shards": 3, "replicas": 1});
-    for (_, beside) in PREREQUISITES.iter().filter(|(prefix, _)| field.path.starts_with(prefix)) {
-        json_patch::merge(&mut spec, &serde_json::from_str(beside).unwrap());
+    for (_, patch) in PREREQUISITES.iter().filter(|(prefix, _)| field.path.starts_with(prefix)) {
+        json_patch::merge(&mut spec, &serde_json::from_str(patch).unwrap());
     }
-    let (mut at, mut schema) = (&mut spec, spec_schema());
+    let (mut cursor, mut schema) = (&mut spec, spec_schema());
     for (i, step) in field.steps.iter().enumerate() {
         let last = i + 1 == field.steps.len();
         if step == "[]" {
             schema = schema["items"].clone();
-            if !at.is_array() {
-                *at = json!([smallest(&schema)]);
+            if !cursor.is_array() {
+                *cursor = json!([minimal_value(&schema)]);
             }
-            at = &mut at[0];
+            cursor = &mut cursor[0];
             continue;
         }
         schema = schema["properties"][step].clone();
         if last {
             match value {
-                Some(value) => at[step] = value.clone(),
-                None => drop(at.as_object_mut().unwrap().remove(step)),
+                Some(value) => cursor[step] = value.clone(),
+                None => drop(cursor.as_object_mut().unwrap().remove(step)),
             }
             break;
         }
-        if at[step].is_null() {
-            at[step] = if schema["type"] == "array" { Value::Null } else { json!({}) };
+        if cursor[step].is_null() {
+            cursor[step] = if schema["type"] == "array" { Value::Null } else { json!({}) };
         }
-        at = &mut at[step];
+        cursor = &mut cursor[step];
     }
     spec
 }
@@ -318,20 +318,20 @@ fn transfer_pods(desired: &Desired) -> Vec<Pod> {
 /// Returns three clusters: one that matches the base spec, one with outdated members, and one with
 /// fewer shards.
 fn worlds(desired: &Desired) -> Vec<Snapshot> {
-    let as_is = || Snapshot {
+    let baseline = || Snapshot {
         desired: EffectiveSpec::unadjusted(desired.clone()),
         revision: "now".into(),
         ..large_cluster::settled(3, 1)
     };
-    let spread_for = DataLayout { shards: 3, revision: "now".into() };
-    let mut other = Snapshot { revision: "other".into(), ..as_is() };
-    other.recorded.shape = Some(spread_for);
+    let recorded_layout = DataLayout { shards: 3, revision: "now".into() };
+    let mut other = Snapshot { revision: "other".into(), ..baseline() };
+    other.recorded.shape = Some(recorded_layout);
     let fewer = Snapshot {
         desired: EffectiveSpec::unadjusted(desired.clone()),
         revision: "now".into(),
         ..large_cluster::settled(2, 1)
     };
-    vec![as_is(), other, fewer]
+    vec![baseline(), other, fewer]
 }
 
 #[test]
@@ -339,16 +339,16 @@ fn every_spec_field_has_effect() {
     let refused: Vec<String> =
         api::unsupported_fields::FIELDS.iter().map(api::unsupported_fields::Refused::path).collect();
     let mut fields = Vec::new();
-    leaves(&spec_schema(), &[], false, &mut fields);
-    let elsewhere = |f: &Field| TESTED_ELSEWHERE.iter().any(|(path, _)| *path == f.path);
+    collect_leaves(&spec_schema(), &[], false, &mut fields);
+    let is_tested_elsewhere = |f: &Field| TESTED_ELSEWHERE.iter().any(|(path, _)| *path == f.path);
     assert_eq!(
-        fields.iter().filter(|f| elsewhere(f)).count(),
+        fields.iter().filter(|f| is_tested_elsewhere(f)).count(),
         TESTED_ELSEWHERE.len(),
         "the list names fields"
     );
-    fields.retain(|f| !refused.contains(&format!("spec.{}", f.path)) && !elsewhere(f));
+    fields.retain(|f| !refused.contains(&format!("spec.{}", f.path)) && !is_tested_elsewhere(f));
     assert!(fields.len() > 30, "the schema was walked: {} fields", fields.len());
-    let mut idle = Vec::new();
+    let mut ineffective = Vec::new();
     for field in &fields {
         let values = values(field);
         let absent = (!field.required).then(|| spec_with(field, None));
@@ -356,15 +356,21 @@ fn every_spec_field_has_effect() {
         let results: Vec<Result<String, String>> = specs.map(|spec| effects(&spec)).collect();
         let valid: Vec<&String> = results.iter().filter_map(|t| t.as_ref().ok()).collect();
         if valid.len() < 2 {
-            idle.push(format!(
+            ineffective.push(format!(
                 "{}: no two valid values are known; add some to SAMPLES: {:?}",
                 field.path,
                 results.iter().filter_map(|t| t.as_ref().err()).collect::<Vec<_>>()
             ));
         } else if valid.iter().all(|t| *t == valid[0]) {
-            idle.push(format!("{} changes nothing: {values:?}", field.path));
+            ineffective.push(format!("{} changes nothing: {values:?}", field.path));
         }
     }
     println!("{} fields of the spec were changed", fields.len());
-    assert!(idle.is_empty(), "{} of {} fields:\n{}", idle.len(), fields.len(), idle.join("\n"));
+    assert!(
+        ineffective.is_empty(),
+        "{} of {} fields:\n{}",
+        ineffective.len(),
+        fields.len(),
+        ineffective.join("\n")
+    );
 }

@@ -61,7 +61,7 @@ fn only_consecutive_sync_failures_degrade() {
 
 #[test]
 fn warns_if_sync_exceeds_grace_period() {
-    let after = |ms: i64| {
+    let warning_after = |ms: i64| {
         let mut s = formed(1);
         s.desired.template.termination_grace_period_seconds = 60;
         link(&mut s, false);
@@ -75,8 +75,10 @@ fn warns_if_sync_exceeds_grace_period() {
         pass(&mut s, 1000);
         condition(&s, "GracePeriodTooShort")
     };
-    assert_eq!(after(45_000), None);
-    assert!(after(46_000).unwrap().ends_with("set spec.terminationGracePeriodSeconds to 128 or more"));
+    assert_eq!(warning_after(45_000), None);
+    assert!(
+        warning_after(46_000).unwrap().ends_with("set spec.terminationGracePeriodSeconds to 128 or more")
+    );
 }
 
 #[test]
@@ -99,13 +101,13 @@ fn former_primary_is_stale_after_unplanned_failover() {
     pass(&mut handed_over, 1000);
     assert!(!marks_as_stale(&handed_over));
 
-    let mut while_silent = after.clone();
-    while_silent.valkey.nodes.insert(pod_uid(0, 1), Observed::Unreachable(ProbeFailure::Busy));
-    change(&mut while_silent, 1, 0, |n| {
+    let mut while_unresponsive = after.clone();
+    while_unresponsive.valkey.nodes.insert(pod_uid(0, 1), Observed::Unreachable(ProbeFailure::Busy));
+    change(&mut while_unresponsive, 1, 0, |n| {
         n.peers.lines_mut().get_mut(&id(0, 1)).unwrap().slots = Slots::share(0, 3);
     });
-    pass(&mut while_silent, 1000);
-    assert!(marks_as_stale(&Snapshot { history: while_silent.history, ..after.clone() }));
+    pass(&mut while_unresponsive, 1000);
+    assert!(marks_as_stale(&Snapshot { history: while_unresponsive.history, ..after.clone() }));
 
     let label_as_deposed = |s: &mut Snapshot| {
         s.kubernetes.pods.get_mut(&pod_name(0, 1)).unwrap().role_label = Some(RoleLabel::Deposed);
@@ -161,14 +163,14 @@ fn probes_forgotten_node_when_worker_returns() {
         }
     }
     pass(&mut s, 86_400_000);
-    let looked_for =
+    let probed_addresses =
         |s: &Snapshot| returned_nodes(&ClusterView::new(s)).map(|(_, ip)| ip).collect::<Vec<_>>();
-    assert!(looked_for(&s).is_empty(), "its worker is still unreachable");
+    assert!(probed_addresses(&s).is_empty(), "its worker is still unreachable");
     Arc::make_mut(&mut s.kubernetes.workers).get_mut(&worker).unwrap().unreachable_since = None;
-    assert_eq!(looked_for(&s), [ip(0, 1)]);
+    assert_eq!(probed_addresses(&s), [ip(0, 1)]);
     s.valkey.podless_nodes.insert(id(0, 1), Observed::Unreachable(ProbeFailure::Refused));
     pass(&mut s, 1000);
-    assert!(looked_for(&s).is_empty(), "the node has exited");
+    assert!(probed_addresses(&s).is_empty(), "the node has exited");
 }
 
 #[test]

@@ -40,18 +40,18 @@ fn budgets_protect_last_copy() {
 #[test]
 fn blocked_drain_reports_remedy() {
     let drained = ["cluster 1x0 healthy", "pod 0-0 worker=w1", "worker w1 cordoned"];
-    let with = |more: &[&str]| world(&[&drained, more].concat());
-    assert_eq!(drain_notice(&with(&[]), &Outcome::Done), None, "the replacement is on its way");
-    for (more, creation, needs) in [
+    let draining_with = |extra_lines: &[&str]| world(&[&drained, extra_lines].concat());
+    assert_eq!(drain_notice(&draining_with(&[]), &Outcome::Done), None, "the replacement is on its way");
+    for (extra_lines, creation, remedy) in [
         (&["worker w2 cordoned", "worker w3 cordoned"][..], Outcome::Done, "add or uncordon a worker"),
         (&["spec paused=true"], Outcome::Done, "resume reconciliation"),
         (&[], Outcome::Failed(REFUSAL.to_owned()), "raise the quota"),
     ] {
-        let message = drain_notice(&with(more), &creation).unwrap();
+        let message = drain_notice(&draining_with(extra_lines), &creation).unwrap();
         assert!(message.starts_with("The drain of w1 is waiting for valkey-c-0-0, "), "{message}");
-        assert!(message.contains(needs), "{message}");
+        assert!(message.contains(remedy), "{message}");
     }
-    let mut cache = with(&["spec paused=true"]);
+    let mut cache = draining_with(&["spec paused=true"]);
     cache.desired.budget = false;
     assert_eq!(drain_notice(&cache, &Outcome::Done), None);
 }

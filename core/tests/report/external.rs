@@ -41,9 +41,9 @@ fn endpoint_appears_when_ready_until_disabled() {
     );
     assert_eq!((switching.state, switching.endpoints.len()), (Some(State::Reconciling), 0));
     assert_eq!(switching.operation.unwrap().kind, OperationKind::SwitchingEndpoints);
-    let on = status(&[NODE_PORTS], None);
-    assert_eq!(status(&[NODE_PORTS, "service 0-1 absent"], Some(&on)).endpoints, on.endpoints);
-    assert!(status(&[NODE_PORTS, "external off observed"], Some(&on)).endpoints.is_empty());
+    let enabled = status(&[NODE_PORTS], None);
+    assert_eq!(status(&[NODE_PORTS, "service 0-1 absent"], Some(&enabled)).endpoints, enabled.endpoints);
+    assert!(status(&[NODE_PORTS, "external off observed"], Some(&enabled)).endpoints.is_empty());
 }
 
 #[test]

@@ -17,7 +17,7 @@ use super::clusters::{change, formed, golden, healthy, id, member_positions, pod
 
 #[test]
 fn briefly_busy_primary_is_not_lost() {
-    let silent = |why, ms: i64| {
+    let unresponsive = |why, ms: i64| {
         let mut s = formed(1);
         s.now = Moment(START + 60_000);
         s.valkey.nodes.insert(pod_uid(1, 0), Observed::Unreachable(why));
@@ -26,29 +26,29 @@ fn briefly_busy_primary_is_not_lost() {
     };
     let report = |s: &Snapshot| report_for(s, Some(&healthy()));
     for why in [ProbeFailure::Timeout, ProbeFailure::Busy] {
-        let moment = report(&silent(why, 4_999));
-        let condition = moment.status.conditions.iter().find(|c| c.type_ == "Ready").unwrap();
-        assert_eq!((condition.reason.as_str(), moment.events), ("PrimaryBusy", vec![]), "{why:?}");
-        assert!(moment.status.conditions.iter().all(|c| c.type_ != "Degraded"), "{why:?}");
+        let early = report(&unresponsive(why, 4_999));
+        let condition = early.status.conditions.iter().find(|c| c.type_ == "Ready").unwrap();
+        assert_eq!((condition.reason.as_str(), early.events), ("PrimaryBusy", vec![]), "{why:?}");
+        assert!(early.status.conditions.iter().all(|c| c.type_ != "Degraded"), "{why:?}");
     }
-    let mut unheard = silent(ProbeFailure::Timeout, 5_000);
-    change(&mut unheard, 0, 0, |n| n.peers.lines_mut().get_mut(&id(1, 0)).unwrap().answers = false);
-    assert_eq!(report(&unheard).status.reason, "PrimaryLost");
+    let mut lost_by_peer = unresponsive(ProbeFailure::Timeout, 5_000);
+    change(&mut lost_by_peer, 0, 0, |n| n.peers.lines_mut().get_mut(&id(1, 0)).unwrap().answers = false);
+    assert_eq!(report(&lost_by_peer).status.reason, "PrimaryLost");
     for (why, reason) in [
         (ProbeFailure::Timeout, "NodeSilent"),
         (ProbeFailure::Busy, "NodeBusy"),
         (ProbeFailure::TooManyClients, "TooManyClients"),
     ] {
-        let status = report(&silent(why, 60_000)).status;
+        let status = report(&unresponsive(why, 60_000)).status;
         assert_eq!(status.reason, reason, "a node that answers is not lost");
         assert!(!format!("{status:?}").contains("taint"), "{status:?}");
     }
     assert_eq!(
-        report(&silent(ProbeFailure::Refused, 0)).status.reason,
+        report(&unresponsive(ProbeFailure::Refused, 0)).status.reason,
         "PrimaryLost",
         "its process has ended"
     );
-    let mut suspected = silent(ProbeFailure::Timeout, 2_000);
+    let mut suspected = unresponsive(ProbeFailure::Timeout, 2_000);
     for shard in [0, 2] {
         change(&mut suspected, shard, 0, |n| {
             n.peers.lines_mut().get_mut(&id(1, 0)).unwrap().suspected = true;
@@ -59,7 +59,7 @@ fn briefly_busy_primary_is_not_lost() {
 
 #[test]
 fn reports_slow_loading_replicas() {
-    let loads = |ms: i64| {
+    let status_after_loading = |ms: i64| {
         let mut s = formed(1);
         s.now = Moment(START + 60_000);
         change(&mut s, 0, 1, |n| n.loading = true);
@@ -73,8 +73,8 @@ fn reports_slow_loading_replicas() {
         }
         report_for(&s, Some(&healthy())).status
     };
-    assert_ne!(loads(9_000).reason, "NodeBusy");
-    let status = loads(11_000);
+    assert_ne!(status_after_loading(9_000).reason, "NodeBusy");
+    let status = status_after_loading(11_000);
     assert_eq!(status.reason, "NodeBusy");
     assert!(status.message.contains(&format!("{}: loading data", pod_name(0, 1))), "{}", status.message);
 }
@@ -175,14 +175,14 @@ fn reports_blocked_downgrade() {
     change(&mut s, 2, 0, |n| n.online_replicas.clear());
     let observe_at = |s: &mut Snapshot, ms: i64| {
         s.now = Moment(START + ms);
-        let mut past = s.history.clone();
-        record_snapshot(&mut past, s);
-        s.history = past;
+        let mut history = s.history.clone();
+        record_snapshot(&mut history, s);
+        s.history = history;
     };
     observe_at(&mut s, 0);
-    let closed = |s: &Snapshot| report_for(s, None).status.message.contains("newer version");
+    let reports_downgrade = |s: &Snapshot| report_for(s, None).status.message.contains("newer version");
     observe_at(&mut s, 20_000);
-    assert!(!closed(&s), "a full sync takes a while");
+    assert!(!reports_downgrade(&s), "a full sync takes a while");
     // A restarted full sync does not count as success.
     change(&mut s, 2, 1, |n| {
         n.role = Role::Replica {
@@ -194,7 +194,7 @@ fn reports_blocked_downgrade() {
     golden("20-no-way-back", &report_for(&s, None));
     change(&mut s, 2, 1, |n| n.version = Version::new(9, 1, 1));
     observe_at(&mut s, 20_002);
-    assert!(!closed(&s), "same minor version");
+    assert!(!reports_downgrade(&s), "same minor version");
 }
 
 /// A slow node is reported, and the cluster stays Ready, because the node still serves.

@@ -104,7 +104,7 @@ fn resized(more: &[&str]) -> Snapshot {
     parse_world(&[&lines, more].concat()).unwrap()
 }
 
-fn new_maxmemory_of_primary(s: &Snapshot) -> Option<String> {
+fn planned_primary_maxmemory(s: &Snapshot) -> Option<String> {
     planned(s).steps.into_iter().find_map(|proposal| match proposal.step {
         Step::Node(NodeStep::Configure { on, mut settings, .. }) if on.pod.as_str() == "valkey-c-0-0" => {
             settings.remove("maxmemory")
@@ -115,14 +115,14 @@ fn new_maxmemory_of_primary(s: &Snapshot) -> Option<String> {
 
 #[test]
 fn smallest_replica_caps_maxmemory() {
-    assert_eq!(new_maxmemory_of_primary(&resized(&[])), None);
+    assert_eq!(planned_primary_maxmemory(&resized(&[])), None);
     assert_eq!(
-        new_maxmemory_of_primary(&resized(&["dead 0-1 Refused", "pod 0-1 finished=900000:100"])),
+        planned_primary_maxmemory(&resized(&["dead 0-1 Refused", "pod 0-1 finished=900000:100"])),
         None
     );
-    assert_eq!(new_maxmemory_of_primary(&resized(&["spec config.maxmemory=300mb"])), None);
+    assert_eq!(planned_primary_maxmemory(&resized(&["spec config.maxmemory=300mb"])), None);
     assert_eq!(
-        new_maxmemory_of_primary(&resized(&["pod 0-1 memory=536870912"])).as_deref(),
+        planned_primary_maxmemory(&resized(&["pod 0-1 memory=536870912"])).as_deref(),
         Some("348966092")
     );
 }
@@ -130,9 +130,9 @@ fn smallest_replica_caps_maxmemory() {
 #[test]
 fn lowers_maxmemory_only_without_evictions() {
     let light = resized(&["node 0-0 config.maxmemory=348966092 used=10000000"]);
-    assert_eq!(new_maxmemory_of_primary(&light).as_deref(), Some("65431142"));
+    assert_eq!(planned_primary_maxmemory(&light).as_deref(), Some("65431142"));
     let full = resized(&["node 0-0 config.maxmemory=348966092 used=150000000"]);
-    assert_eq!(new_maxmemory_of_primary(&full), None);
+    assert_eq!(planned_primary_maxmemory(&full), None);
     assert!(condition(&report_for(&full, None).status, "MemoryOvercommitted").unwrap().contains("96 MiB"));
 }
 

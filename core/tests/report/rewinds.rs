@@ -184,18 +184,18 @@ fn stale_record_never_supersedes_newer() {
 
 #[test]
 fn windows_reflect_storage_contents() {
-    let shown = |c: &mut Passes| -> Vec<Span> {
+    let reported_windows = |c: &mut Passes| -> Vec<Span> {
         c.pass();
         let windows = c.status.backup.as_ref().unwrap().continuous.as_ref().unwrap().windows();
         windows.into_iter().map(|(from, until)| span(from.0.as_second(), until.0.as_second())).collect()
     };
     let mut c = recording();
     journal(&mut c).earlier_windows = vec![span(100, 200)];
-    assert_eq!(shown(&mut c), [span(100, 200), span(800, 1000)]);
+    assert_eq!(reported_windows(&mut c), [span(100, 200), span(800, 1000)]);
     c.change(&["journal refused"]);
-    assert_eq!(shown(&mut c), [span(100, 200), span(800, 1000)], "a revoked key deletes nothing");
+    assert_eq!(reported_windows(&mut c), [span(100, 200), span(800, 1000)], "a revoked key deletes nothing");
     c.change(&["journal gap"]);
-    assert_eq!(shown(&mut c), [], "the base backup was deleted");
+    assert_eq!(reported_windows(&mut c), [], "the base backup was deleted");
 }
 
 #[test]

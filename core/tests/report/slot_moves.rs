@@ -7,18 +7,18 @@ use super::clusters::{golden, report_for};
 #[test]
 fn reports_scale_out_progress() {
     let new = &["status served=0,1,2"];
-    let begun = report_for(&world(OUT, new, 0), None).status;
-    let operation = begun.operation.as_ref().unwrap();
+    let initial = report_for(&world(OUT, new, 0), None).status;
+    let operation = initial.operation.as_ref().unwrap();
     assert_eq!(operation.progress, "MovingSlots 0/4096, 0/768 MiB, 0 MiB/s");
-    let half = report_for(&world(HALF_OUT, &["node 1-0 job=3-0:6144-6825"], 4000), Some(&begun));
-    golden("18-moving-out", &half);
-    let bytes = half.status.operation.as_ref().unwrap().bytes.unwrap();
+    let halfway = report_for(&world(HALF_OUT, &["node 1-0 job=3-0:6144-6825"], 4000), Some(&initial));
+    golden("18-moving-out", &halfway);
+    let bytes = halfway.status.operation.as_ref().unwrap().bytes.unwrap();
     assert_eq!(bytes.done, i64::try_from(2048 * SLOT_BYTES).unwrap());
     // Client writes and elapsed time alone do not change the counters.
     let later = world(HALF_OUT, &["node 1-0 job=3-0:6144-6825", "node 2-0 data=9"], 9000);
-    assert_eq!(report_for(&later, Some(&half.status)).status.operation, half.status.operation);
+    assert_eq!(report_for(&later, Some(&halfway.status)).status.operation, halfway.status.operation);
     assert!(
-        report_for(&world(IN, &[], 12_000), Some(&half.status)).status.operation.is_none(),
+        report_for(&world(IN, &[], 12_000), Some(&halfway.status)).status.operation.is_none(),
         "all slots moved"
     );
 }
@@ -26,9 +26,9 @@ fn reports_scale_out_progress() {
 #[test]
 fn reports_scale_in_progress() {
     let fewer = &["spec shards=3"];
-    let begun = report_for(&world(IN, fewer, 0), None).status;
-    assert_eq!(begun.operation.as_ref().unwrap().progress, "MovingSlots 0/4096, 0/768 MiB, 0 MiB/s");
-    let half =
-        report_for(&world(HALF_IN, &["spec shards=3", "node 3-0 job=2-0:14336-15017"], 8000), Some(&begun));
-    golden("19-moving-in", &half);
+    let initial = report_for(&world(IN, fewer, 0), None).status;
+    assert_eq!(initial.operation.as_ref().unwrap().progress, "MovingSlots 0/4096, 0/768 MiB, 0 MiB/s");
+    let halfway =
+        report_for(&world(HALF_IN, &["spec shards=3", "node 3-0 job=2-0:14336-15017"], 8000), Some(&initial));
+    golden("19-moving-in", &halfway);
 }

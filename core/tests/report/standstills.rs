@@ -7,7 +7,7 @@ use valkey_cluster_core::report::report;
 use super::clusters::{change, formed, healthy, planned};
 
 /// Runs one pass per second, giving every step this outcome, and returns the final status.
-fn after(mut s: Snapshot, seconds: i64, outcome: &Outcome) -> ValkeyClusterStatus {
+fn status_after(mut s: Snapshot, seconds: i64, outcome: &Outcome) -> ValkeyClusterStatus {
     let mut status = healthy();
     for _ in 0..seconds {
         let plan = planned(&s);
@@ -33,8 +33,8 @@ fn degraded(status: &ValkeyClusterStatus) -> Option<(&str, &str)> {
 #[test]
 fn reports_repeatedly_failing_step() {
     let failed = Outcome::Failed("ERR no".to_owned());
-    assert_eq!(degraded(&after(with_changed_setting(), 10, &failed)), None);
-    let status = after(with_changed_setting(), 20, &failed);
+    assert_eq!(degraded(&status_after(with_changed_setting(), 10, &failed)), None);
+    let status = status_after(with_changed_setting(), 20, &failed);
     let (reason, message) = degraded(&status).unwrap();
     assert!(
         reason == "StepFails" && message.contains("valkey-c-1-1") && message.contains("ERR no"),
@@ -44,8 +44,8 @@ fn reports_repeatedly_failing_step() {
 
 #[test]
 fn reports_step_without_lasting_effect() {
-    assert_eq!(degraded(&after(with_changed_setting(), 50, &Outcome::Done)), None);
-    let status = after(with_changed_setting(), 70, &Outcome::Done);
+    assert_eq!(degraded(&status_after(with_changed_setting(), 50, &Outcome::Done)), None);
+    let status = status_after(with_changed_setting(), 70, &Outcome::Done);
     let (reason, message) = degraded(&status).unwrap();
     assert!(reason == "NoProgress" && message.contains("valkey-c-1-1"), "{message}");
 }

@@ -211,8 +211,8 @@ fn events_reference_affected_pods() {
     lose(&mut s, 1, 0);
     change(&mut s, 1, 1, |n| n.role = Role::Primary { slots: Slots::share(1, 3) });
     let report = report_for(&s, Some(&healthy()));
-    let led = report.events.iter().find(|e| e.reason == "FailoverCompleted").unwrap();
-    assert_eq!(led.pod, Some((pod_name(1, 1), pod_uid(1, 1))));
+    let failover = report.events.iter().find(|e| e.reason == "FailoverCompleted").unwrap();
+    assert_eq!(failover.pod, Some((pod_name(1, 1), pod_uid(1, 1))));
     let created = report.events.iter().find(|e| e.reason == "PodCreated").unwrap();
     assert_eq!(created.pod, None, "the Pod does not exist yet");
     let many = report_for(&plan_world::parse_world(&["cluster 100x1 new"]).unwrap(), None);
@@ -328,22 +328,26 @@ fn each_probe_failure_has_distinct_reason() {
         (ProbeFailure::Busy, "NodeBusy", "busy with a script"),
         (ProbeFailure::Garbled, "NodeUnclear", "unexpected response"),
     ];
-    for (kind, reason, words) in kinds {
+    for (kind, reason, expected) in kinds {
         let mut s = formed(1);
         s.valkey.nodes.insert(pod_uid(1, 1), Observed::Unreachable(kind));
         s.history.unreachable_since.insert(pod_uid(1, 1), s.now);
-        let named = |s: &Snapshot| {
+        let degraded_condition = |s: &Snapshot| {
             let status = report_for(s, Some(&healthy())).status;
             let degraded = status.conditions.into_iter().find(|c| c.type_ == "Degraded");
             degraded.filter(|c| c.reason == reason && c.message.contains("valkey-c-1-1"))
         };
         s.now = s.now.plus_ms(10_000);
-        assert!(named(&s).is_none(), "{reason}: may be transient");
+        assert!(degraded_condition(&s).is_none(), "{reason}: may be transient");
         s.now = s.now.plus_ms(1);
-        let first = named(&s).unwrap_or_else(|| panic!("{reason} is not reported"));
-        assert!(first.message.contains(words), "{first:?}");
+        let first = degraded_condition(&s).unwrap_or_else(|| panic!("{reason} is not reported"));
+        assert!(first.message.contains(expected), "{first:?}");
         s.now = s.now.plus_ms(10_000);
-        assert_eq!(named(&s).map(|c| c.message), Some(first.message), "no durations in messages");
+        assert_eq!(
+            degraded_condition(&s).map(|c| c.message),
+            Some(first.message),
+            "no durations in messages"
+        );
     }
 }
 
@@ -354,9 +358,9 @@ fn reports_clusterdown_node() {
     change(&mut s, 1, 1, |n| n.state_ok = false);
     let observe_at = |s: &mut Snapshot, ms: i64| {
         s.now = Moment(START + ms);
-        let mut past = s.history.clone();
-        record_snapshot(&mut past, s);
-        s.history = past;
+        let mut history = s.history.clone();
+        record_snapshot(&mut history, s);
+        s.history = history;
     };
     let reported = |s: &Snapshot| report_for(s, Some(&healthy())).status.message.contains("CLUSTERDOWN");
     observe_at(&mut s, 0);
@@ -461,8 +465,11 @@ fn reports_verdict_per_declared_dead_node() {
     let first = report_for(&s, None);
     golden("17-declared-dead", &first);
     let again = report_for(&s, Some(&first.status));
-    let answers = ["NodeVouchedFor", "VouchRefused"];
-    assert!(again.events.iter().all(|e| !answers.contains(&e.reason.as_str())), "it is reported once");
+    let verdict_reasons = ["NodeVouchedFor", "VouchRefused"];
+    assert!(
+        again.events.iter().all(|e| !verdict_reasons.contains(&e.reason.as_str())),
+        "it is reported once"
+    );
 }
 
 #[test]
@@ -480,9 +487,9 @@ fn rejected_user_always_emits_event() {
     let (first, refused) = reported(&["user app missing"], Some(&baseline));
     assert_eq!(first, [no_password], "not duplicated by the Degraded event");
     assert_eq!(reported(&["user app missing"], Some(&refused)).0, [""; 0], "not repeated");
-    let (worse, lost) = reported(&["user app missing", "dead 1-0 Refused"], Some(&baseline));
-    assert_eq!(worse.len(), 2, "{worse:?}");
-    assert!(worse[0].starts_with("PrimaryLost: ") && worse[1] == no_password, "{worse:?}");
+    let (after_loss, lost) = reported(&["user app missing", "dead 1-0 Refused"], Some(&baseline));
+    assert_eq!(after_loss.len(), 2, "{after_loss:?}");
+    assert!(after_loss[0].starts_with("PrimaryLost: ") && after_loss[1] == no_password, "{after_loss:?}");
     let both = reported(&["user app missing", "user eve missing", "dead 1-0 Refused"], Some(&lost)).0;
     assert_eq!(both, ["UserRefused: app has no password; eve has no password"], "the message changed");
     let slow = reported(&["user app", "node 1-0 lacks=app"], Some(&baseline)).0;

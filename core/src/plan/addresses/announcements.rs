@@ -25,23 +25,23 @@ const ORPHANED_MS: i64 = 3_000;
 
 pub(crate) fn update_announcements(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
-    let names = DesiredEndpoints::new(v);
+    let endpoints = DesiredEndpoints::new(v);
     for (member, node) in v.responding() {
-        let endpoint = names.of(v, member, node).filter(|_| !is_orphaned(v, member, node));
+        let endpoint = endpoints.of(v, member, node).filter(|_| !is_orphaned(v, member, node));
         let endpoint = endpoint.into_iter().flat_map(Endpoint::settings);
         let zone = v.snapshot.worker_of(member.pod).and_then(|worker| worker.zone.as_ref());
         let settings = endpoint.chain(zone.map(|zone| (ZONE, zone.as_str().to_owned())));
         plan.steps.extend(configure_step(v, member, node, settings, "what the node announces to clients"));
-        plan.steps.extend(address_step(v, &names, member, node));
+        plan.steps.extend(address_step(v, &endpoints, member, node));
     }
-    switch_endpoint_type(v, &names, &mut plan);
-    let left = names.count_switching_members(v);
-    if left > 0 {
-        let side = if v.snapshot.desired.access.external.is_some() { "external" } else { "internal" };
+    switch_endpoint_type(v, &endpoints, &mut plan);
+    let remaining = endpoints.count_switching_members(v);
+    if remaining > 0 {
+        let name_kind = if v.snapshot.desired.access.external.is_some() { "external" } else { "internal" };
         plan.wait(
             None,
             Stage::SwitchingEndpoints,
-            format!("Switching clients to {side} names: {left} nodes left"),
+            format!("Switching clients to {name_kind} names: {remaining} nodes left"),
         );
     }
     plan
@@ -56,7 +56,7 @@ fn is_orphaned(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> b
 /// port.
 fn address_step(
     v: &ClusterView<'_>,
-    names: &DesiredEndpoints<'_>,
+    endpoints: &DesiredEndpoints<'_>,
     member: &Member<'_>,
     node: &NodeReport,
 ) -> Option<Proposal> {
@@ -67,8 +67,8 @@ fn address_step(
     }
     let is_due = match desired {
         Some(address) => {
-            let awaits_name =
-                names.uses_host_names() && host_names::name_verdict(v, address.target()) == Verdict::Pending;
+            let awaits_name = endpoints.uses_host_names()
+                && host_names::name_verdict(v, address.target()) == Verdict::Pending;
             address.leads_to(member)
                 && addresses::route_verdict(v, address.ip, node) == Verdict::Works
                 && !awaits_name
@@ -76,7 +76,7 @@ fn address_step(
         None => !addresses::are_enabled(v) || reach::unsettled_ms(v, node) >= ORPHANED_MS,
     };
     let target = desired.map(|address| address.target()).or_else(|| external::target_of(v, member));
-    let endpoint = names.with_service(v, member, node, target).into_iter().flat_map(Endpoint::settings);
+    let endpoint = endpoints.with_service(v, member, node, target).into_iter().flat_map(Endpoint::settings);
     let why = if ip.is_some() { "it has a stable address" } else { "it has no stable address" };
     let step =
         configure_step(v, member, node, endpoint.chain(address_settings(ip)), why).filter(|_| is_due)?;
@@ -86,25 +86,33 @@ fn address_step(
 
 /// Switches redirects between hostnames and IP addresses, and reports how many nodes have yet to
 /// switch.
-fn switch_endpoint_type(v: &ClusterView<'_>, names: &DesiredEndpoints<'_>, plan: &mut Plan) {
-    let by_name = names.uses_host_names();
-    let (to, noun) = if by_name { (BY_NAME, "hostnames") } else { (BY_ADDRESS, "addresses") };
-    let left = host_names::count_members_to_switch(v);
-    if left == 0 {
+fn switch_endpoint_type(v: &ClusterView<'_>, endpoints: &DesiredEndpoints<'_>, plan: &mut Plan) {
+    let use_host_names = endpoints.uses_host_names();
+    let (endpoint_type, noun) =
+        if use_host_names { (BY_NAME, "hostnames") } else { (BY_ADDRESS, "addresses") };
+    let remaining = host_names::count_members_to_switch(v);
+    if remaining == 0 {
         return;
     }
-    for list in v.peer_lists().iter().filter(|list| !by_name || host_names::has_all_names(v, list)) {
-        for (member, node) in list.holders.iter().filter(|(m, n)| host_names::needs_switch(v, by_name, m, n))
+    for list in v.peer_lists().iter().filter(|list| !use_host_names || host_names::has_all_names(v, list)) {
+        for (member, node) in
+            list.holders.iter().filter(|(m, n)| host_names::needs_switch(v, use_host_names, m, n))
         {
-            if !by_name
-                || node.config.get(HOST_NAME).cloned() == names.of(v, member, node).map(|own| own.host)
+            if !use_host_names
+                || node.config.get(HOST_NAME).cloned() == endpoints.of(v, member, node).map(|own| own.host)
             {
                 let why = format!("clients should connect to {noun}");
-                plan.steps.extend(configure_step(v, member, node, [(ENDPOINT_TYPE, to.to_owned())], &why));
+                plan.steps.extend(configure_step(
+                    v,
+                    member,
+                    node,
+                    [(ENDPOINT_TYPE, endpoint_type.to_owned())],
+                    &why,
+                ));
             }
         }
     }
-    let message = format!("Switching clients to {noun}: {left} nodes left");
+    let message = format!("Switching clients to {noun}: {remaining} nodes left");
     plan.wait(None, Stage::SwitchingEndpoints, message);
 }
 
@@ -117,7 +125,8 @@ fn configure_step<'k>(
     desired: impl IntoIterator<Item = (&'k str, String)>,
     why: &str,
 ) -> Option<Proposal> {
-    let differs = |(key, value): &(&str, String)| node.config.get(*key).is_some_and(|shown| shown != value);
+    let differs =
+        |(key, value): &(&str, String)| node.config.get(*key).is_some_and(|reported| reported != value);
     let settings: BTreeMap<String, String> =
         desired.into_iter().filter(differs).map(|(key, value)| (key.to_owned(), value)).collect();
     let on = member.target().filter(|_| !settings.is_empty())?;

@@ -12,7 +12,7 @@ use crate::model::addresses::history::{SERVICE_TIMEOUT_MS, Visit};
 use crate::model::step::Clients;
 use crate::model::{NodeReport, NodeStep, Plan, Proposal, Reason, Stage};
 use crate::plan::analysis::addresses::connections::{
-    has_closed_after, primary_behind, propagation_deadline, rerouted_services, visits,
+    has_disconnected_clients_since, primary_behind, propagation_deadline, rerouted_services, visits,
 };
 use crate::view::{ClusterView, Member};
 
@@ -29,10 +29,10 @@ pub(crate) fn close_misrouted_connections(v: &ClusterView<'_>) -> Plan {
             let Some(primary) = other else { continue };
             if let Visit::Ended(at) = visit {
                 let deadline = propagation_deadline(v, at);
-                if has_closed_after(v, &node.id, deadline) {
+                if has_disconnected_clients_since(v, &node.id, deadline) {
                     continue;
                 }
-                is_due |= v.snapshot.now > deadline || !has_closed_after(v, &node.id, at);
+                is_due |= v.snapshot.now > deadline || !has_disconnected_clients_since(v, &node.id, at);
             }
             let message = format!("Moving the clients of {} to {}", member.pod.name, primary.pod.name);
             plan.wait(Some(member.pod.shard), Stage::HandingOver, message);
@@ -50,19 +50,19 @@ pub(crate) fn close_misrouted_connections(v: &ClusterView<'_>) -> Plan {
 
 /// Returns which clients to disconnect, if the node has rejected commands since the last disconnect.
 fn stuck_clients(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> Option<Clients> {
-    let (now, past) = (v.snapshot.now, &v.snapshot.history.clients);
-    let rejected_after = past.activity.get(&node.id)?.rejected_after?;
+    let (now, history) = (v.snapshot.now, &v.snapshot.history.clients);
+    let rejected_after = history.activity.get(&node.id)?.rejected_after?;
     let services = rerouted_services(v, member, node);
-    let left_at = services.iter().map(|(_, at)| *at).max()?;
+    let rerouted_at = services.iter().map(|(_, at)| *at).max()?;
     // A primary gets the maximum backoff, because most of its clients are connected to the right node.
     let backoff_ms = if node.slots().is_empty() {
-        (now.since(left_at) / 8).clamp(MIN_BACKOFF_MS, SERVICE_TIMEOUT_MS)
+        (now.since(rerouted_at) / 8).clamp(MIN_BACKOFF_MS, SERVICE_TIMEOUT_MS)
     } else {
         SERVICE_TIMEOUT_MS
     };
     // A command rejected right after the last attempt may come from a client that has since
     // reconnected.
-    if has_closed_after(v, &node.id, rejected_after.plus_ms(-backoff_ms)) {
+    if has_disconnected_clients_since(v, &node.id, rejected_after.plus_ms(-backoff_ms)) {
         return None;
     }
     if node.refuses_clients() {
@@ -76,5 +76,5 @@ fn has_just_handed_over(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeRep
     let former = v.snapshot.history.clients.primaries.get(&node.id);
     v.snapshot.recorded.formation_complete
         && member.link().is_some()
-        && former.is_some_and(|former| !has_closed_after(v, &node.id, former.until))
+        && former.is_some_and(|former| !has_disconnected_clients_since(v, &node.id, former.until))
 }

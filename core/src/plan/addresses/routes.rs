@@ -38,13 +38,13 @@ pub(crate) fn route_services(v: &ClusterView<'_>) -> Plan {
             route_step(v, address.target(), None, Reason::Settings, "no node announces it any more")
         }));
     }
-    follow_readiness(v, &mut plan);
+    sync_publish_not_ready(v, &mut plan);
     plan.steps.truncate(2 * MAX_SERVICES_PER_PASS);
     plan
 }
 
 /// Updates `publishNotReadyAddresses`, except on Services where a planned route change already does.
-fn follow_readiness(v: &ClusterView<'_>, plan: &mut Plan) {
+fn sync_publish_not_ready(v: &ClusterView<'_>, plan: &mut Plan) {
     let (cluster, kubernetes) = (&v.snapshot.desired.key.name, &v.snapshot.kubernetes);
     for (&target, state) in &kubernetes.services {
         let Some(service) = state.present().filter(|service| !service.follows_readiness) else { continue };
@@ -93,24 +93,26 @@ fn listed_addresses(v: &ClusterView<'_>) -> BTreeSet<IpAddr> {
 }
 
 fn route_shard(v: &ClusterView<'_>, shard: Shard, listed: &BTreeSet<IpAddr>, plan: &mut Plan) {
-    let all: Vec<Address<'_>> = addresses::of_shard(v, shard).collect();
-    let mut holders: BTreeMap<u16, Holder> = all
+    let shard_addresses: Vec<Address<'_>> = addresses::of_shard(v, shard).collect();
+    let mut holders: BTreeMap<u16, Holder> = shard_addresses
         .iter()
         .filter_map(|address| Some((address.index, remaining_holder(v, address, listed)?)))
         .collect();
     let mut claimed = BTreeSet::new();
     for member in claimants(v, shard) {
-        let own = member.node().and_then(NodeReport::announced_ip);
+        let announced_ip = member.node().and_then(NodeReport::announced_ip);
         let is_free = |address: &&Address<'_>| {
             !holders.contains_key(&address.index)
-                && (!listed.contains(&address.ip) || own == Some(address.ip))
+                && (!listed.contains(&address.ip) || announced_ip == Some(address.ip))
         };
-        if let Some(address) = better_address(v, member, all.iter().filter(is_free)) {
+        if let Some(address) = better_address(v, member, shard_addresses.iter().filter(is_free)) {
             holders.extend(as_holder(member).map(|holder| (address.index, holder)));
             claimed.insert(address.index);
         }
     }
-    for address in all.iter().filter(|address| address.route.is_some() || addresses::are_enabled(v)) {
+    for address in
+        shard_addresses.iter().filter(|address| address.route.is_some() || addresses::are_enabled(v))
+    {
         let holder = holders.remove(&address.index);
         let route = Route { to: destination(v, address, holder.as_ref()), holder };
         if address.route == Some(&route) {
@@ -148,9 +150,9 @@ fn claimants<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> Vec<&'v Member<'a>
         let is_due = m.node().is_some_and(|node| node.replication_enabled) && !is_retired(m);
         is_due && m.takes_part() && (addresses::are_enabled(v) || addresses::best_held(v, m).is_some())
     };
-    let mut all: Vec<_> = v.members(shard).iter().filter(may_claim).collect();
-    all.sort_by_key(|m| (addresses::best_held(v, m).is_none(), m.pod.index));
-    all
+    let mut eligible: Vec<_> = v.members(shard).iter().filter(may_claim).collect();
+    eligible.sort_by_key(|m| (addresses::best_held(v, m).is_none(), m.pod.index));
+    eligible
 }
 
 /// Returns the free address that the member should take.
@@ -163,18 +165,18 @@ fn better_address<'f, 'a>(
     free: impl Iterator<Item = &'f Address<'a>>,
 ) -> Option<&'f Address<'a>> {
     let fit = |address: &Address<'_>| addresses::fit(v, member, address.index);
-    let is_added = v.snapshot.recorded.formation_complete
+    let is_joining = v.snapshot.recorded.formation_complete
         && has_slots(v, member.pod.shard)
         && !has_data(v, member)
         && !addresses::is_bound_to_name(v, member);
     let held = addresses::best_held(v, member);
-    if held.is_some() && is_added {
+    if held.is_some() && is_joining {
         return None;
     }
     let announced = member.node().and_then(NodeReport::announced_ip);
     let better = free.filter(|address| fit(address) < held.as_ref().map_or(Fit::Reserved, fit));
     better.min_by_key(|address| {
-        let is_wrong_kind = (fit(address) == Fit::Permanent) == is_added;
+        let is_wrong_kind = (fit(address) == Fit::Permanent) == is_joining;
         (Some(address.ip) != announced, is_wrong_kind, address.index != member.pod.index)
     })
 }
@@ -186,7 +188,7 @@ fn has_data(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
 }
 
 /// Whether clients may be routed to the member: it is running and not about to exit.
-fn serves(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
+fn can_serve(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     match member.observed {
         Observed::Reported(_) => !is_departing(member),
         Observed::Unreachable(ProbeFailure::Refused) => false,
@@ -202,7 +204,7 @@ fn serves(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
 fn destination(v: &ClusterView<'_>, address: &Address<'_>, holder: Option<&Holder>) -> (Shard, u16) {
     let current = address.route.map_or((address.shard, address.index), |route| route.to);
     let members = v.members(address.shard);
-    let own = match holder {
+    let holder_member = match holder {
         Some(holder) => v.by_id(&holder.node).or_else(|| {
             members
                 .iter()
@@ -210,7 +212,8 @@ fn destination(v: &ClusterView<'_>, address: &Address<'_>, holder: Option<&Holde
         }),
         None => members.iter().find(|m| m.pod.index == address.index && addresses::is_bound_to_name(v, m)),
     };
-    own.filter(|member| serves(v, member))
+    holder_member
+        .filter(|member| can_serve(v, member))
         .or_else(|| next_holder(v, address))
         .or_else(|| v.primary(address.shard).map(|(primary, _)| primary))
         .or_else(|| member_of_other_shard(v, address.shard, current))
@@ -221,7 +224,7 @@ fn destination(v: &ClusterView<'_>, address: &Address<'_>, holder: Option<&Holde
 /// that new connections already reach the right node.
 fn next_holder<'v, 'a>(v: &'v ClusterView<'a>, address: &Address<'_>) -> Option<&'v Member<'a>> {
     v.staying(address.shard).find(|m| {
-        addresses::is_at_spare(v, m)
+        addresses::uses_spare_address(v, m)
             && addresses::fit(v, m, address.index) == Fit::Permanent
             && has_data(v, m)
     })
@@ -237,7 +240,7 @@ fn member_of_other_shard<'v, 'a>(
     if !v.snapshot.recorded.formation_complete || has_slots(v, shard) {
         return None;
     }
-    let stays = |m: &&Member<'_>| m.pod.place() == current && current.0 != shard && serves(v, m);
+    let stays = |m: &&Member<'_>| m.pod.place() == current && current.0 != shard && can_serve(v, m);
     let with_primary = (0..v.snapshot.desired.shards).map(Shard).filter(|other| v.primary(*other).is_some());
     v.members(current.0).iter().find(stays).or_else(|| {
         let other = with_primary.cycle().nth(shard.0.into())?;

@@ -18,7 +18,7 @@ use crate::view::ClusterView;
 /// How long to retry recreating a deleted Service with its previous address before accepting a new one,
 /// in milliseconds. The API server usually releases the address within milliseconds, but takes longer
 /// under load.
-const RELEASE_MS: i64 = 30_000;
+const IP_RELEASE_TIMEOUT_MS: i64 = 30_000;
 
 pub(crate) fn apply_node_services(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
@@ -27,9 +27,9 @@ pub(crate) fn apply_node_services(v: &ClusterView<'_>) -> Plan {
         write_service(v, ServiceTarget::Primary, ServiceKind::ClusterIp, true, &mut plan);
     }
     let desired = services::desired_services(v);
-    let is_withdrawn = has_external_services(&v.snapshot.kubernetes)
+    let is_removing_external = has_external_services(&v.snapshot.kubernetes)
         && desired.as_ref().is_none_or(|desired| !desired.kind.is_external());
-    if is_withdrawn {
+    if is_removing_external {
         let message = "Removing the external Services once no node redirects clients to them";
         plan.wait(None, Stage::SwitchingEndpoints, message.to_owned());
         if !DesiredEndpoints::new(v).are_settled(v) {
@@ -51,7 +51,7 @@ pub(crate) fn apply_node_services(v: &ClusterView<'_>) -> Plan {
 fn report_obstacle(v: &ClusterView<'_>, plan: &mut Plan) {
     let Some(external) = &v.snapshot.desired.access.external else { return };
     let obstacle = if external::is_in_use(v) {
-        external::refusal(v, external).or_else(|| external::open_node(v))
+        external::refusal(v, external).or_else(|| external::unauthenticated_access_obstacle(v))
     } else {
         external::first_obstacle(v, external)
     };
@@ -63,7 +63,7 @@ fn report_obstacle(v: &ClusterView<'_>, plan: &mut Plan) {
 }
 
 fn write_services(v: &ClusterView<'_>, desired: &DesiredServices, plan: &mut Plan) {
-    let may_expose = !desired.kind.is_external() || external::open_node(v).is_none();
+    let may_expose = !desired.kind.is_external() || external::unauthenticated_access_obstacle(v).is_none();
     for target in &desired.targets {
         let may_write = match v.snapshot.kubernetes.services.get(target).and_then(ServiceState::present) {
             Some(service) => !desired.is_frozen && (may_expose || service.kind.is_external()),
@@ -83,13 +83,14 @@ fn write_service(
 ) {
     let (note, known, route) = match v.snapshot.kubernetes.services.get(&target) {
         Some(ServiceState::Absent) if may_write => {
-            let past = &v.snapshot.history.clients;
-            let last = past.services.get(&target);
+            let history = &v.snapshot.history.clients;
+            let last = history.services.get(&target);
             let route = last.map(|(_, route)| route.clone()).or_else(|| first_route(v, target));
             let node_port =
                 announced_port(v, target, route.as_ref()).filter(|_| kind == ServiceKind::NodePort);
-            let missing_ms = past.missing_since.get(&target).map_or(0, |since| v.snapshot.now.since(*since));
-            let is_awaited = missing_ms < RELEASE_MS;
+            let missing_ms =
+                history.missing_since.get(&target).map_or(0, |since| v.snapshot.now.since(*since));
+            let is_awaited = missing_ms < IP_RELEASE_TIMEOUT_MS;
             let known = KnownAddress { ip: last.map(|(ip, _)| *ip), node_port, is_awaited };
             ("the Service is missing", known, route)
         }
@@ -143,10 +144,11 @@ fn announced_port(v: &ClusterView<'_>, target: ServiceTarget, route: Option<&Rou
 fn wait_for_addresses(v: &ClusterView<'_>, desired: &DesiredServices, plan: &mut Plan) {
     let is_foreign =
         |target| matches!(v.snapshot.kubernetes.services.get(target), Some(ServiceState::Foreign(_)));
-    let mut lacking = desired.targets.iter().filter(|t| !services::has_address(v, **t) && !is_foreign(*t));
-    let Some(first) = lacking.next() else { return };
+    let mut without_address =
+        desired.targets.iter().filter(|t| !services::has_address(v, **t) && !is_foreign(*t));
+    let Some(first) = without_address.next() else { return };
     let name = service_name(&v.snapshot.desired.key.name, *first);
-    let more = match lacking.count() {
+    let more = match without_address.count() {
         0 => String::new(),
         count => format!(" and {count} more"),
     };

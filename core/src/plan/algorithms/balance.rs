@@ -49,16 +49,19 @@ pub fn imbalance(facts: &LoadFacts) -> Option<Imbalance> {
 
 /// Returns the remedy, counting only a clear gain. The status keeps reporting that no round would help
 /// until the gain is clear, so a borderline gain causes no status writes.
-pub fn clear_remedy(facts: &LoadFacts) -> BalanceRemedy {
+pub fn remedy_with_clear_gain(facts: &LoadFacts) -> BalanceRemedy {
     remedy(facts, CLEARLY_WORTHWHILE_PERCENT)
 }
 
 fn remedy(facts: &LoadFacts, max_percent: u64) -> BalanceRemedy {
-    let with = |room| improved(facts, &Draft { layout: facts.owners.clone(), room }, max_percent);
+    let layout_with_room =
+        |room| improve_layout(facts, &Draft { layout: facts.owners.clone(), room }, max_percent);
     let unlimited_room: BTreeMap<Shard, u64> = facts.owners.keys().map(|shard| (*shard, u64::MAX)).collect();
-    match with(facts.room.clone()) {
+    match layout_with_room(facts.room.clone()) {
         Some(layout) => BalanceRemedy::Round(layout),
-        None if unlimited_room != facts.room && with(unlimited_room).is_some() => BalanceRemedy::NoRoom,
+        None if unlimited_room != facts.room && layout_with_room(unlimited_room).is_some() => {
+            BalanceRemedy::NoRoom
+        }
         None => BalanceRemedy::HotSlot,
     }
 }
@@ -80,7 +83,11 @@ pub fn imbalance_persists(facts: &LoadFacts) -> bool {
 /// Every shard ends up below the previous peak load, and a second round with the same weights moves
 /// nothing.
 pub fn round_layout(facts: &LoadFacts) -> Option<Layout> {
-    improved(facts, &Draft { layout: facts.owners.clone(), room: facts.room.clone() }, WORTHWHILE_PERCENT)
+    improve_layout(
+        facts,
+        &Draft { layout: facts.owners.clone(), room: facts.room.clone() },
+        WORTHWHILE_PERCENT,
+    )
 }
 
 /// Returns the layout for this shard count. It evens out slot counts as far as memory allows, and then the
@@ -94,10 +101,10 @@ pub fn scaled_layout(facts: &LoadFacts, shards: u16) -> Layout {
     let is_optional = |m: &SlotMove| m.from.0 < shards && facts.owners.contains_key(&m.to);
     moves.sort_by_key(is_optional);
     moves.retain(|m| {
-        let (bytes, left) = (facts.load.bytes.sum(&m.slots), room.entry(m.to).or_default());
-        let is_kept = bytes <= *left || !is_optional(m);
+        let (bytes, free_bytes) = (facts.load.bytes.sum(&m.slots), room.entry(m.to).or_default());
+        let is_kept = bytes <= *free_bytes || !is_optional(m);
         if is_kept {
-            *left = left.saturating_sub(bytes);
+            *free_bytes = free_bytes.saturating_sub(bytes);
         }
         is_kept
     });
@@ -107,14 +114,14 @@ pub fn scaled_layout(facts: &LoadFacts, shards: u16) -> Layout {
     }
     let even = Draft { layout, room };
     let weighted = even_out_load(facts, &even);
-    let gains = busiest_load(facts, &weighted.layout) < busiest_load(facts, &even.layout);
-    let best = if gains { weighted } else { even };
-    improved(facts, &best, WORTHWHILE_PERCENT).unwrap_or(best.layout)
+    let is_improvement = busiest_load(facts, &weighted.layout) < busiest_load(facts, &even.layout);
+    let best = if is_improvement { weighted } else { even };
+    improve_layout(facts, &best, WORTHWHILE_PERCENT).unwrap_or(best.layout)
 }
 
 /// Evens out the load repeatedly, as long as each attempt reduces the busiest shard's load to the given
 /// percentage. Returns `None` if no attempt does.
-fn improved(facts: &LoadFacts, start: &Draft, max_percent: u64) -> Option<Layout> {
+fn improve_layout(facts: &LoadFacts, start: &Draft, max_percent: u64) -> Option<Layout> {
     let next = |draft: &Draft| {
         let (before, next) = (busiest_load(facts, &draft.layout), even_out_load(facts, draft));
         let after = busiest_load(facts, &next.layout);

@@ -32,8 +32,8 @@ pub struct BalanceScope {
 
 /// Cost weights: worker balance outranks zone balance, which outranks the number of moves. Loads are at
 /// most 1000, so a lower-priority cost never outweighs a higher-priority one.
-const WORKER: i64 = 1 << 40;
-const ZONE: i64 = 1 << 20;
+const WORKER_WEIGHT: i64 = 1 << 40;
+const ZONE_WEIGHT: i64 = 1 << 20;
 
 /// Returns the index of each shard's chosen location. `current` is the current assignment.
 pub fn even_out(
@@ -95,47 +95,60 @@ impl<'c, 'a> Flow<'c, 'a> {
 
     /// Adds the edges that increment and decrement the shard count of each worker and zone.
     fn add_load_edges(&self, edges: &mut Vec<Edge>) {
-        let (mut on, mut within) = (BTreeMap::<&str, i64>::new(), BTreeMap::<&str, i64>::new());
+        let (mut worker_loads, mut zone_loads) = (BTreeMap::<&str, i64>::new(), BTreeMap::<&str, i64>::new());
         for location in self.chosen.iter().filter_map(|(s, i)| self.location(*s, *i)) {
-            *on.entry(location.worker).or_default() += 1;
+            *worker_loads.entry(location.worker).or_default() += 1;
             if let Some(zone) = location.zone {
-                *within.entry(zone).or_default() += 1;
+                *zone_loads.entry(zone).or_default() += 1;
             }
         }
-        let mut both = |from: usize, to: usize, load: i64, weight: i64| {
+        let mut add_edge_pair = |from: usize, to: usize, load: i64, weight: i64| {
             edges.push(Edge { from, to, cost: weight * (2 * load + 1), moved: None });
             if load > 0 {
                 edges.push(Edge { from: to, to: from, cost: -weight * (2 * load - 1), moved: None });
             }
         };
-        let all = self.vertex_count() - 1;
-        let (worker, zone) = (i64::from(self.scope.workers) * WORKER, i64::from(self.scope.zones) * ZONE);
+        let sink = self.vertex_count() - 1;
+        let (worker, zone) =
+            (i64::from(self.scope.workers) * WORKER_WEIGHT, i64::from(self.scope.zones) * ZONE_WEIGHT);
         for (name, node) in &self.workers {
-            let within = self.zone_of.get(name).copied().flatten().and_then(|z| self.zones.get(z));
-            both(*node, within.copied().unwrap_or(all), on.get(name).copied().unwrap_or(0), worker);
+            let zone_vertex = self.zone_of.get(name).copied().flatten().and_then(|z| self.zones.get(z));
+            add_edge_pair(
+                *node,
+                zone_vertex.copied().unwrap_or(sink),
+                worker_loads.get(name).copied().unwrap_or(0),
+                worker,
+            );
         }
         for (name, node) in &self.zones {
-            both(*node, all, within.get(name).copied().unwrap_or(0), zone);
+            add_edge_pair(*node, sink, zone_loads.get(name).copied().unwrap_or(0), zone);
         }
     }
 
     fn edges(&self) -> Vec<Edge> {
         let mut edges = Vec::new();
         for (shard, locations) in self.choices {
-            let Some(here) = self.chosen.get(shard).and_then(|i| self.location(*shard, *i)) else { continue };
+            let Some(current_location) = self.chosen.get(shard).and_then(|i| self.location(*shard, *i))
+            else {
+                continue;
+            };
             let initial = self.initial.get(shard);
             let cost = |i: usize| i64::from(initial != Some(&i));
-            let at = self.chosen.get(shard).copied().unwrap_or(0);
-            for (i, there) in locations
-                .iter()
-                .enumerate()
-                .filter(|(i, s)| *i != at && (s.worker != here.worker || cost(*i) == 0))
-            {
-                let (Some(from), Some(to)) = (self.workers.get(here.worker), self.workers.get(there.worker))
+            let current_index = self.chosen.get(shard).copied().unwrap_or(0);
+            for (i, candidate) in locations.iter().enumerate().filter(|(i, s)| {
+                *i != current_index && (s.worker != current_location.worker || cost(*i) == 0)
+            }) {
+                let (Some(from), Some(to)) =
+                    (self.workers.get(current_location.worker), self.workers.get(candidate.worker))
                 else {
                     continue;
                 };
-                edges.push(Edge { from: *from, to: *to, cost: cost(i) - cost(at), moved: Some((*shard, i)) });
+                edges.push(Edge {
+                    from: *from,
+                    to: *to,
+                    cost: cost(i) - cost(current_index),
+                    moved: Some((*shard, i)),
+                });
             }
         }
         self.add_load_edges(&mut edges);
@@ -151,9 +164,9 @@ impl<'c, 'a> Flow<'c, 'a> {
         for _ in 0..=self.vertex_count() {
             let mut changed = false;
             for (number, edge) in edges.iter().enumerate() {
-                let through = cost.get(edge.from)?.saturating_add(edge.cost);
-                if through < *cost.get(edge.to)? {
-                    *cost.get_mut(edge.to)? = through;
+                let path_cost = cost.get(edge.from)?.saturating_add(edge.cost);
+                if path_cost < *cost.get(edge.to)? {
+                    *cost.get_mut(edge.to)? = path_cost;
                     *previous.get_mut(edge.to)? = Some(number);
                     changed = true;
                 }
@@ -171,18 +184,18 @@ impl<'c, 'a> Flow<'c, 'a> {
 
 /// Returns the moves along a cycle in the predecessor graph, if there is one.
 fn predecessor_cycle(previous: &[Option<usize>], edges: &[Edge]) -> Option<Vec<Move>> {
-    let before = |node: usize| previous.get(node).copied().flatten().and_then(|e| edges.get(e));
+    let incoming_edge = |node: usize| previous.get(node).copied().flatten().and_then(|e| edges.get(e));
     let mut visited: Vec<Option<usize>> = vec![None; previous.len()];
     for start in 0..previous.len() {
         let mut node = start;
         while visited.get(node).copied().flatten().is_none() {
             *visited.get_mut(node)? = Some(start);
-            let Some(edge) = before(node) else { break };
+            let Some(edge) = incoming_edge(node) else { break };
             node = edge.from;
         }
-        if visited.get(node).copied().flatten() == Some(start) && before(node).is_some() {
+        if visited.get(node).copied().flatten() == Some(start) && incoming_edge(node).is_some() {
             let (mut moves, end) = (Vec::new(), node);
-            while let Some(edge) = before(node) {
+            while let Some(edge) = incoming_edge(node) {
                 moves.extend(edge.moved);
                 node = edge.from;
                 if node == end {

@@ -13,22 +13,22 @@ use crate::model::{Shard, Slots};
 /// Removed shards give up all their slots, and each new shard gets at least one. The result may
 /// therefore still not fit, so check it with [`Room::shortage`].
 pub fn fitted_layout(owners: &Layout, room: &Room, bytes: impl Fn(u16) -> u64) -> Layout {
-    let mut left: BTreeMap<Shard, u64> =
+    let mut free_bytes: BTreeMap<Shard, u64> =
         (0..room.shards).map(Shard).map(|s| (s, room.bytes_that_fit(s))).collect();
-    let mut even = balancing_moves(owners, room.shards);
-    even.sort_by_key(|m| m.from.0 < room.shards);
+    let mut even_moves = balancing_moves(owners, room.shards);
+    even_moves.sort_by_key(|m| m.from.0 < room.shards);
     let mut moves: Vec<SlotMove> = Vec::new();
-    for SlotMove { from, mut to, mut slots } in even {
+    for SlotMove { from, mut to, mut slots } in even_moves {
         let must_leave = from.0 >= room.shards;
         let mut min_slots = usize::from(!owners.contains_key(&to) && moves.iter().all(|m| m.to != to));
         while !slots.is_empty() {
-            let run = take_run(&slots, min_slots, left.entry(to).or_default(), &bytes);
+            let run = take_run(&slots, min_slots, free_bytes.entry(to).or_default(), &bytes);
             slots = slots.minus(&run);
             moves.extend((!run.is_empty()).then_some(SlotMove { from, to, slots: run }));
-            let roomiest = left.iter().rev().max_by_key(|(_, bytes)| **bytes).filter(|_| must_leave);
+            let roomiest = free_bytes.iter().rev().max_by_key(|(_, bytes)| **bytes).filter(|_| must_leave);
             let Some((next, _)) = roomiest else { break };
             // Once every shard is full, the remaining slots all go to one shard.
-            min_slots = if left.values().all(|bytes| *bytes == 0) { usize::MAX } else { 1 };
+            min_slots = if free_bytes.values().all(|bytes| *bytes == 0) { usize::MAX } else { 1 };
             to = *next;
         }
     }
@@ -38,9 +38,9 @@ pub fn fitted_layout(owners: &Layout, room: &Room, bytes: impl Fn(u16) -> u64) -
 /// Returns the leading slots that fit into `room` bytes, but no fewer than `min_slots`, and deducts their
 /// size from `room`.
 fn take_run(slots: &Slots, min_slots: usize, room: &mut u64, bytes: impl Fn(u16) -> u64) -> Slots {
-    let fits = |(before, slot): &(usize, u16)| {
+    let fits = |(taken_count, slot): &(usize, u16)| {
         let size = bytes(*slot);
-        let is_taken = size <= *room || *before < min_slots;
+        let is_taken = size <= *room || *taken_count < min_slots;
         if is_taken {
             *room = room.saturating_sub(size);
         }

@@ -71,28 +71,28 @@ pub struct TooLarge {
 ///
 /// The new layout does not depend on the current layout, so the next Pod keeps it.
 pub fn choose_layout(task: &Task, current: &[Slots], maxmemory: u64, data: &SourceData) -> LayoutChoice {
-    let fit = Fit { slots: &task.slots, memory: task.memory, maxmemory, data };
-    let may_stay = task.reshard_to.is_none() && fit.holds(current, 100);
-    if may_stay && fit.holds(current, COMFORTABLE_PERCENT) {
+    let check = CapacityCheck { slots: &task.slots, memory: task.memory, maxmemory, data };
+    let can_keep_layout = task.reshard_to.is_none() && check.fits(current, 100);
+    if can_keep_layout && check.fits(current, COMFORTABLE_PERCENT) {
         return LayoutChoice::Keep;
     }
-    let best = fit.best_layout(task.reshard_to.map_or(current.len(), usize::from));
-    if may_stay && fit.is_as_good(current, &best) {
+    let best = check.best_layout(task.reshard_to.map_or(current.len(), usize::from));
+    if can_keep_layout && check.is_as_good(current, &best) {
         return LayoutChoice::Keep;
     }
-    let division = Division::of(&best).filter(|_| fit.holds(&best, 100));
-    division.map_or_else(|| LayoutChoice::TooLarge(fit.remedies(&best)), LayoutChoice::Change)
+    let division = Division::of(&best).filter(|_| check.fits(&best, 100));
+    division.map_or_else(|| LayoutChoice::TooLarge(check.remedies(&best)), LayoutChoice::Change)
 }
 
 /// The source data and the per-shard memory that it must fit into.
-struct Fit<'a> {
+struct CapacityCheck<'a> {
     slots: &'a Slots,
     memory: Option<NodeMemory>,
     maxmemory: u64,
     data: &'a SourceData,
 }
 
-impl Fit<'_> {
+impl CapacityCheck<'_> {
     /// Returns the `maxmemory` of a shard once it is open; `None` without a limit.
     fn room(&self) -> Option<u64> {
         self.memory
@@ -114,7 +114,7 @@ impl Fit<'_> {
     }
 
     /// Whether every shard stays within this percentage of its capacity.
-    fn holds(&self, parts: &[Slots], percent: u64) -> bool {
+    fn fits(&self, parts: &[Slots], percent: u64) -> bool {
         let layout: Layout = (0..).map(Shard).zip(parts.iter().cloned()).collect();
         let capacity = self.capacity().map(|capacity| percent_of(capacity, percent));
         first_shortage(&layout, |slots| self.data.bytes.sum(slots), |_| capacity).is_none()
@@ -132,7 +132,7 @@ impl Fit<'_> {
     /// afterwards. The second choice is the source's layout, whose sizes were measured.
     fn best_layout(&self, count: usize) -> Vec<Slots> {
         let even = spread_by_count(self.slots, count);
-        if self.holds(&even, COMFORTABLE_PERCENT) {
+        if self.fits(&even, COMFORTABLE_PERCENT) {
             return even;
         }
         let can_report = |parts: &Vec<Slots>| parts.len() == count && Division::of(parts).is_some();
@@ -141,7 +141,7 @@ impl Fit<'_> {
         let spread = spreads.into_iter().map(|spread| spread()).find(can_report).unwrap_or_default();
         let source_layout = self.data.shards.iter().map(|slots| slots.and(self.slots));
         let source_layout: Vec<Slots> = source_layout.filter(|slots| !slots.is_empty()).collect();
-        let is_acceptable = |parts: &Vec<Slots>| self.holds(parts, 100) && self.is_as_good(parts, &spread);
+        let is_acceptable = |parts: &Vec<Slots>| self.fits(parts, 100) && self.is_as_good(parts, &spread);
         [even, source_layout].into_iter().filter(can_report).find(is_acceptable).unwrap_or(spread)
     }
 
@@ -168,10 +168,10 @@ impl Fit<'_> {
         let largest_slot =
             self.slots.iter().map(|slot| bytes.of(slot)).max().filter(|size| *size <= capacity)?;
         let level = percent_of(capacity, COMFORTABLE_PERCENT).max(largest_slot).max(1);
-        let least = usize::try_from(bytes.sum(self.slots).div_ceil(level)).ok()?.max(current + 1);
-        let counts = std::iter::successors(Some(least), |count| Some(count + count.div_ceil(8)));
-        let most = MAX_SHARDS.min(self.slots.len().into());
-        counts.take_while(|count| *count <= most).find(|count| self.holds(&self.best_layout(*count), 100))
+        let min_count = usize::try_from(bytes.sum(self.slots).div_ceil(level)).ok()?.max(current + 1);
+        let counts = std::iter::successors(Some(min_count), |count| Some(count + count.div_ceil(8)));
+        let max_count = MAX_SHARDS.min(self.slots.len().into());
+        counts.take_while(|count| *count <= max_count).find(|count| self.fits(&self.best_layout(*count), 100))
     }
 }
 

@@ -63,29 +63,32 @@ impl Room {
     /// Outgoing slots do not count as free memory, so the moves fit in any order.
     pub fn shortage(&self, moves: &[SlotMove], bytes: impl Fn(&SlotMove) -> u64) -> Option<Shortage> {
         let may_evict = self.may_evict();
-        let mut arriving = Layout::new();
+        let mut incoming = Layout::new();
         // The bytes needed by each move, keyed by its first slot.
-        let mut needs: BTreeMap<u16, u64> = BTreeMap::new();
+        let mut bytes_by_move: BTreeMap<u16, u64> = BTreeMap::new();
         for m in moves {
-            let ends = self.memory.get(&m.from).zip(self.memory.get(&m.to));
-            let Some(((source, target), first)) = ends.zip(m.slots.iter().next()) else { continue };
-            let all = bytes(m);
-            let unevictable = unevictable_bytes(all, source, target);
-            let kept = if may_evict { unevictable } else { all };
-            let uncertain = match (self.ends_balance, self.is_scale_in) {
-                (true, _) => all,
+            let memory_pair = self.memory.get(&m.from).zip(self.memory.get(&m.to));
+            let Some(((source, target), first)) = memory_pair.zip(m.slots.iter().next()) else { continue };
+            let moved_bytes = bytes(m);
+            let unevictable = unevictable_bytes(moved_bytes, source, target);
+            let retained_bytes = if may_evict { unevictable } else { moved_bytes };
+            let bytes_needing_margin = match (self.ends_balance, self.is_scale_in) {
+                (true, _) => moved_bytes,
                 (false, true) => unevictable,
                 (false, false) => 0,
             };
-            needs.insert(first, kept.saturating_add(percent_of(uncertain, ROOM_PERCENT - 100)));
-            let slots = arriving.entry(m.to).or_default();
+            bytes_by_move.insert(
+                first,
+                retained_bytes.saturating_add(percent_of(bytes_needing_margin, ROOM_PERCENT - 100)),
+            );
+            let slots = incoming.entry(m.to).or_default();
             *slots = slots.or(&m.slots);
         }
         let size = |slots: &Slots| {
-            let parts = slots.ranges().iter().flat_map(|range| needs.range(range.first..=range.last));
+            let parts = slots.ranges().iter().flat_map(|range| bytes_by_move.range(range.first..=range.last));
             parts.map(|(_, bytes)| *bytes).fold(0, u64::saturating_add)
         };
-        first_shortage(&arriving, size, |shard| free_bytes(self.memory.get(&shard)?, may_evict))
+        first_shortage(&incoming, size, |shard| free_bytes(self.memory.get(&shard)?, may_evict))
     }
 
     /// Returns how many bytes may move to a shard, applying the full safety margin.
@@ -114,8 +117,8 @@ impl Room {
 }
 
 /// Estimates the bytes in some of a node's slots from its average slot size.
-pub fn bytes_in_slots(data: u64, some: &Slots, all: &Slots) -> u64 {
-    data.saturating_mul(u64::from(some.len())) / u64::from(all.len()).max(1)
+pub fn bytes_in_slots(data: u64, subset: &Slots, owned: &Slots) -> u64 {
+    data.saturating_mul(u64::from(subset.len())) / u64::from(owned.len()).max(1)
 }
 
 /// Whether the target can accept this many bytes from the source, evicting keys if its policy allows.

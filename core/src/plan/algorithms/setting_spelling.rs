@@ -4,23 +4,23 @@ use crate::resources::quantity;
 
 /// Returns a corrected spelling of `value`, or `None` if no better one is known.
 ///
-/// `shown` is the value that the node reports, and `why` is its error message. Percentages are relative
+/// `reported` is the value that the node reports, and `error` is its error message. Percentages are relative
 /// to `limit`, the memory limit in bytes.
-pub fn corrected_spelling(value: &str, shown: &str, why: &str, limit: Option<u64>) -> Option<String> {
+pub fn corrected_spelling(value: &str, reported: &str, error: &str, limit: Option<u64>) -> Option<String> {
     let value = value.trim();
-    let better = if ["yes", "no"].contains(&shown) {
+    let corrected = if ["yes", "no"].contains(&reported) {
         yes_or_no(value)?.to_owned()
-    } else if why.contains("memory") {
+    } else if error.contains("memory") {
         let share = |percent: &str| {
             Some(u64::try_from(quantity::parse_thousandths(percent)? / 1000).ok()? * (limit? / 100))
         };
         format_size(value.strip_suffix('%').map_or_else(|| parse_size(value), share)?)
-    } else if why.contains("integer") {
+    } else if error.contains("integer") {
         quantity::parse_thousandths(value).filter(|m| m % 1000 == 0).map(|m| (m / 1000).to_string())?
     } else {
         return None;
     };
-    (better != value).then_some(better)
+    (corrected != value).then_some(corrected)
 }
 
 fn yes_or_no(value: &str) -> Option<&'static str> {
@@ -63,7 +63,7 @@ mod tests {
     fn corrects_common_spellings() {
         let (memory, integer) =
             ("argument must be a memory value", "argument couldn't be parsed into an integer");
-        for (value, shown, why, expected) in [
+        for (value, reported, error, expected) in [
             ("100Mi", "0", memory, Some("100mb")),
             ("1Gi", "0", memory, Some("1gb")),
             ("1.5gb", "0", memory, Some("1536mb")),
@@ -79,8 +79,8 @@ mod tests {
             ("abc", "10", integer, None),
             ("lru", "noeviction", "argument(s) must be one of the following: volatile-lru", None),
         ] {
-            let better = corrected_spelling(value, shown, why, Some(1_000_000_000));
-            assert_eq!(better.as_deref(), expected, "{value}");
+            let corrected = corrected_spelling(value, reported, error, Some(1_000_000_000));
+            assert_eq!(corrected.as_deref(), expected, "{value}");
         }
         assert_eq!(corrected_spelling("60%", "0", memory, None), None, "a percentage needs a limit");
     }

@@ -22,9 +22,9 @@ struct Part {
 
 /// Splits the slots into `count` consecutive parts of nearly equal length.
 pub(super) fn spread_by_count(slots: &Slots, count: usize) -> Vec<Slots> {
-    let (all, mut left) = (usize::from(slots.len()), slots.iter());
-    let end = |part: usize| all * part / count;
-    (0..count).map(|part| left.by_ref().take(end(part + 1) - end(part)).collect()).collect()
+    let (total, mut remaining) = (usize::from(slots.len()), slots.iter());
+    let end = |part: usize| total * part / count;
+    (0..count).map(|part| remaining.by_ref().take(end(part + 1) - end(part)).collect()).collect()
 }
 
 /// Returns `count` parts of about the same size, each with at least one slot if there are enough.
@@ -72,19 +72,20 @@ fn place_heavy_slots(bytes: &PerSlot, heavy: &[u16], count: usize) -> Vec<Part> 
 fn shrink_first_part(bytes: &PerSlot, parts: &mut [Part]) -> Option<()> {
     let (first, others) = parts.split_first_mut()?;
     let (mut best, mut lowest) = (None, first.bytes);
-    for (at, other) in others.iter().enumerate() {
-        for (given, taken) in first.slots.iter().flat_map(|a| other.slots.iter().map(move |b| (*a, *b))) {
-            let shift = bytes.of(given).saturating_sub(bytes.of(taken));
+    for (index, other) in others.iter().enumerate() {
+        for (outgoing, incoming) in first.slots.iter().flat_map(|a| other.slots.iter().map(move |b| (*a, *b)))
+        {
+            let shift = bytes.of(outgoing).saturating_sub(bytes.of(incoming));
             let larger = (first.bytes - shift).max(other.bytes.saturating_add(shift));
             if larger < lowest {
-                (best, lowest) = (Some((at, given, taken, shift)), larger);
+                (best, lowest) = (Some((index, outgoing, incoming, shift)), larger);
             }
         }
     }
-    let (at, given, taken, shift) = best?;
-    let other = others.get_mut(at)?;
-    *first.slots.iter_mut().find(|slot| **slot == given)? = taken;
-    *other.slots.iter_mut().find(|slot| **slot == taken)? = given;
+    let (index, outgoing, incoming, shift) = best?;
+    let other = others.get_mut(index)?;
+    *first.slots.iter_mut().find(|slot| **slot == outgoing)? = incoming;
+    *other.slots.iter_mut().find(|slot| **slot == incoming)? = outgoing;
     (first.bytes, other.bytes) = (first.bytes - shift, other.bytes + shift);
     Some(())
 }
@@ -95,15 +96,15 @@ fn place_light_slots(bytes: &PerSlot, light: &[u16], parts: &mut [Part]) {
     const PRECISION: u64 = 1000;
     parts.sort_by_key(|part| part.slots.is_empty());
     let sizes: Vec<u64> = light.iter().map(|slot| bytes.of(*slot)).collect();
-    let all = parts.iter().map(|part| part.bytes).chain(sizes.iter().copied()).fold(0, u64::saturating_add);
-    let (mut low, mut high) = (0, all);
+    let total = parts.iter().map(|part| part.bytes).chain(sizes.iter().copied()).fold(0, u64::saturating_add);
+    let (mut low, mut high) = (0, total);
     while high - low > high / PRECISION {
         let level = low.midpoint(high);
         if run_lengths(&sizes, parts, level).is_some() { high = level } else { low = level + 1 }
     }
-    let (lengths, mut left) = (run_lengths(&sizes, parts, high).unwrap_or_default(), light.iter());
+    let (lengths, mut remaining) = (run_lengths(&sizes, parts, high).unwrap_or_default(), light.iter());
     for (part, length) in parts.iter_mut().zip(lengths) {
-        part.slots.extend(left.by_ref().take(length));
+        part.slots.extend(remaining.by_ref().take(length));
     }
 }
 
@@ -111,19 +112,20 @@ fn place_light_slots(bytes: &PerSlot, light: &[u16], parts: &mut [Part]) {
 /// over. One slot is reserved for each later part that is still empty.
 fn run_lengths(sizes: &[u64], parts: &[Part], level: u64) -> Option<Vec<usize>> {
     let mut without_slots = parts.iter().filter(|part| part.slots.is_empty()).count();
-    let (mut left, mut lengths) = (sizes, Vec::with_capacity(parts.len()));
+    let (mut remaining, mut lengths) = (sizes, Vec::with_capacity(parts.len()));
     for part in parts {
         without_slots -= usize::from(part.slots.is_empty());
         let mut room = level.saturating_sub(part.bytes);
         let fits = |size: &&u64| room.checked_sub(**size).inspect(|rest| room = *rest).is_some();
-        let length = left.iter().take(left.len().saturating_sub(without_slots)).take_while(fits).count();
-        if length == 0 && part.slots.is_empty() && left.len() > without_slots {
+        let length =
+            remaining.iter().take(remaining.len().saturating_sub(without_slots)).take_while(fits).count();
+        if length == 0 && part.slots.is_empty() && remaining.len() > without_slots {
             return None;
         }
         lengths.push(length);
-        left = left.get(length..)?;
+        remaining = remaining.get(length..)?;
     }
-    left.is_empty().then_some(lengths)
+    remaining.is_empty().then_some(lengths)
 }
 
 /// Gives the empty slots to the parts with the fewest slots.
@@ -134,10 +136,10 @@ fn even_out_counts(gaps: &Slots, parts: &mut [Part]) {
             fewest.0.0 += 1;
         }
     }
-    let mut left = gaps.iter();
-    for Reverse((count, at)) in counts.into_sorted_vec() {
-        if let Some(part) = parts.get_mut::<usize>(at) {
-            part.slots.extend(left.by_ref().take(count - part.slots.len()));
+    let mut remaining = gaps.iter();
+    for Reverse((count, index)) in counts.into_sorted_vec() {
+        if let Some(part) = parts.get_mut::<usize>(index) {
+            part.slots.extend(remaining.by_ref().take(count - part.slots.len()));
         }
     }
 }

@@ -66,11 +66,11 @@ pub fn layout_after(owners: &Layout, moves: &[SlotMove]) -> Layout {
 /// Returns the final slot count of each desired shard.
 fn final_sizes(owners: &BTreeMap<Shard, Slots>, desired: u16) -> BTreeMap<Shard, u16> {
     let total: u16 = owners.values().map(Slots::len).sum();
-    let have = |shard: &Shard| owners.get(shard).map_or(0, Slots::len);
+    let current_size = |shard: &Shard| owners.get(shard).map_or(0, Slots::len);
     let mut order: Vec<Shard> = (0..desired).map(Shard).collect();
-    order.sort_by_cached_key(|s| (std::cmp::Reverse(have(s)), *s));
-    let larger = usize::from(total % desired);
-    order.into_iter().enumerate().map(|(i, s)| (s, total / desired + u16::from(i < larger))).collect()
+    order.sort_by_cached_key(|s| (std::cmp::Reverse(current_size(s)), *s));
+    let remainder = usize::from(total % desired);
+    order.into_iter().enumerate().map(|(i, s)| (s, total / desired + u16::from(i < remainder))).collect()
 }
 
 /// The owner of each slot, the moves so far, and each shard's remaining surplus or deficit.
@@ -88,15 +88,17 @@ impl<'a> SlotAssignment<'a> {
         let mut owner = vec![None; usize::from(SLOTS)];
         for (shard, slots) in owners {
             for r in slots.ranges() {
-                for at in owner.iter_mut().take(usize::from(r.last) + 1).skip(usize::from(r.first)) {
-                    *at = Some(*shard);
+                for slot_owner in owner.iter_mut().take(usize::from(r.last) + 1).skip(usize::from(r.first)) {
+                    *slot_owner = Some(*shard);
                 }
             }
         }
         let size = |s: &Shard| sizes.get(s).copied().unwrap_or(0);
-        let have = |s: &Shard| owners.get(s).map_or(0, Slots::len);
-        let surplus = owners.keys().map(|s| (*s, have(s).saturating_sub(size(s)))).filter(|(_, n)| *n > 0);
-        let deficit = sizes.keys().map(|s| (*s, size(s).saturating_sub(have(s)))).filter(|(_, n)| *n > 0);
+        let current_size = |s: &Shard| owners.get(s).map_or(0, Slots::len);
+        let surplus =
+            owners.keys().map(|s| (*s, current_size(s).saturating_sub(size(s)))).filter(|(_, n)| *n > 0);
+        let deficit =
+            sizes.keys().map(|s| (*s, size(s).saturating_sub(current_size(s)))).filter(|(_, n)| *n > 0);
         Self {
             surplus: surplus.collect(),
             deficit: deficit.collect(),
@@ -108,16 +110,16 @@ impl<'a> SlotAssignment<'a> {
 
     /// Moves one slot to the shard `to`, if its owner has too many slots and `to` has too few.
     fn move_slot(&mut self, slot: u16, to: Shard) -> bool {
-        let Some(at) = self.owner.get_mut(usize::from(slot)) else { return false };
-        let Some(from) = *at else { return false };
-        let (Some(left), Some(open)) = (self.surplus.get_mut(&from), self.deficit.get_mut(&to)) else {
+        let Some(slot_owner) = self.owner.get_mut(usize::from(slot)) else { return false };
+        let Some(from) = *slot_owner else { return false };
+        let (Some(surplus), Some(deficit)) = (self.surplus.get_mut(&from), self.deficit.get_mut(&to)) else {
             return false;
         };
-        if *left == 0 || *open == 0 {
+        if *surplus == 0 || *deficit == 0 {
             return false;
         }
-        (*left, *open) = (*left - 1, *open - 1);
-        *at = Some(to);
+        (*surplus, *deficit) = (*surplus - 1, *deficit - 1);
+        *slot_owner = Some(to);
         self.moved.entry((from, to)).or_default().push(SlotRange { first: slot, last: slot });
         true
     }
@@ -146,10 +148,10 @@ impl<'a> SlotAssignment<'a> {
     /// Returns the slots of a shard in ascending order.
     fn slots_of(&self, shard: Shard) -> Vec<u16> {
         let own = self.ranges.get(&shard).map(Slots::ranges).unwrap_or_default();
-        let given = self.moved.iter().filter(|((_, to), _)| *to == shard).flat_map(|(_, ranges)| ranges);
-        let all = Slots::from_ranges(own.iter().chain(given).copied());
-        let still = |slot: &u16| self.owner.get(usize::from(*slot)) == Some(&Some(shard));
-        all.iter().filter(still).collect()
+        let received = self.moved.iter().filter(|((_, to), _)| *to == shard).flat_map(|(_, ranges)| ranges);
+        let all = Slots::from_ranges(own.iter().chain(received).copied());
+        let is_still_owned = |slot: &u16| self.owner.get(usize::from(*slot)) == Some(&Some(shard));
+        all.iter().filter(is_still_owned).collect()
     }
 
     /// Moves each shard's remaining surplus, highest slot first, to the first shard with a deficit.
@@ -170,7 +172,7 @@ impl<'a> SlotAssignment<'a> {
     }
 
     fn into_moves(self) -> Vec<SlotMove> {
-        let one = |((from, to), ranges)| SlotMove { from, to, slots: Slots::from_ranges(ranges) };
-        self.moved.into_iter().map(one).collect()
+        let to_move = |((from, to), ranges)| SlotMove { from, to, slots: Slots::from_ranges(ranges) };
+        self.moved.into_iter().map(to_move).collect()
     }
 }

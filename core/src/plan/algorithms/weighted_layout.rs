@@ -43,7 +43,8 @@ pub(super) fn even_out_load(facts: &LoadFacts, draft: &Draft) -> Draft {
     while let Some((load, from)) = shards.busiest_except(&exhausted).filter(|(load, _)| *load > goal) {
         // Prefer a run that keeps the target within the goal, or the target would have to shed slots in
         // turn.
-        let within_goal = shards.next_move(from, load, |other| (load - goal).min(goal.saturating_sub(other)));
+        let within_goal =
+            shards.next_move(from, load, |target_load| (load - goal).min(goal.saturating_sub(target_load)));
         match within_goal.or_else(|| shards.next_move(from, load, |_| load - goal)) {
             Some((to, slots)) => shards.move_slots(&slots, from, to),
             None => drop(exhausted.insert(from)),
@@ -134,22 +135,24 @@ impl<'f> Shards<'f> {
     ) -> Option<(Shard, Vec<u16>)> {
         let source = self.states.get(&from).filter(|source| source.slots > 1)?;
         let mut max_room = None;
-        self.by_load.iter().take_while(|((other, _), _)| *other < load).find_map(|((other, to), room)| {
-            let (gap, room) = (load - other, *room);
-            // The less busy shards could not take any slots, so only try a shard that has more free
-            // memory.
-            if max_room >= Some(room) {
-                return None;
-            }
-            max_room = Some(room);
-            let heavy = self.heaviest_slot(source, percent_of(gap, GAP_PERCENT), room);
-            Some((
-                *to,
-                heavy
-                    .map(|slot| vec![slot])
-                    .or_else(|| self.light_run(source, max_run_weight(*other).min(gap / 2), room))?,
-            ))
-        })
+        self.by_load.iter().take_while(|((target_load, _), _)| *target_load < load).find_map(
+            |((target_load, to), room)| {
+                let (gap, room) = (load - target_load, *room);
+                // The less busy shards could not take any slots, so only try a shard that has more free
+                // memory.
+                if max_room >= Some(room) {
+                    return None;
+                }
+                max_room = Some(room);
+                let heavy = self.heaviest_slot(source, percent_of(gap, GAP_PERCENT), room);
+                Some((
+                    *to,
+                    heavy.map(|slot| vec![slot]).or_else(|| {
+                        self.light_run(source, max_run_weight(*target_load).min(gap / 2), room)
+                    })?,
+                ))
+            },
+        )
     }
 
     fn heaviest_slot(&self, source: &ShardState, max_weight: u64, room: u64) -> Option<u16> {
@@ -160,7 +163,7 @@ impl<'f> Shards<'f> {
     /// Returns the highest-numbered light slots whose total weight is within the limit.
     fn light_run(&self, source: &ShardState, max_weight: u64, room: u64) -> Option<Vec<u16>> {
         let load = &self.facts.load;
-        let (mut run, mut weight, mut bytes, mut worthwhile) = (Vec::new(), 0_u64, 0_u64, 0);
+        let (mut run, mut weight, mut bytes, mut worthwhile_len) = (Vec::new(), 0_u64, 0_u64, 0);
         for (slot, count) in source.light.iter().rev().take(source.slots - 1).zip(1..) {
             weight = weight.saturating_add(load.weights.of(*slot));
             bytes = bytes.saturating_add(load.bytes.of(*slot));
@@ -170,10 +173,10 @@ impl<'f> Shards<'f> {
             run.push(*slot);
             let min_weight = percent_of(part_of(self.total, count, SLOTS.into()), RUN_PERCENT);
             if load.weights.of(*slot) > 0 && weight >= min_weight {
-                worthwhile = run.len();
+                worthwhile_len = run.len();
             }
         }
-        run.truncate(worthwhile);
+        run.truncate(worthwhile_len);
         (!run.is_empty()).then_some(run)
     }
 

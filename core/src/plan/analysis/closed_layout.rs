@@ -58,19 +58,19 @@ impl ClosedLayout {
             return layout;
         }
         let mut pairs = Vec::new();
-        for (shard, own) in self.owners.iter().filter(|(shard, _)| self.receivers.contains(shard)) {
-            let shared = parts.iter().filter(|part| part.overlaps(own));
-            pairs.extend(shared.map(|part| (Reverse(part.and(own).len()), *shard, part)));
+        for (shard, owned) in self.owners.iter().filter(|(shard, _)| self.receivers.contains(shard)) {
+            let shared = parts.iter().filter(|part| part.overlaps(owned));
+            pairs.extend(shared.map(|part| (Reverse(part.and(owned).len()), *shard, part)));
         }
         pairs.sort();
-        let mut left: BTreeSet<&Slots> = parts.iter().collect();
+        let mut unassigned: BTreeSet<&Slots> = parts.iter().collect();
         for (_, shard, part) in pairs {
-            if !layout.contains_key(&shard) && left.remove(part) {
+            if !layout.contains_key(&shard) && unassigned.remove(part) {
                 layout.insert(shard, part.clone());
             }
         }
         let others: Vec<Shard> = self.receivers.iter().copied().filter(|s| !layout.contains_key(s)).collect();
-        layout.extend(others.into_iter().zip(left.into_iter().cloned()));
+        layout.extend(others.into_iter().zip(unassigned.into_iter().cloned()));
         layout
     }
 }

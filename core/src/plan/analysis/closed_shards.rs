@@ -62,8 +62,8 @@ pub(crate) fn is_closing(v: &ClusterView<'_>, shard: Shard) -> bool {
 /// show whether the shard is open.
 fn is_excluded_copy(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> bool {
     let Some(set) = v.snapshot.recorded.in_sync.get(&member.pod.shard) else { return false };
-    let leads = v.primary(member.pod.shard).is_some_and(|(_, primary)| primary.id == node.id);
-    set.recovery() == Some(Recovery::Refill) && !leads && !set.members.contains_key(&node.id)
+    let is_primary = v.primary(member.pod.shard).is_some_and(|(_, primary)| primary.id == node.id);
+    set.recovery() == Some(Recovery::Refill) && !is_primary && !set.members.contains_key(&node.id)
 }
 
 /// Whether the cluster only seems to be new, because someone has erased its status.
@@ -83,14 +83,14 @@ fn was_in_service(v: &ClusterView<'_>) -> bool {
 /// in-service replicas are checked instead.
 fn has_user_keys(v: &ClusterView<'_>, shard: Shard) -> bool {
     let has_primary = v.primary(shard).is_some();
-    let counts = |member: &&Member<'_>| {
+    let is_data_holder = |member: &&Member<'_>| {
         if has_primary {
             member.node().is_some_and(|node| !node.slots().is_empty())
         } else {
             member.is_in_service()
         }
     };
-    let holders = || v.members(shard).iter().filter(counts).filter_map(Member::node);
+    let holders = || v.members(shard).iter().filter(is_data_holder).filter_map(Member::node);
     holders().any(|node| node.keys > 0)
         && holders().all(|node| node.users.is_some() && admits_restore(node) != Some(true))
 }
@@ -126,17 +126,19 @@ pub fn desired_load<'a>(v: &ClusterView<'a>) -> Option<DesiredLoad<'a>> {
         RestoreReason::ShardLost => {
             let backup =
                 desired.backup.as_ref().filter(|backup| backup.refills || v.snapshot.is_loading_rewind())?;
-            let known = v.snapshot.recorded.refill_from.as_ref();
+            let refill_source = v.snapshot.recorded.refill_from.as_ref();
             // Every other attempt reads the storage in the spec, in case the files were moved there.
             let failures = record.run.as_ref().map_or(0, |run| run.failures);
-            let storage =
-                known.filter(|_| failures % 2 == 0).map_or(&backup.storage, |known| &known.storage).clone();
+            let storage = refill_source
+                .filter(|_| failures % 2 == 0)
+                .map_or(&backup.storage, |refill_source| &refill_source.storage)
+                .clone();
             let choice = match v.snapshot.rewind_without_backup() {
                 Some(time) => BackupChoice::At(time, Box::new(BackupChoice::LatestOwn)),
                 None => BackupChoice::LatestOwn,
             };
             (
-                Work::Restore { storage, choice, may_be_missing: known.is_none() },
+                Work::Restore { storage, choice, may_be_missing: refill_source.is_none() },
                 &backup.pod,
                 match v.snapshot.rewind() {
                     // Include the request, so that a Pod from an earlier rewind to the same time does

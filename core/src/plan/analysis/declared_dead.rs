@@ -46,19 +46,19 @@ fn evidence_of_life(v: &ClusterView<'_>, id: &NodeId) -> Option<String> {
     if let Some(m) = v.by_id(id) {
         return Some(format!("node {node} is running in Pod {} and is responding", m.pod.name));
     }
-    let at = v.peer_lists().address(id);
-    if let Some(m) = at.and_then(|ip| unresponsive_member_at(v, ip)) {
+    let address = v.peer_lists().address(id);
+    if let Some(m) = address.and_then(|ip| unresponsive_member_at(v, ip)) {
         if v.is_alive(m) {
             return Some(format!("node {node} is still running in Pod {}", m.pod.name));
         }
-        let instead = give_up_advice(v, m, DATA_LOSS_WARNING);
-        return Some(format!("Pod {} of node {node} still exists; {instead}", m.pod.name));
+        let advice = give_up_advice(v, m, DATA_LOSS_WARNING);
+        return Some(format!("Pod {} of node {node} still exists; {advice}", m.pod.name));
     }
     match v.snapshot.valkey.podless_nodes.get(id) {
         Some(Observed::Reported(_)) => return Some(format!("node {node} is still responding")),
         Some(Observed::Unreachable(ProbeFailure::Refused | ProbeFailure::Timeout | ProbeFailure::Auth)) => {}
         Some(_) => return Some(format!("the address of node {node} is still responding")),
-        None if at.is_some() => return Some(format!("node {node} has not been checked yet")),
+        None if address.is_some() => return Some(format!("node {node} has not been checked yet")),
         None => {}
     }
     if v.peer_lists().lines_about(id).any(Peer::is_reached) {
@@ -99,13 +99,13 @@ pub(crate) fn taint_advice(worker: &WorkerName, consequence: &str) -> String {
 /// Returns the command that declares these nodes dead. It preserves previously declared IDs that peers
 /// still list.
 pub(crate) fn declare_dead_command(v: &ClusterView<'_>, ids: &[&NodeId]) -> String {
-    let so_far = v
+    let already_declared = v
         .snapshot
         .requests
         .declared_dead
         .iter()
         .filter(|id| v.listed_ids_without_reply().contains(id) && !ids.contains(id));
-    let all: Vec<&str> = so_far.chain(ids.iter().copied()).map(NodeId::as_str).collect();
+    let all: Vec<&str> = already_declared.chain(ids.iter().copied()).map(NodeId::as_str).collect();
     let key = &v.snapshot.desired.key;
     format!(
         "kubectl annotate vkc {} --namespace {} valkey.io/gone={} --overwrite",
@@ -117,7 +117,8 @@ pub(crate) fn declare_dead_command(v: &ClusterView<'_>, ids: &[&NodeId]) -> Stri
 
 /// Returns the newest unresponsive member at this address.
 pub(crate) fn unresponsive_member_at<'v, 'a>(v: &'v ClusterView<'a>, ip: IpAddr) -> Option<&'v Member<'a>> {
-    let here = v.members_at(ip).iter().filter(|m| m.node().is_none() && *m.observed != Observed::NotProbed);
-    let ended = v.members_at(ip).iter().filter(|m| matches!(m.pod.phase, Phase::Finished { .. }));
-    here.chain(ended).max_by_key(|m| m.pod.created)
+    let unresponsive =
+        v.members_at(ip).iter().filter(|m| m.node().is_none() && *m.observed != Observed::NotProbed);
+    let exited = v.members_at(ip).iter().filter(|m| matches!(m.pod.phase, Phase::Finished { .. }));
+    unresponsive.chain(exited).max_by_key(|m| m.pod.created)
 }

@@ -61,7 +61,7 @@ pub(crate) fn electable_replicas<'v, 'a>(
         is_unreachable_for_clients: !reach::can_take_clients(v, m),
         is_indexing: is_indexing(m),
         needs_replacement: v.replacement_reason(m).is_some(),
-        is_at_spare_address: addresses::is_at_spare(v, m),
+        is_at_spare_address: addresses::uses_spare_address(v, m),
         primaries_on_worker: m.pod.worker.as_ref().map_or(0, |worker| v.primaries_on(worker)),
         index: m.pod.index,
     });
@@ -87,7 +87,7 @@ fn can_take_over<'a>(v: &ClusterView<'a>, replica: &Member<'a>, primary: &NodeRe
     !has_stalled_link(replica)
         && node.open_slots.all() == primary.open_slots.all()
         && can_win_election(v, node, primary)
-        && has_met_followers(v.members(replica.pod.shard), node, primary)
+        && knows_sibling_replicas(v.members(replica.pod.shard), node, primary)
         && host_names::is_known_by_name(v, node)
         && admits_clients(v, replica)
 }
@@ -137,7 +137,7 @@ fn is_reached_replica_of(line: Option<&Peer>, primary: &NodeReport) -> bool {
 }
 
 /// Whether the candidate and all other replicas of this primary in the shard list each other.
-fn has_met_followers(shard: &[Member<'_>], candidate: &NodeReport, primary: &NodeReport) -> bool {
+fn knows_sibling_replicas(shard: &[Member<'_>], candidate: &NodeReport, primary: &NodeReport) -> bool {
     for other in shard.iter().filter_map(Member::node) {
         let follows_primary = matches!(&other.role, Role::Replica { of, .. } if *of == primary.id);
         if follows_primary && other.id != candidate.id && !ClusterView::know_each_other(candidate, other) {

@@ -74,7 +74,7 @@ impl<'v, 'a> FailureDomains<'v, 'a> {
     }
 
     fn count_primaries(&self) -> BTreeMap<Option<Domain<'a>>, usize> {
-        let replying = self.replying_owners().map(|(member, _)| self.of(member));
+        let replying = self.responsive_primaries().map(|(member, _)| self.of(member));
         let mut primaries: BTreeMap<Option<Domain<'a>>, usize> = BTreeMap::new();
         for domain in replying.chain(self.missing.iter().map(|primary| self.of_missing(primary))) {
             *primaries.entry(domain).or_default() += 1;
@@ -89,8 +89,8 @@ impl<'v, 'a> FailureDomains<'v, 'a> {
 
     /// Returns how the primaries are spread.
     pub(crate) fn spread(&self) -> Spread {
-        let most = self.primaries.values().copied().max().unwrap_or(0);
-        match (2 * most).cmp(&self.view.peer_lists().voters()) {
+        let largest_count = self.primaries.values().copied().max().unwrap_or(0);
+        match (2 * largest_count).cmp(&self.view.peer_lists().voters()) {
             std::cmp::Ordering::Less => Spread::Wide,
             std::cmp::Ordering::Equal => Spread::Halved,
             std::cmp::Ordering::Greater => Spread::Concentrated,
@@ -98,10 +98,10 @@ impl<'v, 'a> FailureDomains<'v, 'a> {
     }
 
     /// Whether the node is connected to a majority of the primaries that spans two domains or more.
-    pub(crate) fn is_with_wide_majority(&self, node: &NodeReport) -> bool {
+    pub(crate) fn reaches_multi_domain_majority(&self, node: &NodeReport) -> bool {
         let mut reached = 0;
         let mut domains = BTreeSet::new();
-        for (member, owner) in self.replying_owners() {
+        for (member, owner) in self.responsive_primaries() {
             if owner.id == node.id || node.peers.get(&owner.id).is_some_and(Peer::is_reached) {
                 reached += 1;
                 domains.insert(self.of(member));
@@ -158,7 +158,7 @@ impl<'v, 'a> FailureDomains<'v, 'a> {
         Some(domain)
     }
 
-    fn replying_owners(&self) -> impl Iterator<Item = (&'v Member<'a>, &'a NodeReport)> + use<'v, 'a> {
+    fn responsive_primaries(&self) -> impl Iterator<Item = (&'v Member<'a>, &'a NodeReport)> + use<'v, 'a> {
         self.view.responding().filter(|(_, node)| !node.slots().is_empty())
     }
 }

@@ -21,14 +21,15 @@ pub(crate) fn running_faults(v: &ClusterView<'_>) -> Vec<Warning> {
 
 /// Returns the known bugs in upgrading from the versions that hold data to the desired version.
 pub(crate) fn upgrade_faults(v: &ClusterView<'_>) -> Option<Warning> {
-    let now: BTreeSet<Version> = v.responding().filter(|(_, n)| n.keys > 0).map(|(_, n)| n.version).collect();
+    let running_versions: BTreeSet<Version> =
+        v.responding().filter(|(_, n)| n.keys > 0).map(|(_, n)| n.version).collect();
     // If the image tag has no version, use the version reported by the first Pod of this revision.
     let is_current = |(m, _): &(&Member<'_>, _)| m.pod.revision == v.snapshot.revision;
-    let next = known_faults::version_of_image(&v.snapshot.desired.template.image)
+    let target_version = known_faults::version_of_image(&v.snapshot.desired.template.image)
         .or_else(|| Some(v.responding().find(is_current)?.1.version))?;
-    let faults: BTreeMap<&str, &str> = now
+    let faults: BTreeMap<&str, &str> = running_versions
         .into_iter()
-        .flat_map(|from| known_faults::upgrade_faults_between(from, next))
+        .flat_map(|from| known_faults::upgrade_faults_between(from, target_version))
         .map(|fault| (fault.warning, fault.id))
         .collect();
     let (texts, mut ids): (Vec<&str>, Vec<&str>) = faults.into_iter().unzip();

@@ -22,16 +22,16 @@ pub(crate) struct OtherCopies {
     /// sync from it if it were elected on the other side of a partition.
     pub joining: u64,
     /// Whether any copy is on another worker, so that a partition could separate it from the member.
-    is_apart: bool,
+    spans_workers: bool,
 }
 
 impl OtherCopies {
     /// Counts the other copies of the member's shard. All counts are 0 without a responsive primary.
     pub(crate) fn of<'a>(v: &ClusterView<'a>, domains: &FailureDomains<'_, 'a>, member: &Member<'a>) -> Self {
         let mut copies =
-            Self { linked: 0, unresponsive: 0, linked_in_domain: 0, joining: 0, is_apart: false };
-        let Some((leader, primary)) = v.primary(member.pod.shard) else { return copies };
-        let is_replica = leader.pod.uid != member.pod.uid;
+            Self { linked: 0, unresponsive: 0, linked_in_domain: 0, joining: 0, spans_workers: false };
+        let Some((primary_member, primary)) = v.primary(member.pod.shard) else { return copies };
+        let is_replica = primary_member.pod.uid != member.pod.uid;
         for other in v.members(member.pod.shard).iter().filter(|other| other.pod.uid != member.pod.uid) {
             let shares_domain = domains.of(other) == domains.of(member);
             if is_linked(other, primary) {
@@ -47,13 +47,13 @@ impl OtherCopies {
                 }
                 continue;
             }
-            copies.is_apart |= other.pod.worker != member.pod.worker;
+            copies.spans_workers |= other.pod.worker != member.pod.worker;
         }
         if copies.unresponsive == 0
             && v.unresponsive_copies(&primary.id).any(|id| may_be_promoted(v, id, primary))
         {
             copies.unresponsive = 1;
-            copies.is_apart = true;
+            copies.spans_workers = true;
         }
         copies
     }
@@ -61,7 +61,7 @@ impl OtherCopies {
     /// Returns how many replicas the fence requires: one more than share the member's failure domain,
     /// capped at the number of other copies. Returns `None` if no fence is needed.
     pub(crate) fn needed_replicas(&self) -> Option<u64> {
-        if !self.is_apart {
+        if !self.spans_workers {
             return None;
         }
         Some((self.linked_in_domain + 1).min(self.linked + self.unresponsive))
@@ -86,7 +86,7 @@ pub(crate) fn is_linked(member: &Member<'_>, primary: &NodeReport) -> bool {
 
 /// Whether all in-sync replicas also reach the shard's primary on the cluster bus. Replication links
 /// are not enough, because they appear up for many seconds into a partition.
-pub(crate) fn is_followed(v: &ClusterView<'_>, shard: Shard) -> bool {
+pub(crate) fn is_reached_by_all_replicas(v: &ClusterView<'_>, shard: Shard) -> bool {
     let Some((_, primary)) = v.primary(shard) else { return false };
     let linked = v.replicas_of(&primary.id).iter().filter(|replica| is_linked(replica, primary));
     linked
@@ -111,9 +111,9 @@ pub fn has_tripped_fence(s: &Snapshot) -> bool {
 }
 
 fn shows_tripped_fence(s: &Snapshot, node: &NodeReport) -> bool {
-    let Some(shown) = WriteCondition::in_settings(&node.config) else { return false };
-    let open = WriteCondition::from_spec(&s.desired);
-    shown != open && shown == open.tripped(shown.replicas.max(1))
+    let Some(current) = WriteCondition::in_settings(&node.config) else { return false };
+    let baseline = WriteCondition::from_spec(&s.desired);
+    current != baseline && current == baseline.tripped(current.replicas.max(1))
 }
 
 /// Whether a lost primary's fence will reject writes within

@@ -29,20 +29,24 @@ pub(crate) fn sync_delay_s(v: &ClusterView<'_>, primary: &NodeReport) -> u32 {
 /// Whether the replica cannot load a full sync alongside its existing keys, which it keeps until the sync
 /// completes: it has too little memory, or a module does not allow it. An unresponsive replica may hold as
 /// many keys as its primary.
-pub(crate) fn cannot_sync_beside_keys(replica: &Member<'_>, primary: &NodeReport, desired: &Desired) -> bool {
+pub(crate) fn cannot_sync_while_holding_keys(
+    replica: &Member<'_>,
+    primary: &NodeReport,
+    desired: &Desired,
+) -> bool {
     let used = |node: &NodeReport| node.memory.map_or(0, |memory| memory.used);
-    let own = replica.node().unwrap_or(primary);
+    let replica_node = replica.node().unwrap_or(primary);
     let room = member_budget(replica, desired).map(|budget| budget.data.min(budget.limit / 3 * 2));
-    let fits = room.is_none_or(|room| used(own) + used(primary) <= room);
-    own.keys > 0 && !(fits && own.modules.support_async_load())
+    let fits = room.is_none_or(|room| used(replica_node) + used(primary) <= room);
+    replica_node.keys > 0 && !(fits && replica_node.modules.support_async_load())
 }
 
 /// Whether the replica is waiting for its primary's next fork but must not receive a full sync.
 pub(crate) fn blocks_next_sync(replica: &Member<'_>, primary: &NodeReport, desired: &Desired) -> bool {
-    let waits = replica.pod.ip.is_some_and(|ip| primary.syncs.is_due_for(ip))
+    let awaits_fork = replica.pod.ip.is_some_and(|ip| primary.syncs.is_due_for(ip))
         && replica.link().is_none_or(|(_, link)| !link.up)
         && replica.node().is_none_or(|node| !node.loading);
-    waits && (replica.is_stale() || cannot_sync_beside_keys(replica, primary, desired))
+    awaits_fork && (replica.is_stale() || cannot_sync_while_holding_keys(replica, primary, desired))
 }
 
 /// Returns how many seconds a full sync of the largest shard takes at the measured rate, if that

@@ -49,9 +49,9 @@ pub(crate) fn unresponsive_stopping_member<'a, 'v>(v: &'v ClusterView<'a>) -> Op
         return None;
     }
     v.all_members().find(|m| {
-        let runs = m.pod.phase == Phase::Running && !m.has_ended();
+        let is_running = m.pod.phase == Phase::Running && !m.has_ended();
         let has_worker = v.snapshot.worker_of(m.pod).is_some_and(|worker| !worker.is_given_up());
-        m.is_stopping() && m.node().is_none() && runs && has_worker
+        m.is_stopping() && m.node().is_none() && is_running && has_worker
     })
 }
 
@@ -83,20 +83,25 @@ pub fn is_complete(v: &ClusterView<'_>) -> bool {
 
 /// Whether every staying member lists this node with the role and slots that it reports.
 pub(crate) fn is_listed_by_all(v: &ClusterView<'_>, node: &NodeReport) -> bool {
-    let stays = |list: &&PeerList<'_>| list.holders.iter().any(|(m, _)| m.is_staying() && !m.is_prestarted());
+    let has_staying_holder =
+        |list: &&PeerList<'_>| list.holders.iter().any(|(m, _)| m.is_staying() && !m.is_prestarted());
     // A peer list held by a single node has no entry for that node. A list shared by several nodes has
     // an entry for every node.
-    let own = |list: &PeerList<'_>| matches!(list.holders.as_slice(), [(_, only)] if only.id == node.id);
-    v.peer_lists().iter().filter(stays).all(|list| own(list) || lists_as_reported(list, node))
+    let is_own_list =
+        |list: &PeerList<'_>| matches!(list.holders.as_slice(), [(_, only)] if only.id == node.id);
+    v.peer_lists()
+        .iter()
+        .filter(has_staying_holder)
+        .all(|list| is_own_list(list) || lists_as_reported(list, node))
 }
 
 /// Whether the peer list's entry for the node matches the slots or the primary that the node reports.
 pub(crate) fn lists_as_reported(list: &PeerList<'_>, node: &NodeReport) -> bool {
-    let role = |p: &Peer| match &node.role {
+    let role_matches = |p: &Peer| match &node.role {
         Role::Primary { slots } => p.replica_of.is_none() && p.slots == *slots,
         Role::Replica { of, .. } => p.replica_of.as_ref() == Some(of),
     };
-    list.line(&node.id).is_some_and(|p| !p.handshake && role(p))
+    list.line(&node.id).is_some_and(|p| !p.handshake && role_matches(p))
 }
 
 pub(crate) fn has_final_timeout(v: &ClusterView<'_>, node: &NodeReport) -> bool {

@@ -6,16 +6,16 @@ use std::collections::BTreeMap;
 use crate::model::Snapshot;
 use crate::model::generated_secret::GeneratedSecret;
 
-/// Whether the rotation annotation differs from `last`, the value last applied to a Secret. Removing
+/// Whether the rotation annotation differs from `last_rotation`, the value last applied to a Secret. Removing
 /// the annotation does not trigger a rotation.
-pub(crate) fn is_rotation_requested(s: &Snapshot, last: &str) -> bool {
-    !s.requests.password_rotation.is_empty() && s.requests.password_rotation != last
+pub(crate) fn is_rotation_requested(s: &Snapshot, last_rotation: &str) -> bool {
+    !s.requests.password_rotation.is_empty() && s.requests.password_rotation != last_rotation
 }
 
 /// Whether this user's missing Secret may be created: it never existed, or new passwords were requested since.
 pub(crate) fn may_create(s: &Snapshot, user: &str) -> bool {
     let recorded = secret_of(s, user).and_then(|name| s.recorded.generated_secrets.get(name));
-    recorded.is_none_or(|last| is_rotation_requested(s, last))
+    recorded.is_none_or(|last_rotation| is_rotation_requested(s, last_rotation))
 }
 
 fn secret_of<'a>(s: &'a Snapshot, user: &str) -> Option<&'a str> {
@@ -24,15 +24,15 @@ fn secret_of<'a>(s: &'a Snapshot, user: &str) -> Option<&'a str> {
 
 /// Returns a message for each generated Secret that needs the user's attention.
 pub(crate) fn problems(s: &Snapshot) -> Vec<String> {
-    let (key, mut all) = (&s.desired.key, Vec::new());
+    let (key, mut messages) = (&s.desired.key, Vec::new());
     for (user, state) in &s.secrets.generated {
         let name = secret_of(s, user).unwrap_or_default();
         match state {
-            GeneratedSecret::Foreign => all.push(format!(
+            GeneratedSecret::Foreign => messages.push(format!(
                 "spec.users: the Secret {name} was not generated for {user}, so it is left unchanged and unused; \
                  choose another passwordSecret.name, or remove generate and list its keys"
             )),
-            GeneratedSecret::Missing if !may_create(s, user) => all.push(format!(
+            GeneratedSecret::Missing if !may_create(s, user) => messages.push(format!(
                 "spec.users: the generated Secret {name} was deleted, and the nodes still accept its password; \
                  restore it, or replace the password and restart the applications: kubectl valkey rotate-passwords {} \
                  -n {} --generated",
@@ -41,19 +41,19 @@ pub(crate) fn problems(s: &Snapshot) -> Vec<String> {
             GeneratedSecret::Missing | GeneratedSecret::Present { .. } => {}
         }
     }
-    all
+    messages
 }
 
 /// Returns `status.generatedSecrets`. A rotation is recorded once it is complete.
 pub(crate) fn to_record(s: &Snapshot) -> BTreeMap<String, String> {
-    let mut all = BTreeMap::new();
+    let mut rotations = BTreeMap::new();
     for user in s.desired.users.keys() {
         let Some(name) = secret_of(s, user) else { continue };
-        let last = match s.secrets.generated.get(user) {
+        let last_rotation = match s.secrets.generated.get(user) {
             Some(GeneratedSecret::Present { rotation, next: None, .. }) => Some(rotation),
             Some(_) | None => s.recorded.generated_secrets.get(name),
         };
-        all.extend(last.map(|last| (name.to_owned(), last.clone())));
+        rotations.extend(last_rotation.map(|last_rotation| (name.to_owned(), last_rotation.clone())));
     }
-    all
+    rotations
 }

@@ -24,7 +24,7 @@ pub(crate) fn is_given_up(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
 }
 
 /// Whether a podless primary on this worker is given up because the worker has been unreachable long enough.
-pub(crate) fn is_given_up_with(s: &Snapshot, worker: &Worker) -> bool {
+pub(crate) fn is_given_up_with_worker(s: &Snapshot, worker: &Worker) -> bool {
     let Some(give_up_timeout_ms) = give_up_timeout_ms(s) else { return false };
     worker.unreachable_since.is_some_and(|since| s.now.since(since) >= give_up_timeout_ms)
 }

@@ -15,7 +15,10 @@ pub(crate) fn recorded_set(s: &Snapshot, shard: Shard) -> Option<&InSyncSet> {
 }
 
 /// Returns the recorded set of a missing primary's shard.
-pub(crate) fn set_of<'a>(v: &ClusterView<'a>, primary: &MissingPrimary<'_, '_>) -> Option<&'a InSyncSet> {
+pub(crate) fn in_sync_set_for<'a>(
+    v: &ClusterView<'a>,
+    primary: &MissingPrimary<'_, '_>,
+) -> Option<&'a InSyncSet> {
     recorded_set(v.snapshot, primary.shard()?)
 }
 
@@ -26,7 +29,7 @@ pub(crate) fn may_promote(
     primary: &MissingPrimary<'_, '_>,
     replica: &NodeReport,
 ) -> bool {
-    let Some(set) = set_of(v, primary) else { return true };
+    let Some(set) = in_sync_set_for(v, primary) else { return true };
     // While recovery is pending, every copy is missing the same writes as its primary.
     set.members.contains_key(&replica.id) && (set.is_in_doubt() || missing_branch(v, set, replica).is_none())
 }
@@ -35,7 +38,7 @@ pub(crate) fn may_promote(
 /// unused, the lost-shard rules apply instead.
 pub(crate) fn has_only_excluded_replicas(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> bool {
     let replicas = || primary.replicas.iter().filter_map(|member| member.node());
-    let is_closing = set_of(v, primary).is_some_and(InSyncSet::is_in_doubt);
+    let is_closing = in_sync_set_for(v, primary).is_some_and(InSyncSet::is_in_doubt);
     let was_used = |node: &NodeReport| is_closing || node.keys > 0 || admits_restore(node) == Some(false);
     replicas().any(was_used) && !replicas().any(|node| may_promote(v, primary, node))
 }

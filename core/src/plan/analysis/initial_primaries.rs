@@ -31,16 +31,16 @@ pub(crate) fn initial_primaries<'v, 'a>(v: &'v ClusterView<'a>) -> BTreeMap<Shar
 /// Returns whether the spec spreads primaries across workers and across zones.
 pub(crate) fn balance_scope(v: &ClusterView<'_>) -> BalanceScope {
     let s = &v.snapshot.desired.template.scheduling;
-    let even = |mode: SpreadMode| mode != SpreadMode::Disabled;
-    BalanceScope { workers: even(s.node.primaries), zones: even(s.zone.primaries) }
+    let is_enabled = |mode: SpreadMode| mode != SpreadMode::Disabled;
+    BalanceScope { workers: is_enabled(s.node.primaries), zones: is_enabled(s.zone.primaries) }
 }
 
 /// Returns the member's location. An unscheduled member is treated as having a worker to itself.
 pub(crate) fn location_of<'a>(v: &ClusterView<'a>, m: &Member<'a>) -> Location<'a> {
-    let at = m.pod.worker.as_ref();
-    let zone = at.and_then(|w| v.snapshot.kubernetes.workers.get(w)).and_then(|w| w.zone.as_ref());
+    let worker = m.pod.worker.as_ref();
+    let zone = worker.and_then(|w| v.snapshot.kubernetes.workers.get(w)).and_then(|w| w.zone.as_ref());
     Location {
-        worker: at.map_or(m.pod.name.as_str(), |w| w.as_str()),
+        worker: worker.map_or(m.pod.name.as_str(), |w| w.as_str()),
         zone: zone.map(crate::model::Zone::as_str),
     }
 }

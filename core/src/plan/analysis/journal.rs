@@ -48,8 +48,10 @@ pub(crate) fn confirming_storage(s: &Snapshot) -> Fingerprint {
 
 /// Whether a refill would read from a different storage than the spec names.
 pub(crate) fn is_changing_storage(s: &Snapshot) -> bool {
-    let (Some(known), Some(settings)) = (&s.recorded.refill_from, &s.desired.backup) else { return false };
-    known.storage != settings.storage
+    let (Some(refill_source), Some(settings)) = (&s.recorded.refill_from, &s.desired.backup) else {
+        return false;
+    };
+    refill_source.storage != settings.storage
 }
 
 /// Whether a journal Pod was started with an outdated [fingerprint](journal_fingerprint).
@@ -87,7 +89,7 @@ pub(crate) fn is_journal_starting(v: &ClusterView<'_>) -> bool {
 
 /// Whether a new shard's primary must wait for the journal to follow it before receiving slots.
 /// Otherwise writes to those slots could not be restored until the next backup.
-pub(crate) fn awaits_reader(v: &ClusterView<'_>, primary: &Member<'_>) -> bool {
+pub(crate) fn awaits_journal(v: &ClusterView<'_>, primary: &Member<'_>) -> bool {
     let s = v.snapshot;
     let Some(node) = primary.node().filter(|node| node.slots().is_empty()) else { return false };
     if s.recorded.restore.is_some() {

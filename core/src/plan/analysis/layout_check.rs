@@ -10,7 +10,7 @@ use crate::plan::analysis::shards::{
     awaits_layout_for, balance_record, count_shards_with_slots, has_slots, moves_for_shards,
     primary_or_designated,
 };
-use crate::plan::analysis::slot_sizes::{bytes_of_slots, max_bytes_in};
+use crate::plan::analysis::slot_sizes::{estimated_slot_sizes, max_bytes_in};
 use crate::view::ClusterView;
 
 /// Returns the memory available for a layout with the given shard count.
@@ -44,7 +44,7 @@ pub(crate) fn layout_by_sizes(v: &ClusterView<'_>, room: &Room, owners: &Layout)
     if shortage(v, room, &even).is_none() {
         return layout_after(owners, &even);
     }
-    let bytes = bytes_of_slots(v);
+    let bytes = estimated_slot_sizes(v);
     fitted_layout(owners, room, |slot| bytes.of(slot))
 }
 
@@ -86,7 +86,7 @@ fn current_owners(v: &ClusterView<'_>) -> Layout {
 
 /// Returns the problem to report when a scale-in does not fit in memory.
 pub(crate) fn scale_in_refusal(v: &ClusterView<'_>, shortage: Shortage) -> Blocked {
-    let (desired, served) = (v.snapshot.desired.shards, count_shards_with_slots(v));
+    let (desired, current_shards) = (v.snapshot.desired.shards, count_shards_with_slots(v));
     if primary_or_designated(v, shortage.shard).is_none() {
         let message = format!(
             "spec.shards {desired}: the free memory of shard {} is unknown until it has a primary again",
@@ -94,14 +94,14 @@ pub(crate) fn scale_in_refusal(v: &ClusterView<'_>, shortage: Shortage) -> Block
         );
         return Blocked::new(BlockReason::WouldNotFit, None, message);
     }
-    let remedy = format!("raise the memory limits, delete keys, or set spec.shards back to {served}");
+    let remedy = format!("raise the memory limits, delete keys, or set spec.shards back to {current_shards}");
     refusal(v, &format!("spec.shards {desired}"), shortage, &remedy)
-        .with_remedies([Remedy::RevertShardsTo(served)])
+        .with_remedies([Remedy::RevertShardsTo(current_shards)])
 }
 
 /// Returns the problem to report when any other layout change does not fit in memory.
 pub(crate) fn layout_refusal(v: &ClusterView<'_>, shortage: Shortage) -> Blocked {
-    let (what, remedy) = match (balance_record(v), &v.snapshot.recorded.balance) {
+    let (subject, remedy) = match (balance_record(v), &v.snapshot.recorded.balance) {
         (Some(_), _) => {
             ("The layout in status.balance does not fit", "raise the memory limits, or delete keys")
         }
@@ -114,12 +114,12 @@ pub(crate) fn layout_refusal(v: &ClusterView<'_>, shortage: Shortage) -> Blocked
             "set spec.balance to {by: Memory, mode: Automatic}, raise the memory limits, or delete keys",
         ),
     };
-    refusal(v, what, shortage, remedy)
+    refusal(v, subject, shortage, remedy)
 }
 
 fn refusal(
     v: &ClusterView<'_>,
-    what: &str,
+    subject: &str,
     Shortage { shard, needed, free }: Shortage,
     remedy: &str,
 ) -> Blocked {

@@ -68,9 +68,9 @@ pub(crate) fn is_missing(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     for list in v.peer_lists().iter() {
         let mut entries = list.lines().map(|(_, peer)| peer).filter(|peer| peer.ip == m.pod.ip);
         // If its host is lost, the peers need not have marked it as failed yet.
-        let has_lost_it =
+        let has_lost_contact =
             if is_host_lost { !entries.any(Peer::is_reached) } else { entries.all(|peer| peer.failed) };
-        if has_lost_it {
+        if has_lost_contact {
             witnesses += list.witnesses();
         }
     }
@@ -89,7 +89,7 @@ pub(crate) fn recently_lacked_capacity(v: &ClusterView<'_>) -> bool {
 }
 
 /// Whether the node has not responded to this operator for a long time.
-pub(crate) fn is_silent(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
+pub(crate) fn is_long_unresponsive(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     *m.observed == Observed::Unreachable(ProbeFailure::Timeout)
         && v.snapshot.history.unreachable_for_ms(&m.pod.uid, v.snapshot.now) >= UNREACHABLE_MS
 }
@@ -154,7 +154,7 @@ pub(crate) fn reason_to_recreate(v: &ClusterView<'_>, m: &Member<'_>) -> Option<
     let is_outdated = s.recorded.formation_complete && s.is_outdated(m.pod);
     let reason = if is_outdated && slot_ownership::is_too_old(v, node) {
         "it has an outdated spec and cannot read the keys that its shard will receive"
-    } else if is_outdated && slot_ownership::checked_moves(v).is_err_and(|short| short.shard == shard) {
+    } else if is_outdated && slot_ownership::checked_moves(v).is_err_and(|shortage| shortage.shard == shard) {
         "it has an outdated spec and too little memory for the keys that its shard will receive"
     } else if v.replacement_reason(m) == Some(Reason::Evacuate) && s.has_schedulable_worker() {
         // A shard without slots has no Ready Pod, so its disruption budget allows no eviction.

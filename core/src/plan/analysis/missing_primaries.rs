@@ -145,8 +145,8 @@ impl<'a> MissingPrimary<'_, 'a> {
     /// it.
     pub(crate) fn is_lost_by_a_peer(&self, v: &ClusterView<'_>, except: Option<&NodeId>) -> bool {
         for list in v.peer_lists().iter() {
-            let has_lost_it = list.line(self.id).is_none_or(Peer::is_unreachable);
-            if has_lost_it
+            let has_lost_contact = list.line(self.id).is_none_or(Peer::is_unreachable);
+            if has_lost_contact
                 && list.holders.iter().any(|(_, node)| Some(&node.id) != except && !node.is_isolated())
             {
                 return true;
@@ -170,10 +170,10 @@ impl<'a> MissingPrimary<'_, 'a> {
     /// majority of the slot owners can reach it. Both are required: the operator itself may be
     /// partitioned, and peers also get no reply from a primary that is merely busy.
     pub(crate) fn is_host_unreachable(&self, v: &ClusterView<'_>) -> bool {
-        let waits = |p: Option<&Peer>| p.is_some_and(|p| !p.is_reached());
+        let has_no_reply = |p: Option<&Peer>| p.is_some_and(|p| !p.is_reached());
         self.pod.is_some_and(|m| v.snapshot.is_unacknowledged(m.pod))
-            && self.replicas.iter().filter_map(|m| m.node()).all(|n| waits(n.peers.get(self.id)))
-            && v.peer_lists().count_owners_if(self.id, waits) >= election_quorum(v)
+            && self.replicas.iter().filter_map(|m| m.node()).all(|n| has_no_reply(n.peers.get(self.id)))
+            && v.peer_lists().count_owners_if(self.id, has_no_reply) >= election_quorum(v)
     }
 
     /// Returns the proof that it is dead, if there is one.
@@ -217,7 +217,7 @@ impl<'a> MissingPrimary<'_, 'a> {
         let known = v.snapshot.kubernetes.workers.get(worker);
         let is_given_up = self.reachability == Reachability::TimedOut
             && self.replicas.iter().all(|m| has_no_data(m) || m.is_stale())
-            && known.is_some_and(|worker| given_up::is_given_up_with(v.snapshot, worker));
+            && known.is_some_and(|worker| given_up::is_given_up_with_worker(v.snapshot, worker));
         if is_given_up { Some(DeathEvidence::GivenUp) } else { None }
     }
 
@@ -283,14 +283,14 @@ fn count_votes_if(
     v: &ClusterView<'_>,
     replica: &NodeId,
     primary: &NodeId,
-    grants: impl Fn(&Peer) -> bool,
+    grants_vote: impl Fn(&Peer) -> bool,
 ) -> usize {
     let mut votes = 0;
     // Neither the replica, which owns no slots, nor the unresponsive primary votes.
     for list in v.peer_lists().iter() {
         let Some(listed) = list.line(replica) else { continue };
         let knows_replica = !listed.handshake && listed.replica_of.as_ref() == Some(primary);
-        if knows_replica && list.line(primary).is_some_and(&grants) {
+        if knows_replica && list.line(primary).is_some_and(&grants_vote) {
             votes += list.voters();
         }
     }

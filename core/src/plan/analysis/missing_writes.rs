@@ -21,7 +21,7 @@ pub(crate) fn whole_seconds(now: Moment) -> Moment {
 }
 
 /// Returns the record of missing writes for a shard with this primary.
-pub(crate) fn judge_primary<'a>(
+pub(crate) fn missing_writes_on_primary<'a>(
     v: &ClusterView<'a>,
     shard: Shard,
     set: &'a InSyncSet,
@@ -55,7 +55,7 @@ pub(crate) fn judge_primary<'a>(
 
 /// Returns the record of missing writes for a shard whose primary is dead and whose best replica is out
 /// of sync. Returns `None` while waiting for the journal or the user.
-pub(crate) fn judge_last_replica<'a>(
+pub(crate) fn missing_writes_on_last_replica<'a>(
     v: &ClusterView<'a>,
     shard: Shard,
     set: &'a InSyncSet,

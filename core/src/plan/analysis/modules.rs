@@ -14,8 +14,8 @@ use crate::view::{ClusterView, Member};
 pub(crate) fn must_exit_on_write_error(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> bool {
     let is_set = m.pod.original_config.contains_key(ON_WRITE_ERROR)
         && node.config.get(ON_WRITE_ERROR).is_some_and(|behavior| behavior == PANIC_ON_REPLICAS);
-    let is_any_silent = || !v.listed_ids_without_reply().is_empty();
-    (v.lacks_a_module(node) && (is_set || !m.is_stale())) || (is_set && is_any_silent())
+    let has_unresponsive_node = || !v.listed_ids_without_reply().is_empty();
+    (v.lacks_a_module(node) && (is_set || !m.is_stale())) || (is_set && has_unresponsive_node())
 }
 
 /// Whether every member could replicate from any other member of the shard without skipping writes.

@@ -9,9 +9,9 @@ use crate::view::{ClusterView, Member};
 /// replaces no Pods.
 pub fn is_purge_pending(v: &ClusterView<'_>) -> bool {
     let desired = &v.snapshot.desired;
-    let differs = v.snapshot.recorded.shape.as_ref().is_some_and(|was| {
-        was.shards != desired.shards
-            || (was.revision != v.snapshot.revision && v.all_members().any(|m| needs_purge(v, m)))
+    let differs = v.snapshot.recorded.shape.as_ref().is_some_and(|recorded| {
+        recorded.shards != desired.shards
+            || (recorded.revision != v.snapshot.revision && v.all_members().any(|m| needs_purge(v, m)))
     });
     desired.purge
         && v.snapshot.recorded.formation_complete

@@ -46,8 +46,8 @@ pub(crate) fn failure_description(m: &Member<'_>) -> &'static str {
 /// an earlier revision are ignored, since they say nothing about the current spec.
 pub(crate) fn failures_in_a_row(v: &ClusterView<'_>, m: &Member<'_>) -> u16 {
     let Phase::Finished { ran_ms, .. } = m.pod.phase else { return 0 };
-    let bound = if m.is_in_service() && !m.pod.killed { QUICK_EXIT_MS } else { EARLY_EXIT_MS };
-    let failed = m.pod.revision == *v.snapshot.revision_of(m.pod.shard) && ran_ms < bound;
+    let min_runtime_ms = if m.is_in_service() && !m.pod.killed { QUICK_EXIT_MS } else { EARLY_EXIT_MS };
+    let failed = m.pod.revision == *v.snapshot.revision_of(m.pod.shard) && ran_ms < min_runtime_ms;
     if failed { m.pod.failures.saturating_add(1) } else { 0 }
 }
 
@@ -64,8 +64,9 @@ pub(crate) fn pause_ms(v: &ClusterView<'_>, m: &Member<'_>) -> i64 {
     }
     let costs_full_sync = m.pod.killed && !m.is_in_service() && v.primary(m.pod.shard).is_some();
     let has_all_members = members::expected_members(v, m.pod.shard).count() >= v.snapshot.desired.copies();
-    let first = if costs_full_sync || has_all_members { SLOW_INITIAL_BACKOFF_MS } else { INITIAL_BACKOFF_MS };
-    doubled_delay(first, u32::from(failures - 2), MAX_BACKOFF_MS)
+    let initial_ms =
+        if costs_full_sync || has_all_members { SLOW_INITIAL_BACKOFF_MS } else { INITIAL_BACKOFF_MS };
+    doubled_delay(initial_ms, u32::from(failures - 2), MAX_BACKOFF_MS)
 }
 
 /// Whether the backoff after this Pod's exit is still running.

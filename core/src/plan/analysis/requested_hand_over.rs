@@ -13,7 +13,7 @@ pub enum HandOverProgress {
     /// The request is not recorded in the status yet.
     New {
         /// The current primary.
-        leads: PodName,
+        current_primary: PodName,
     },
     /// The failover is pending. The message says what it is waiting for.
     Pending(String),
@@ -51,7 +51,7 @@ fn progress_of(v: &ClusterView<'_>, request: &HandOverRequest) -> HandOverProgre
         return done;
     }
     if request.from.is_none() {
-        return HandOverProgress::New { leads: primary.pod.name.clone() };
+        return HandOverProgress::New { current_primary: primary.pod.name.clone() };
     }
     let Some(successor) = requested_successor(v) else {
         let replica = to.map_or_else(|| format!("a replica of shard {shard}"), |m| m.pod.name.to_string());

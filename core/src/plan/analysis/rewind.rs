@@ -47,8 +47,8 @@ fn healthy_journal(s: &Snapshot) -> Option<&JournalReport> {
 /// Returns what currently blocks a rewind to this time.
 pub(crate) fn obstacle(v: &ClusterView<'_>, to: Moment) -> Option<&'static str> {
     let s = v.snapshot;
-    let serves_all = v.owned_slots().is_all() && s.recorded.restore.is_none();
-    if !serves_all || s.recorded.in_sync.values().any(InSyncSet::is_in_doubt) {
+    let serves_all_slots = v.owned_slots().is_all() && s.recorded.restore.is_none();
+    if !serves_all_slots || s.recorded.in_sync.values().any(InSyncSet::is_in_doubt) {
         return Some("a shard is being repaired");
     }
     // An unresponsive node cannot be closed, and would keep serving the discarded data.
@@ -58,8 +58,8 @@ pub(crate) fn obstacle(v: &ClusterView<'_>, to: Moment) -> Option<&'static str> 
     if !users_state(v).refused.is_empty() {
         return Some("a user in spec.users cannot be applied");
     }
-    let has_its_shards = s.recorded.shards_with_slots.iter().copied().eq(s.desired.shards());
-    if !has_its_shards || v.responding().any(|(_, node)| node.is_moving_slots()) {
+    let has_desired_shards = s.recorded.shards_with_slots.iter().copied().eq(s.desired.shards());
+    if !has_desired_shards || v.responding().any(|(_, node)| node.is_moving_slots()) {
         return Some("slots are moving");
     }
     match healthy_journal(s).and_then(|report| report.windows.last()) {
@@ -81,7 +81,7 @@ pub(crate) fn required_check(s: &Snapshot) -> Option<(Work, Fingerprint)> {
 
 /// Whether backups must wait, because their retention could delete what the rewind needs. A backup that the journal
 /// depends on comes first, and the check is repeated afterwards.
-pub(crate) fn holds_backups(s: &Snapshot) -> bool {
+pub(crate) fn blocks_backups(s: &Snapshot) -> bool {
     let has_gap = journal_report(s).is_some_and(|report| !report.is_whole && report.wants_backup.is_some());
     let needs_backup = has_gap || s.rewind_without_backup().is_some() || is_changing_storage(s);
     s.is_closed_for_rewind() || (required_check(s).is_some() && !needs_backup)

@@ -17,22 +17,22 @@ const SPARE_EPOCHS: u64 = 4;
 /// Returns the highest epoch that a partitioned node may have, or `None` if all primaries already
 /// exceed it.
 pub(crate) fn epoch_to_exceed(v: &ClusterView<'_>) -> Option<u64> {
-    let before = v.snapshot.history.epoch_before_loss?;
-    let (lost, kept): (Vec<Shard>, Vec<Shard>) =
+    let epoch_before_loss = v.snapshot.history.epoch_before_loss?;
+    let (lost, surviving): (Vec<Shard>, Vec<Shard>) =
         v.shards().map(|(shard, _)| shard).partition(|shard| has_lost_primary(v, *shard));
     let was_replaced = lost.iter().any(|shard| v.primary(*shard).is_some());
     if !was_replaced {
         return None;
     }
     let has_partitioned_replica =
-        kept.iter().flat_map(|shard| v.members(*shard)).any(|m| may_hold_copy(v, m));
+        surviving.iter().flat_map(|shard| v.members(*shard)).any(|m| may_hold_copy(v, m));
     let may_elect = lost.len() >= election_quorum(v) && has_partitioned_replica;
     // A primary can only bump its epoch past another primary's, so at least two must respond.
     let may_import = v.snapshot.history.was_migrating_at_loss && v.responding_owners().count() >= 2;
     if !may_elect && !may_import {
         return None;
     }
-    let highest = before + v.peer_lists().voters() as u64 + SPARE_EPOCHS;
+    let highest = epoch_before_loss + v.peer_lists().voters() as u64 + SPARE_EPOCHS;
     let is_too_low =
         v.shards().filter_map(|(shard, _)| v.primary(shard)).any(|(_, node)| node.epoch <= highest);
     if is_too_low { Some(highest) } else { None }

@@ -25,8 +25,9 @@ pub(crate) fn desired_fence<'a>(
     member: &Member<'a>,
     others: &[&Member<'a>],
 ) -> u16 {
-    let is_apart = others.iter().any(|other| other.pod.worker != member.pod.worker);
-    if !v.snapshot.desired.failover.is_safe || !is_apart || !could_serve_in_isolation(v, domains, member) {
+    let spans_workers = others.iter().any(|other| other.pod.worker != member.pod.worker);
+    if !v.snapshot.desired.failover.is_safe || !spans_workers || !could_serve_in_isolation(v, domains, member)
+    {
         return 0;
     }
     // Require one more replica than shares its failure domain. Cap that at `spec.replicas`, because a
@@ -42,13 +43,13 @@ fn could_serve_in_isolation<'a>(
     member: &Member<'a>,
 ) -> bool {
     let Some(node) = member.node() else { return false };
-    let is_with_majority = domains.has_most_primaries(domains.of(member));
+    let is_in_majority_domain = domains.has_most_primaries(domains.of(member));
     if node.slots().is_empty() {
         // An isolated majority holds its own elections.
-        return is_with_majority && v.peer_lists().voters() >= 3;
+        return is_in_majority_domain && v.peer_lists().voters() >= 3;
     }
     let is_outnumbered = !domains.missing().is_empty() && v.responding_owners().count() < election_quorum(v);
-    is_with_majority || is_outnumbered || has_suspended_timeout(node)
+    is_in_majority_domain || is_outnumbered || has_suspended_timeout(node)
 }
 
 /// Returns the member's recorded fence; 0 if it has none.

@@ -45,7 +45,7 @@ pub(crate) fn setting_change(
         return SettingChange::Refused(why);
     }
     let is_set_at_startup = is_in_file(v, key);
-    let Some(shown) = node.config.get(key) else {
+    let Some(reported) = node.config.get(key) else {
         let comes_with_module = is_module_setting(key) && v.snapshot.is_outdated(member.pod);
         return if is_set_at_startup || comes_with_module || key == DATABASES {
             SettingChange::InEffect
@@ -58,8 +58,8 @@ pub(crate) fn setting_change(
     };
     if !is_live_on(key, node.version) || (is_live(key) && is_set_at_startup) {
         let invalid = check_start_value(key, value).err();
-        return invalid.map_or(SettingChange::InEffect, |how| {
-            SettingChange::Refused(format!("{key} {value:?} is not valid: {how}"))
+        return invalid.map_or(SettingChange::InEffect, |error| {
+            SettingChange::Refused(format!("{key} {value:?} is not valid: {error}"))
         });
     }
     if let Some(why) = maxmemory_refusal(v, member, key, value) {
@@ -73,11 +73,11 @@ pub(crate) fn setting_change(
     };
     let error_text: String =
         why.chars().take(REPORTED_CHARACTERS).map(|c| if c.is_control() { ' ' } else { c }).collect();
-    let advice = match corrected_spelling(value, shown, why, lower_memory_limit(v, member)) {
+    let advice = match corrected_spelling(value, reported, why, lower_memory_limit(v, member)) {
         _ if is_module_setting(key) && is_reported_immutable(node, key, &v.snapshot.valkey.applied) => {
             "pass it to the module through args in spec.modules".to_owned()
         }
-        Some(better) => format!("use {better}"),
+        Some(corrected) => format!("use {corrected}"),
         None => "correct it".to_owned(),
     };
     SettingChange::Refused(format!("Valkey {} rejects {key} {value:?}: {error_text}; {advice}", node.version))
@@ -134,33 +134,34 @@ pub(crate) fn memory_settings(
     node: &NodeReport,
 ) -> BTreeMap<String, String> {
     let desired = &v.snapshot.desired;
-    let mut all: BTreeMap<_, _> = WITHOUT_FILES.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+    let mut values: BTreeMap<_, _> =
+        WITHOUT_FILES.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
     if !node.modules.support_async_load() {
-        all.extend(WITHOUT_SWAP.map(|(key, value)| (key.to_owned(), value.to_owned())));
+        values.extend(WITHOUT_SWAP.map(|(key, value)| (key.to_owned(), value.to_owned())));
     }
     if let Some(mut budget) = forks::member_budget(member, desired) {
         budget.backlog = budget.backlog.min(largest_backlog(v, member.pod.shard));
-        all.extend(budget.buffer_settings(&desired.config));
+        values.extend(budget.buffer_settings(&desired.config));
         if maxmemory_follows_limit(v, member, node, budget.limit) {
-            all.insert(MAXMEMORY.to_owned(), default_maxmemory(v, member, budget.limit).to_string());
+            values.insert(MAXMEMORY.to_owned(), default_maxmemory(v, member, budget.limit).to_string());
         }
-        if backlog_would_evict(node, budget.backlog, all.get(MAXMEMORY)) {
-            all.remove(BACKLOG);
+        if backlog_would_evict(node, budget.backlog, values.get(MAXMEMORY)) {
+            values.remove(BACKLOG);
         }
     }
     let is_gated = forks::are_syncs_gated(v, member);
     let delay = if is_gated { SYNCS_WAIT.to_owned() } else { forks::sync_delay_s(v, node).to_string() };
     for (key, value) in [(SYNC_DELAY, delay), (COMPRESSION, "no".to_owned())] {
         if !desired.config.contains_key(key) || is_overridden(v, member, key) {
-            all.insert(key.to_owned(), value);
+            values.insert(key.to_owned(), value);
         }
     }
     if forks::running_guard(v, member).is_some() {
-        all.remove(SYNC_DELAY);
+        values.remove(SYNC_DELAY);
     } else if is_gated && !is_marked_by_guard(&node.config) {
-        all.insert(GUARD_MARK.to_owned(), "0".to_owned());
+        values.insert(GUARD_MARK.to_owned(), "0".to_owned());
     }
-    all
+    values
 }
 
 /// Returns the settings that differ between closed and open members, except those that the spec
@@ -175,27 +176,28 @@ pub(crate) fn restore_settings(
     is_closed: bool,
 ) -> BTreeMap<String, String> {
     let (desired, recorded) = (&v.snapshot.desired, &v.snapshot.recorded);
-    let mut all = BTreeMap::new();
+    let mut values = BTreeMap::new();
     if recorded.restore.is_some() || recorded.was_restored || admits_restore(node).is_some() {
         let imports = is_closed
             && recorded.restore.as_ref().is_some_and(|record| record.reason == RestoreReason::Create)
             && desired.restore.as_ref().is_some_and(|restore| matches!(restore.work, Work::Import(_)));
         // A restore Pod enables import mode itself if it finds a journal to replay.
         if imports || !is_closed {
-            all.insert(IMPORT_MODE.to_owned(), if imports { "yes" } else { "no" }.to_owned());
+            values.insert(IMPORT_MODE.to_owned(), if imports { "yes" } else { "no" }.to_owned());
         }
     }
     if let Some(budget) = forks::member_budget(member, desired)
         && is_closed
         && maxmemory_follows_limit(v, member, node, budget.limit)
     {
-        let usual = MemoryBudget::new(budget.limit, &BTreeMap::new());
-        all.insert(MAXMEMORY.to_owned(), (usual.data + usual.client_buffers).to_string());
+        let default_budget = MemoryBudget::new(budget.limit, &BTreeMap::new());
+        values
+            .insert(MAXMEMORY.to_owned(), (default_budget.data + default_budget.client_buffers).to_string());
     }
-    all.retain(|key, _| !desired.config.contains_key(key));
+    values.retain(|key, _| !desired.config.contains_key(key));
     let raised = maxmemory_for_replay(v, member).filter(|_| is_closed);
-    all.extend(raised.map(|bytes| (MAXMEMORY.to_owned(), bytes.to_string())));
-    all
+    values.extend(raised.map(|bytes| (MAXMEMORY.to_owned(), bytes.to_string())));
+    values
 }
 
 /// Returns a raised `maxmemory` for a closed member if the spec sets `maxmemory` and a journal may be
@@ -203,15 +205,16 @@ pub(crate) fn restore_settings(
 /// buffers.
 fn maxmemory_for_replay(v: &ClusterView<'_>, member: &Member<'_>) -> Option<u64> {
     let s = v.snapshot;
-    let own = setting_values::parse_bytes(setting_values::without_quotes(s.desired.config.get(MAXMEMORY)?))?;
+    let configured =
+        setting_values::parse_bytes(setting_values::without_quotes(s.desired.config.get(MAXMEMORY)?))?;
     let restores_time = matches!(desired_load(v)?.work, Work::Restore { choice: BackupChoice::At(..), .. });
     let may_replay = restores_time || journal_settings(s).is_some();
-    if own == 0 || !may_replay || !closed_shards(v).contains(&member.pod.shard) {
+    if configured == 0 || !may_replay || !closed_shards(v).contains(&member.pod.shard) {
         return None;
     }
     Some(match forks::member_budget(member, &s.desired) {
         Some(budget) => (budget.data + budget.client_buffers).min(budget.limit),
-        None => own.saturating_add(own / 8),
+        None => configured.saturating_add(configured / 8),
     })
 }
 
@@ -244,9 +247,9 @@ fn maxmemory_follows_limit(v: &ClusterView<'_>, member: &Member<'_>, node: &Node
     };
     let is_accepted = setting_values::parse_bytes(requested).is_some()
         && maxmemory_refusal(v, member, MAXMEMORY, requested).is_none();
-    let now = node.config.get(MAXMEMORY).and_then(|now| setting_values::parse_bytes(now));
+    let current = node.config.get(MAXMEMORY).and_then(|current| setting_values::parse_bytes(current));
     waits_for_smaller_member(v, member)
-        || (!is_accepted && !now.is_some_and(|now| (1..=limit).contains(&now)))
+        || (!is_accepted && !current.is_some_and(|current| (1..=limit).contains(&current)))
 }
 
 /// Whether the spec's `maxmemory` fits this member but exceeds another shard member's memory limit.
@@ -255,21 +258,21 @@ fn waits_for_smaller_member(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     let Some(requested) = setting_values::parse_bytes(setting_values::without_quotes(requested)) else {
         return false;
     };
-    lower_memory_limit(v, member).is_some_and(|own| requested <= own)
+    lower_memory_limit(v, member).is_some_and(|own_limit| requested <= own_limit)
         && smallest_limit(v, member.pod.shard).is_some_and(|smallest| requested > smallest)
 }
 
 /// Returns why the cluster keeps more databases than the spec asks for.
 pub(crate) fn databases_in_use(v: &ClusterView<'_>) -> Option<String> {
     let desired_count = start_settings::desired_databases(&v.snapshot.desired);
-    let kept = v.snapshot.desired.template.at_start.as_ref()?.get(CLUSTER_DATABASES)?;
+    let retained = v.snapshot.desired.template.at_start.as_ref()?.get(CLUSTER_DATABASES)?;
     let in_use = || v.responding().filter_map(|(m, n)| Some((n.memory?.databases, m.pod.shard)));
     let (databases, shard) =
         in_use().max_by_key(|(databases, shard)| (*databases, std::cmp::Reverse(*shard)))?;
-    (databases > desired_count && kept.parse::<u32>().is_ok_and(|kept| kept > desired_count)).then(|| {
+    (databases > desired_count && retained.parse::<u32>().is_ok_and(|n| n > desired_count)).then(|| {
         format!(
             "{CLUSTER_DATABASES} {desired_count} would lose keys: shard {shard} has keys in database {}; the value \
-             stays at {kept} until you delete them or set it to {databases} or more",
+             stays at {retained} until you delete them or set it to {databases} or more",
             databases - 1
         )
     })

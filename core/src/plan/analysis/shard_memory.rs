@@ -19,10 +19,10 @@ pub(crate) fn smallest_limit(v: &ClusterView<'_>, shard: Shard) -> Option<u64> {
 }
 
 /// Whether this terminating member still replicates, and has a lower memory limit than its primary.
-pub(crate) fn holds_maxmemory_down(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
+pub(crate) fn caps_maxmemory(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     let Some((primary, _)) = v.primary(member.pod.shard) else { return false };
     let limits = member.pod.memory_limit.zip(primary.pod.memory_limit);
-    member.link().is_some() && limits.is_some_and(|(own, of_primary)| own < of_primary)
+    member.link().is_some() && limits.is_some_and(|(own_limit, primary_limit)| own_limit < primary_limit)
 }
 
 /// Returns the largest replication backlog for the shard, in bytes. It counts towards `maxmemory`, so it must also

@@ -11,9 +11,9 @@ pub(crate) fn duplicate_owners<'v, 'a>(
     v: &'v ClusterView<'a>,
     shard: Shard,
 ) -> impl Iterator<Item = (&'v Member<'a>, &'a NodeReport)> {
-    let leader = v.primary(shard).map(|(_, n)| &n.id);
+    let primary_id = v.primary(shard).map(|(_, n)| &n.id);
     let owners = v.members(shard).iter().filter_map(|m| m.node().map(|n| (m, n)));
-    owners.filter(move |(_, n)| !n.slots().is_empty() && Some(&n.id) != leader)
+    owners.filter(move |(_, n)| !n.slots().is_empty() && Some(&n.id) != primary_id)
 }
 
 /// Whether another node claims or is listed with any of this node's slots.
@@ -39,11 +39,11 @@ pub(crate) fn has_slots(v: &ClusterView<'_>, shard: Shard) -> bool {
 /// stays even if its owner is unreachable or missing.
 pub(crate) fn count_shards_with_slots(v: &ClusterView<'_>) -> u16 {
     let owners = v.responding().filter(|(_, n)| !n.slots().is_empty());
-    let seen = owners.map(|(m, _)| m.pod.shard.0.saturating_add(1)).max().unwrap_or(0);
+    let observed = owners.map(|(m, _)| m.pod.shard.0.saturating_add(1)).max().unwrap_or(0);
     // Fall back to the spec if no shards are observed or recorded.
-    match seen.max(v.snapshot.recorded.shards_with_slots.last().map_or(0, |s| s.0.saturating_add(1))) {
+    match observed.max(v.snapshot.recorded.shards_with_slots.last().map_or(0, |s| s.0.saturating_add(1))) {
         0 => v.snapshot.desired.shards,
-        have => have,
+        count => count,
     }
 }
 
@@ -117,13 +117,14 @@ pub(crate) fn designated_primary<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -
     if v.members(shard).is_empty() {
         return None;
     }
-    let followers = |id: &crate::model::NodeId| {
+    let replica_count = |id: &crate::model::NodeId| {
         v.members(shard).iter().filter(|m| m.link().is_some_and(|(of, _)| of == id)).count()
     };
-    let empty = |m: &&Member<'a>| m.node().is_some_and(|n| is_empty_primary(n) && followers(&n.id) > 0);
-    let followed = v.staying(shard).filter(empty);
-    followed
-        .max_by_key(|m| (m.node().map_or(0, |n| followers(&n.id)), std::cmp::Reverse(m.pod.index)))
+    let is_empty_with_replicas =
+        |m: &&Member<'a>| m.node().is_some_and(|n| is_empty_primary(n) && replica_count(&n.id) > 0);
+    let with_replicas = v.staying(shard).filter(is_empty_with_replicas);
+    with_replicas
+        .max_by_key(|m| (m.node().map_or(0, |n| replica_count(&n.id)), std::cmp::Reverse(m.pod.index)))
         .or_else(|| initial_primaries(v).remove(&shard))
 }
 

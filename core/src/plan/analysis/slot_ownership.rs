@@ -30,11 +30,11 @@ pub fn is_migrating_slots(v: &ClusterView<'_>, shard: Shard) -> bool {
 /// with no known owner. The other shards are balanced around it. Returns `None` while ownership is
 /// changing, because the nodes are queried at different times and their reports are then inconsistent.
 pub(crate) fn owners_after_migration(v: &ClusterView<'_>) -> Option<BTreeMap<Shard, Slots>> {
-    let mut out: BTreeMap<Shard, Slots> = BTreeMap::new();
+    let mut owners: BTreeMap<Shard, Slots> = BTreeMap::new();
     let mut claims: u32 = 0;
     for (m, n) in v.responding().filter(|(_, n)| !n.slots().is_empty()) {
-        let mine = out.entry(m.pod.shard).or_default();
-        *mine = mine.or(n.slots());
+        let owned = owners.entry(m.pod.shard).or_default();
+        *owned = owned.or(n.slots());
         claims += u32::from(n.slots().len());
     }
     let mut unknown = Slots::all().minus(v.owned_slots());
@@ -46,52 +46,52 @@ pub(crate) fn owners_after_migration(v: &ClusterView<'_>) -> Option<BTreeMap<Sha
         return None;
     }
     for (from, to, slots) in running_migrations(v) {
-        if let Some(mine) = out.get_mut(&from) {
-            let moving = mine.and(&slots);
-            *mine = mine.minus(&moving);
-            let theirs = out.entry(to).or_default();
-            *theirs = theirs.or(&moving);
+        if let Some(owned) = owners.get_mut(&from) {
+            let moving = owned.and(&slots);
+            *owned = owned.minus(&moving);
+            let assigned = owners.entry(to).or_default();
+            *assigned = assigned.or(&moving);
         }
     }
     for shard in &unreachable {
         if let Some(listed) = v.snapshot.recorded.slots.get(shard) {
-            let theirs = out.entry(*shard).or_default();
-            *theirs = theirs.or(&listed.and(&unknown));
+            let assigned = owners.entry(*shard).or_default();
+            *assigned = assigned.or(&listed.and(&unknown));
             unknown = unknown.minus(listed);
         }
     }
     for (i, shard) in unreachable.iter().enumerate() {
-        let left = unreachable.len() - i;
-        let part = first_slots(&unknown, unknown.len() / u16::try_from(left).unwrap_or(1).max(1));
+        let remaining = unreachable.len() - i;
+        let part = first_slots(&unknown, unknown.len() / u16::try_from(remaining).unwrap_or(1).max(1));
         unknown = unknown.minus(&part);
-        let theirs = out.entry(*shard).or_default();
-        *theirs = theirs.or(&part);
+        let assigned = owners.entry(*shard).or_default();
+        *assigned = assigned.or(&part);
     }
-    Some(out)
+    Some(owners)
 }
 
 /// Returns the running slot migrations and the partly migrated slots, with the source and the
 /// target shard.
 pub(crate) fn running_migrations(v: &ClusterView<'_>) -> Vec<(Shard, Shard, Slots)> {
-    let mut out = Vec::new();
+    let mut migrations = Vec::new();
     for (m, n) in v.responding().filter(|(_, n)| n.is_exporting_slots()) {
         let jobs = n.slot_migrations.iter().filter(|j| j.state == MigrationState::Running && !j.incoming);
         let jobs = jobs.filter_map(|j| Some((j.other.as_ref()?, &j.slots)));
         for (id, slots) in jobs.chain(&n.open_slots.outgoing) {
             if let Some(to) = v.by_id(id) {
-                out.push((m.pod.shard, to.pod.shard, slots.clone()));
+                migrations.push((m.pod.shard, to.pod.shard, slots.clone()));
             }
         }
     }
-    out
+    migrations
 }
 
 /// Returns the first `count` slots.
 fn first_slots(slots: &Slots, count: u16) -> Slots {
-    let mut left = count;
+    let mut remaining = count;
     Slots::from_ranges(slots.ranges().iter().map_while(|r| {
-        let take = left.min(r.len());
-        left -= take;
+        let take = remaining.min(r.len());
+        remaining -= take;
         (take > 0).then(|| SlotRange { first: r.first, last: r.first + take - 1 })
     }))
 }
@@ -110,7 +110,8 @@ pub(crate) fn can_read_all_keys(target: &NodeReport, source: &NodeReport) -> boo
 /// Whether the shard is being removed, but a remaining primary cannot read its keys.
 pub(crate) fn has_unreadable_keys(v: &ClusterView<'_>, shard: Shard) -> bool {
     let Some((_, node)) = v.primary(shard) else { return false };
-    !v.snapshot.desired.wants(shard) && desired_primaries(v).any(|there| !can_read_all_keys(there, node))
+    !v.snapshot.desired.wants(shard)
+        && desired_primaries(v).any(|receiver| !can_read_all_keys(receiver, node))
 }
 
 /// Whether some slot owners have keys that this node could not read.
@@ -128,15 +129,15 @@ pub(crate) fn desired_primaries<'v, 'a>(
 /// Returns how many slots have yet to move, including migrations in progress.
 pub fn slots_left(v: &ClusterView<'_>) -> u16 {
     let desired = desired_moves(v);
-    let open: u16 = running_migrations(v).iter().map(|(_, _, s)| s.len()).sum();
-    desired.iter().map(|m| m.slots.len()).sum::<u16>().saturating_add(open)
+    let in_progress: u16 = running_migrations(v).iter().map(|(_, _, s)| s.len()).sum();
+    desired.iter().map(|m| m.slots.len()).sum::<u16>().saturating_add(in_progress)
 }
 
 /// Returns the estimated bytes in [`slots_left`].
 pub fn bytes_left(v: &ClusterView<'_>) -> u64 {
-    let open = running_migrations(v).into_iter().map(|(from, _, slots)| (from, slots));
+    let in_progress = running_migrations(v).into_iter().map(|(from, _, slots)| (from, slots));
     let desired = desired_moves(v).into_iter().map(|m| (m.from, m.slots));
-    open.chain(desired).filter_map(|(from, slots)| Some(bytes_in(v, v.primary(from)?.1, &slots))).sum()
+    in_progress.chain(desired).filter_map(|(from, slots)| Some(bytes_in(v, v.primary(from)?.1, &slots))).sum()
 }
 
 /// Returns all required slot moves, or none if the resulting layout would not fit in memory.
@@ -158,15 +159,16 @@ pub(crate) fn checked_moves(v: &ClusterView<'_>) -> Result<Vec<SlotMove>, Shorta
         return Ok(Vec::new());
     }
     let Some(owners) = owners_after_migration(v) else { return Ok(Vec::new()) };
-    let split = |shard| shards::duplicate_owners(v, shard).next().is_some();
+    let has_duplicate_owners = |shard| shards::duplicate_owners(v, shard).next().is_some();
     let desired = target_shard_count(v);
     let mut moves = shards::moves_for_shards(v, &owners, desired);
-    moves.retain(|m| !split(m.from) && !split(m.to));
+    moves.retain(|m| !has_duplicate_owners(m.from) && !has_duplicate_owners(m.to));
     if !moves.is_empty() && !awaits_sizes(v) && !shards::awaits_layout_for(v, desired) {
         let (room, is_recorded) = (room_for(v, desired), shards::recorded_layout(v, desired).is_some());
         let is_optional = |m: &SlotMove| is_recorded && m.from.0 < desired && owners.contains_key(&m.to);
-        while let Some(short) = shortage(v, &room, &moves) {
-            let dropped = moves.iter().rposition(|m| m.to == short.shard && is_optional(m)).ok_or(short)?;
+        while let Some(deficit) = shortage(v, &room, &moves) {
+            let dropped =
+                moves.iter().rposition(|m| m.to == deficit.shard && is_optional(m)).ok_or(deficit)?;
             moves.remove(dropped);
         }
     }
@@ -185,11 +187,12 @@ pub(crate) fn has_even_slot_counts(v: &ClusterView<'_>) -> bool {
 /// Trims the moves so that each of the first `desired` shards keeps one slot until it has received
 /// others. A primary without slots would lose its vote.
 fn keep_last_slot(moves: &mut Vec<SlotMove>, owners: &Layout, desired: u16) {
-    let mut left: BTreeMap<Shard, u16> = owners.iter().map(|(shard, slots)| (*shard, slots.len())).collect();
+    let mut remaining: BTreeMap<Shard, u16> =
+        owners.iter().map(|(shard, slots)| (*shard, slots.len())).collect();
     for m in moves.iter_mut().filter(|m| m.from.0 < desired) {
-        let left = left.entry(m.from).or_default();
-        m.slots = first_slots(&m.slots, left.saturating_sub(1));
-        *left -= m.slots.len();
+        let remaining = remaining.entry(m.from).or_default();
+        m.slots = first_slots(&m.slots, remaining.saturating_sub(1));
+        *remaining -= m.slots.len();
     }
     moves.retain(|m| !m.slots.is_empty());
 }

@@ -11,30 +11,34 @@ use crate::view::{ClusterView, Member};
 /// transfer, and then blocks all of the source's clients while the moved keys are deleted: 120–130 ms for
 /// 200 MB (measured on Valkey 9.1.2). At this size, the overhead is a tenth of the time and the pause stays
 /// well under a second.
-const JOB_BYTES: u64 = 256 << 20;
+const BYTES_PER_MIGRATION: u64 = 256 << 20;
 
 /// A node that forks slowly moves its data size divided by this number per migration. Forking blocks the
 /// source for 30 to 45 µs per MB of data, so at this size the fork takes as long as the deletion.
-const JOB_SHARE: u64 = 20;
+const DATA_SIZE_DIVISOR: u64 = 20;
 
-/// The maximum number of keys per [`KEYS_BYTES`] in a migration, because deletion also has a per-key cost.
-const JOB_KEYS: u64 = 100_000;
+/// The maximum number of keys per [`KEY_LIMIT_UNIT_BYTES`] in a migration, because deletion also has a per-key cost.
+const KEY_LIMIT: u64 = 100_000;
 
-/// See [`JOB_KEYS`]; in bytes.
-const KEYS_BYTES: u64 = 128 << 20;
+/// See [`KEY_LIMIT`]; in bytes.
+const KEY_LIMIT_UNIT_BYTES: u64 = 128 << 20;
 
 /// How long moves wait for slot sizes to be measured, in milliseconds. After that, they proceed if the worst
 /// case fits.
-const MEASURING_MS: i64 = 30_000;
+const MEASUREMENT_TIMEOUT_MS: i64 = 30_000;
 
 /// Whether the sizes of some slots are still being measured.
 pub(crate) fn awaits_sizes(v: &ClusterView<'_>) -> bool {
-    v.snapshot.valkey.sizes.incomplete_since.is_some_and(|since| v.snapshot.now.since(since) < MEASURING_MS)
+    v.snapshot
+        .valkey
+        .sizes
+        .incomplete_since
+        .is_some_and(|since| v.snapshot.now.since(since) < MEASUREMENT_TIMEOUT_MS)
 }
 
 /// Returns the migration size that justifies a fork, in bytes. `data` is the source's data size.
 fn bytes_worth_a_fork(data: u64) -> u64 {
-    (data / JOB_SHARE).max(JOB_BYTES)
+    (data / DATA_SIZE_DIVISOR).max(BYTES_PER_MIGRATION)
 }
 
 /// Returns the bytes per migration between these members: enough to justify a fork, but capped so that the
@@ -42,11 +46,11 @@ fn bytes_worth_a_fork(data: u64) -> u64 {
 /// bytes.
 pub(crate) fn migration_bytes<'m, 'a: 'm>(
     v: &ClusterView<'_>,
-    ends: impl IntoIterator<Item = &'m Member<'a>>,
+    participants: impl IntoIterator<Item = &'m Member<'a>>,
     data: u64,
 ) -> u64 {
-    let budgets = ends.into_iter().filter_map(|end| member_budget(end, &v.snapshot.desired));
-    let without_limit = (data / JOB_SHARE).max(JOB_BYTES / MIGRATIONS_IN_BUFFER);
+    let budgets = participants.into_iter().filter_map(|end| member_budget(end, &v.snapshot.desired));
+    let without_limit = (data / DATA_SIZE_DIVISOR).max(BYTES_PER_MIGRATION / MIGRATIONS_IN_BUFFER);
     budgets.map(|budget| budget.migration).min().unwrap_or(without_limit).min(bytes_worth_a_fork(data))
 }
 
@@ -58,11 +62,11 @@ pub(crate) fn sole_source_migration_bytes<'a>(
     target: &Member<'a>,
 ) -> u64 {
     let Some((node, target_node)) = source.node().zip(target.node()) else { return 0 };
-    let usual = migration_bytes(v, [source, target], data_size(node));
-    let larger = usual.saturating_mul(MIGRATIONS_IN_BUFFER).min(bytes_worth_a_fork(data_size(node)));
+    let default_bytes = migration_bytes(v, [source, target], data_size(node));
+    let larger = default_bytes.saturating_mul(MIGRATIONS_IN_BUFFER).min(bytes_worth_a_fork(data_size(node)));
     let is_unthrottled = member_budget(source, &v.snapshot.desired)
         .is_none_or(|budget| node.memory.is_some_and(|memory| budget.fits_twice(memory.used)));
-    if is_unthrottled && has_room(target_node, node, larger) { larger } else { usual }
+    if is_unthrottled && has_room(target_node, node, larger) { larger } else { default_bytes }
 }
 
 /// Estimates the bytes in some of a node's slots by applying their measured share to its current data
@@ -71,7 +75,7 @@ pub(crate) fn bytes_in(v: &ClusterView<'_>, node: &NodeReport, slots: &Slots) ->
     let measured = &v.snapshot.valkey.sizes.latest.bytes;
     match measured.sum(node.slots()) {
         0 => bytes_in_slots(data_size(node), slots, node.slots()),
-        all => part_of(data_size(node), measured.sum(slots), all),
+        total => part_of(data_size(node), measured.sum(slots), total),
     }
 }
 
@@ -82,11 +86,11 @@ pub(crate) fn max_bytes_in(v: &ClusterView<'_>, node: &NodeReport, slots: &Slots
 }
 
 /// Estimates the size of each slot that has a responsive owner, in bytes.
-pub(crate) fn bytes_of_slots(v: &ClusterView<'_>) -> PerSlot {
+pub(crate) fn estimated_slot_sizes(v: &ClusterView<'_>) -> PerSlot {
     let (measured, mut bytes) = (&v.snapshot.valkey.sizes.latest.bytes, PerSlot::default());
     for (_, node) in v.shards().filter_map(|(shard, _)| v.primary(shard)) {
-        let (share, all) = shares_of(measured, node);
-        bytes.extend(node.slots().iter().map(|slot| (slot, part_of(data_size(node), share(slot), all))));
+        let (share, total) = shares_of(measured, node);
+        bytes.extend(node.slots().iter().map(|slot| (slot, part_of(data_size(node), share(slot), total))));
     }
     bytes
 }
@@ -94,28 +98,32 @@ pub(crate) fn bytes_of_slots(v: &ClusterView<'_>) -> PerSlot {
 /// Returns the share of each of a node's slots, and their sum. Without measurements, the shares are equal.
 fn shares_of(measured: &PerSlot, node: &NodeReport) -> (impl Fn(u16) -> u64, u64) {
     let sum = measured.sum(node.slots());
-    let all = if sum == 0 { node.slots().len().into() } else { sum };
-    (move |slot| if sum == 0 { 1 } else { measured.of(slot) }, all)
+    let total = if sum == 0 { node.slots().len().into() } else { sum };
+    (move |slot| if sum == 0 { 1 } else { measured.of(slot) }, total)
 }
 
 /// Returns the leading slots that fit in a migration of `bytes`, and always at least one slot.
 pub(crate) fn first_slots_within(v: &ClusterView<'_>, node: &NodeReport, slots: &Slots, bytes: u64) -> Slots {
     let sizes = &v.snapshot.valkey.sizes.latest;
-    let within = |limit: u64, amount: u64, measured: &PerSlot| {
-        let (share, all) = shares_of(measured, node);
-        let allowed = if amount == 0 { u64::MAX } else { part_of(all, limit, amount) };
+    let count_within = |limit: u64, amount: u64, measured: &PerSlot| {
+        let (share, total) = shares_of(measured, node);
+        let allowed = if amount == 0 { u64::MAX } else { part_of(total, limit, amount) };
         let take = |left: &mut u64, slot| left.checked_sub(share(slot)).map(|rest| *left = rest);
         slots.iter().scan(allowed, take).count()
     };
-    let keys = JOB_KEYS * (bytes / KEYS_BYTES).max(1);
-    let count = within(bytes, data_size(node), &sizes.bytes).min(within(keys, node.keys, &sizes.keys));
+    let keys = KEY_LIMIT * (bytes / KEY_LIMIT_UNIT_BYTES).max(1);
+    let count =
+        count_within(bytes, data_size(node), &sizes.bytes).min(count_within(keys, node.keys, &sizes.keys));
     slots.iter().take(count.max(1)).collect()
 }
 
 /// Whether the target can currently accept this many bytes from the source. Clients may have filled it
 /// since the layout change began.
 pub(crate) fn has_room(target: &NodeReport, source: &NodeReport, bytes: u64) -> bool {
-    source.memory.zip(target.memory).is_none_or(|(here, target_node)| can_take(&target_node, bytes, &here))
+    source
+        .memory
+        .zip(target.memory)
+        .is_none_or(|(source_memory, target_memory)| can_take(&target_memory, bytes, &source_memory))
 }
 
 /// Returns the size of a node's keys and values in bytes, or 0 if it is not reported.

@@ -11,7 +11,7 @@ use crate::view::ClusterView;
 const ACTIVE_TIME_SINCE: Version = Version::new(9, 1, 0);
 
 /// How long moves wait for the first measurements (three samples), in milliseconds.
-const MEASURING_MS: i64 = 30_000;
+const MEASUREMENT_TIMEOUT_MS: i64 = 30_000;
 
 /// Whether `spec.balance` enables statistics on this node. A value in `spec.config` takes precedence.
 pub(crate) fn wants_statistics(desired: &Desired, node: &NodeReport) -> bool {
@@ -23,7 +23,7 @@ pub(crate) fn wants_statistics(desired: &Desired, node: &NodeReport) -> bool {
 /// Returns why the load cannot be measured, and how to fix it.
 pub(crate) fn why_not_measurable(v: &ClusterView<'_>) -> Option<String> {
     let desired = &v.snapshot.desired;
-    let by = desired.balance.map(|settings| settings.by).filter(|by| by.needs_statistics())?;
+    let measure = desired.balance.map(|settings| settings.by).filter(|measure| measure.needs_statistics())?;
     let versions = || v.responding().map(|(_, node)| node.version);
     match desired.config.get(SLOT_STATISTICS) {
         Some(value) if !is_same_value(SLOT_STATISTICS, "yes", value) => {
@@ -35,7 +35,7 @@ pub(crate) fn why_not_measurable(v: &ClusterView<'_>) -> Option<String> {
         Some(_) => {}
         None => {
             if let Some((version, fixed_in)) =
-                versions().filter_map(|at| Some((at, statistics_crash_until(at)?))).min()
+                versions().filter_map(|running| Some((running, statistics_crash_until(running)?))).min()
             {
                 return Some(format!(
                     "Slot statistics would crash Valkey {version} after a failover; set spec.image to \
@@ -44,8 +44,10 @@ pub(crate) fn why_not_measurable(v: &ClusterView<'_>) -> Option<String> {
             }
         }
     }
-    let spins = by == Measure::Cpu && desired.has_io_threads() && versions().any(|at| at < ACTIVE_TIME_SINCE);
-    spins.then(|| {
+    let counts_busy_waiting = measure == Measure::Cpu
+        && desired.has_io_threads()
+        && versions().any(|running| running < ACTIVE_TIME_SINCE);
+    counts_busy_waiting.then(|| {
         format!(
             "With io-threads, only Valkey {ACTIVE_TIME_SINCE} and newer report how busy the main thread is; \
              set spec.balance.by to Traffic"
@@ -57,7 +59,7 @@ pub(crate) fn why_not_measurable(v: &ClusterView<'_>) -> Option<String> {
 pub(crate) fn awaits_first_measurements(v: &ClusterView<'_>) -> bool {
     let load = &v.snapshot.valkey.load;
     load.latest.is_none()
-        && v.snapshot.now.since(load.since) < MEASURING_MS
+        && v.snapshot.now.since(load.since) < MEASUREMENT_TIMEOUT_MS
         && why_not_measurable(v).is_none()
         && v.responding().any(|(_, node)| node.keys > 0)
 }

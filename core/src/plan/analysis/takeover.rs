@@ -13,10 +13,10 @@ use crate::view::ClusterView;
 
 /// Milliseconds to wait when a replica is lost together with its primary. That replica may acknowledge
 /// writes, which a brief partition must not lose.
-const WITH_REPLICA_MS: i64 = 3_000;
+const LOST_REPLICA_GRACE_MS: i64 = 3_000;
 
 /// How long the target's replicas may still be missing keys after a slot migration, in milliseconds.
-const REPLICATED_MS: i64 = REPLICATION_TIMEOUT_S as i64 * 1000;
+const MAX_REPLICATION_DELAY_MS: i64 = REPLICATION_TIMEOUT_S as i64 * 1000;
 
 /// Whether a replica may take over from a primary that is not proven dead.
 pub(crate) enum Takeover {
@@ -99,7 +99,7 @@ fn min_partition_ms(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> i6
     if may_have_unreplicated_imports(v, primary) {
         return i64::from(v.snapshot.desired.node_timeout_ms());
     }
-    if possibly_alive_replicas(v, primary).next().is_some() { WITH_REPLICA_MS } else { 0 }
+    if possibly_alive_replicas(v, primary).next().is_some() { LOST_REPLICA_GRACE_MS } else { 0 }
 }
 
 /// Whether the primary may hold the only copy of migrated keys: the source has deleted them, and they
@@ -114,5 +114,5 @@ fn has_recent_migration_with(node: &NodeReport, other: &NodeId) -> bool {
         return true;
     }
     let mut jobs = node.slot_migrations.iter().filter(|job| job.other.as_ref() == Some(other));
-    jobs.any(|job| job.state == MigrationState::Running || job.age_ms < REPLICATED_MS)
+    jobs.any(|job| job.state == MigrationState::Running || job.age_ms < MAX_REPLICATION_DELAY_MS)
 }

@@ -11,7 +11,8 @@ pub fn nodes_with_old_certificates(v: &ClusterView<'_>) -> usize {
     let Some(published) = v.snapshot.secrets.certificates.as_ref().and_then(|c| c.published.as_ref()) else {
         return 0;
     };
-    let members = v.all_members().filter(|m| m.pod.has_certificates && !runs_with(v, m, &published.current));
+    let members =
+        v.all_members().filter(|m| m.pod.has_certificates && !uses_certificates(v, m, &published.current));
     let podless =
         podless_slot_owners(v).filter(|n| !certificate_settings_to_set(v, n, &published.current).is_empty());
     members.count() + podless.count()
@@ -24,12 +25,16 @@ pub(crate) fn podless_slot_owners<'a>(v: &ClusterView<'a>) -> impl Iterator<Item
 
 /// Whether the member uses these certificates. Also true for an unscheduled Pod, which will start with
 /// the current certificates, and for an exited Pod.
-pub(crate) fn runs_with(v: &ClusterView<'_>, member: &Member<'_>, trust: &CertificateSet) -> bool {
+pub(crate) fn uses_certificates(
+    v: &ClusterView<'_>,
+    member: &Member<'_>,
+    certificates: &CertificateSet,
+) -> bool {
     match member.pod.phase {
         Phase::Finished { .. } => true,
         Phase::Pending => member.pod.worker.is_none(),
         Phase::Running => {
-            member.node().is_some_and(|node| certificate_settings_to_set(v, node, trust).is_empty())
+            member.node().is_some_and(|node| certificate_settings_to_set(v, node, certificates).is_empty())
         }
     }
 }
@@ -39,13 +44,13 @@ pub(crate) fn runs_with(v: &ClusterView<'_>, member: &Member<'_>, trust: &Certif
 pub(crate) fn certificate_settings_to_set(
     v: &ClusterView<'_>,
     node: &NodeReport,
-    trust: &CertificateSet,
+    certificates: &CertificateSet,
 ) -> BTreeMap<String, String> {
-    let desired = secret::certificate_settings(trust);
-    let same = desired
+    let desired = secret::certificate_settings(certificates);
+    let is_current = desired
         .iter()
         .all(|(k, value)| valkey_config::is_in_effect(node, k, value, &v.snapshot.valkey.applied));
-    if same { BTreeMap::new() } else { desired }
+    if is_current { BTreeMap::new() } else { desired }
 }
 
 /// Returns the target TLS mode, given the spec and whether the existing members have certificates.
@@ -66,9 +71,9 @@ pub(crate) fn current_tls_mode(v: &ClusterView<'_>) -> TlsMode {
         .filter(|(m, _)| !m.is_unused())
         .map(|(_, n)| TlsMode::of(n) == Some(goal))
         .peekable();
-    let begun = members.peek().is_none() || members.any(|has_switched| has_switched);
+    let has_started = members.peek().is_none() || members.any(|has_switched| has_switched);
     match goal {
-        _ if begun || switch_obstacle(v, goal).is_none() => goal,
+        _ if has_started || switch_obstacle(v, goal).is_none() => goal,
         TlsMode::Tls => TlsMode::Plain,
         TlsMode::Plain => TlsMode::Tls,
     }
@@ -106,10 +111,11 @@ pub(crate) fn members_not_in_mode<'v, 'a>(
 /// Switching back to plain text has no further preconditions, because lost members are recreated
 /// without certificates and cannot join until the switch.
 pub(crate) fn switch_obstacle(v: &ClusterView<'_>, to: TlsMode) -> Option<String> {
-    let past = &v.snapshot.history;
-    let electing = past.primary_missing_since.is_some_and(|since| v.snapshot.now.since(since) < ELECTING_MS);
+    let history = &v.snapshot.history;
+    let electing =
+        history.primary_missing_since.is_some_and(|since| v.snapshot.now.since(since) < ELECTION_WINDOW_MS);
     let moving = v.responding().any(|(_, n)| n.is_moving_slots());
-    if electing || moving || past.handing_over(v.snapshot.now).next().is_some() {
+    if electing || moving || history.handing_over(v.snapshot.now).next().is_some() {
         return Some("TLS change is waiting for slot migrations and failovers".to_owned());
     }
     if to == TlsMode::Plain {
@@ -123,16 +129,16 @@ pub(crate) fn switch_obstacle(v: &ClusterView<'_>, to: TlsMode) -> Option<String
         return Some(why);
     }
     let desired = usize::from(v.snapshot.desired.replicas);
-    let short = v
+    let degraded_shard = v
         .snapshot
         .desired
         .shards()
         .find(|s| v.primary(*s).is_none() || v.synced_replicas(*s).len() < desired)?;
-    Some(format!("TLS change is waiting until all replicas of shard {short} are in sync"))
+    Some(format!("TLS change is waiting until all replicas of shard {degraded_shard} are in sync"))
 }
 
 /// How long a shard without a primary is assumed to be holding an election, in milliseconds.
-pub(crate) const ELECTING_MS: i64 = 30_000;
+pub(crate) const ELECTION_WINDOW_MS: i64 = 30_000;
 
 pub(crate) fn certificate_obstacle(v: &ClusterView<'_>) -> Option<String> {
     let lacks_certificates =
@@ -148,6 +154,7 @@ pub(crate) fn certificate_obstacle(v: &ClusterView<'_>) -> Option<String> {
     if certificates.wanted.as_ref().ok() != published || published.is_none() {
         return Some("TLS change is waiting until the nodes have the certificate from the spec".to_owned());
     }
-    let behind = nodes_with_old_certificates(v);
-    (behind > 0).then(|| format!("TLS change is waiting for {behind} nodes to load the certificates"))
+    let outdated_count = nodes_with_old_certificates(v);
+    (outdated_count > 0)
+        .then(|| format!("TLS change is waiting for {outdated_count} nodes to load the certificates"))
 }

@@ -34,11 +34,11 @@ pub(super) fn database_rules(desired: &Desired, node: &NodeReport, user: &str) -
 
 /// Whether the node supports database-level ACLs, or only has databases that the user may access.
 fn can_enforce(desired: &Desired, node: &NodeReport, allowed: &BTreeSet<u32>) -> bool {
-    let shown = node.config.get(CLUSTER_DATABASES).and_then(|number| number.parse().ok());
+    let reported = node.config.get(CLUSTER_DATABASES).and_then(|number| number.parse().ok());
     let databases = if node.version < MULTIPLE_DATABASES_SINCE {
         1
     } else {
-        shown.unwrap_or_else(|| desired_databases(desired))
+        reported.unwrap_or_else(|| desired_databases(desired))
     };
     node.version >= DATABASE_ACLS_SINCE || (0..databases).all(|id| allowed.contains(&id))
 }

@@ -24,7 +24,7 @@ const FILE_COMMANDS: [&str; 3] = ["-save", "-bgsave", "-bgrewriteaof"];
 /// Rules that deny all keys, as well as the commands that delete keys without naming them. Key access is
 /// revoked immediately, even for open connections, scripts and blocked clients (measured on Valkey 8.0.1 to
 /// 9.1.2).
-const CLOSED: [&str; 5] = ["resetkeys", "clearselectors", "-flushall", "-flushdb", "-swapdb"];
+const DENY_KEY_ACCESS: [&str; 5] = ["resetkeys", "clearselectors", "-flushall", "-flushdb", "-swapdb"];
 
 /// Rules that also deny listing and counting keys, which would expose a partly completed rewind.
 const LISTING_COMMANDS: [&str; 4] = ["-scan", "-keys", "-randomkey", "-dbsize"];
@@ -71,9 +71,9 @@ impl<'v, 'a> UserRules<'v, 'a> {
 
     fn on_node<'r>(&self, node: &NodeReport, rules: &'r AclRules) -> Cow<'r, AclRules> {
         if self.v.snapshot.is_closed_for_rewind() {
-            Cow::Owned(with_more_rules(rules, &[&CLOSED[..], &LISTING_COMMANDS].concat()))
+            Cow::Owned(with_more_rules(rules, &[&DENY_KEY_ACCESS[..], &LISTING_COMMANDS].concat()))
         } else if self.is_closed(node) {
-            Cow::Owned(with_more_rules(rules, &CLOSED))
+            Cow::Owned(with_more_rules(rules, &DENY_KEY_ACCESS))
         } else {
             Cow::Borrowed(rules)
         }
@@ -81,30 +81,35 @@ impl<'v, 'a> UserRules<'v, 'a> {
 
     /// Whether every valid user has been applied to the node.
     pub(crate) fn has_all_users(&self, node: &NodeReport) -> bool {
-        let lacks = |shown, user: &str| matches!(self.change_on(node, shown, user), UserChange::Set(_));
-        node.users.as_ref().is_some_and(|shown| !self.rules.keys().any(|user| lacks(shown, user)))
+        let needs_update =
+            |node_users, user: &str| matches!(self.change_on(node, node_users, user), UserChange::Set(_));
+        node.users
+            .as_ref()
+            .is_some_and(|node_users| !self.rules.keys().any(|user| needs_update(node_users, user)))
     }
 
     /// Whether each client user on the node has the rules from the spec. A user that was added manually, or that is
     /// left unchanged, may still have access to keys.
     pub(crate) fn has_only_desired_users(&self, node: &NodeReport) -> bool {
-        let Some(shown) = &node.users else { return false };
-        shown.keys().filter(|user| !user.starts_with('_')).all(|user| {
+        let Some(node_users) = &node.users else { return false };
+        node_users.keys().filter(|user| !user.starts_with('_')).all(|user| {
             self.rules.get(user.as_str()).is_some_and(Option::is_some)
-                && matches!(self.change_on(node, shown, user), UserChange::InEffect)
+                && matches!(self.change_on(node, node_users, user), UserChange::InEffect)
         })
     }
 
-    pub(crate) fn change_on(&self, node: &NodeReport, shown: &AclList, user: &str) -> UserChange {
+    pub(crate) fn change_on(&self, node: &NodeReport, node_users: &AclList, user: &str) -> UserChange {
         // Setting the user would enable it too early.
         if node.refuses_clients() && !self.is_closed(node) {
             return UserChange::InEffect;
         }
-        let line = shown.get(user);
-        let all = if node.can_write_files() { &self.without_files } else { &self.rules };
-        let Some(Some(rules)) = all.get(user) else { return self.copy_from_established(node, line, user) };
-        let more = database_rules(&self.v.snapshot.desired, node, user);
-        let limited = (!more.is_empty()).then(|| with_more_rules(rules, &more));
+        let line = node_users.get(user);
+        let rules_by_user = if node.can_write_files() { &self.without_files } else { &self.rules };
+        let Some(Some(rules)) = rules_by_user.get(user) else {
+            return self.copy_from_established(node, line, user);
+        };
+        let extra_rules = database_rules(&self.v.snapshot.desired, node, user);
+        let limited = (!extra_rules.is_empty()).then(|| with_more_rules(rules, &extra_rules));
         let rules = &*self.on_node(node, limited.as_ref().unwrap_or(rules));
         let applied = &self.v.snapshot.valkey.applied;
         if is_in_effect(&node.id, user, line, rules, applied) {
@@ -131,10 +136,10 @@ impl<'v, 'a> UserRules<'v, 'a> {
         let holders = self.v.responding().filter_map(|(m, n)| Some((m, n, n.users.as_ref()?.get(user)?)));
         let must_stay_closed = self.v.snapshot.desired.hold.is_some() && !requires_certificates(node);
         let established = holders
-            .filter(|(.., theirs)| !must_stay_closed || !is_open(theirs))
+            .filter(|(.., acl_line)| !must_stay_closed || !is_open(acl_line))
             .filter(|(_, n, _)| !self.is_closed(n) && !n.refuses_clients())
             .min_by_key(|(m, n, _)| (!m.is_in_service(), n.keys == 0, m.pod.created, &m.pod.name));
-        match established.map(|(.., theirs)| self.on_node(node, &rules_of(theirs)).into_owned()) {
+        match established.map(|(.., acl_line)| self.on_node(node, &rules_of(acl_line)).into_owned()) {
             Some(rules) if !is_in_effect(&node.id, user, line, &rules, &self.v.snapshot.valkey.applied) => {
                 UserChange::Set(rules.words)
             }
@@ -150,16 +155,17 @@ fn kept_users<'a>(v: &ClusterView<'a>) -> BTreeSet<&'a str> {
     if desired.hold != Some(Hold::SpecIsOpen) || desired.access.external.is_none() {
         return BTreeSet::new();
     }
-    let shown = v.responding().filter(|(m, _)| m.is_in_service()).flat_map(|(_, n)| n.users.iter().flatten());
-    shown
+    let node_users =
+        v.responding().filter(|(m, _)| m.is_in_service()).flat_map(|(_, n)| n.users.iter().flatten());
+    node_users
         .filter(|(user, line)| !user.starts_with('_') && !is_open(line))
         .map(|(user, _)| user.as_str())
         .collect()
 }
 
-fn with_more_rules(rules: &AclRules, more: &[impl AsRef<str>]) -> AclRules {
+fn with_more_rules(rules: &AclRules, extra_rules: &[impl AsRef<str>]) -> AclRules {
     AclRules::new(
-        rules.words.iter().cloned().chain(more.iter().map(|rule| rule.as_ref().to_owned())).collect(),
+        rules.words.iter().cloned().chain(extra_rules.iter().map(|rule| rule.as_ref().to_owned())).collect(),
     )
 }
 
@@ -232,16 +238,16 @@ pub fn users_state(v: &ClusterView<'_>) -> UsersState {
     let mut state =
         UsersState { refused: user_problems(v).into_iter().map(|b| b.message).collect(), lacking: 0 };
     for (_, node) in v.responding() {
-        let Some(shown) = &node.users else { continue };
-        let mut lacks = false;
+        let Some(node_users) = &node.users else { continue };
+        let mut needs_update = false;
         for user in user_rules.rules.keys() {
-            match user_rules.change_on(node, shown, user) {
+            match user_rules.change_on(node, node_users, user) {
                 UserChange::InEffect => {}
-                UserChange::Set(_) => lacks = true,
+                UserChange::Set(_) => needs_update = true,
                 UserChange::Refused(why) => drop(state.refused.insert(why)),
             }
         }
-        state.lacking += usize::from(lacks);
+        state.lacking += usize::from(needs_update);
     }
     state
 }

@@ -31,12 +31,12 @@ pub(crate) fn publish_certificates(v: &ClusterView<'_>) -> Plan {
         (Err(why), published) => {
             let is_plain =
                 v.all_members().next().is_some() && v.all_members().all(|m| !m.pod.has_certificates);
-            let until = match (is_plain, published) {
+            let consequence = match (is_plain, published) {
                 (true, _) => "; until then, the cluster keeps running without TLS",
                 (false, Some(_)) => "; until then, the nodes keep their current certificate",
                 (false, None) => "",
             };
-            plan.blocked.push(certificate_refusal(why, until));
+            plan.blocked.push(certificate_refusal(why, consequence));
         }
         (Ok(desired), None) => {
             let published = PublishedCertificates { current: desired.clone(), previous: None };
@@ -44,11 +44,11 @@ pub(crate) fn publish_certificates(v: &ClusterView<'_>) -> Plan {
         }
         (Ok(desired), Some(published)) => {
             if let Some((next, why)) = published.next_state(desired) {
-                let behind = nodes_with_old_certificates(v);
-                if behind == 0 {
+                let outdated_count = nodes_with_old_certificates(v);
+                if outdated_count == 0 {
                     plan.steps.push(publish_step(next, why));
                 } else {
-                    plan.waiting.push(waiting_for_load(v, behind));
+                    plan.waiting.push(waiting_for_load(v, outdated_count));
                 }
             }
         }
@@ -56,16 +56,16 @@ pub(crate) fn publish_certificates(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-fn certificate_refusal(why: &str, until: &str) -> Blocked {
-    Blocked::new(BlockReason::CertificateRefused, None, format!("{why}{until}"))
+fn certificate_refusal(why: &str, consequence: &str) -> Blocked {
+    Blocked::new(BlockReason::CertificateRefused, None, format!("{why}{consequence}"))
 }
 
 fn publish_step(published: PublishedCertificates, why: &str) -> Proposal {
     Proposal::new(ApiStep::PublishCertificates(published), Reason::Settings, why)
 }
 
-fn waiting_for_load(v: &ClusterView<'_>, behind: usize) -> Waiting {
-    let all = v.all_members().filter(|m| m.pod.has_certificates).count() + podless_slot_owners(v).count();
-    let message = format!("{} of {all} nodes have loaded the certificates", all - behind);
+fn waiting_for_load(v: &ClusterView<'_>, outdated_count: usize) -> Waiting {
+    let total = v.all_members().filter(|m| m.pod.has_certificates).count() + podless_slot_owners(v).count();
+    let message = format!("{} of {total} nodes have loaded the certificates", total - outdated_count);
     Waiting { shard: None, stage: Stage::LoadingCertificates, message }
 }

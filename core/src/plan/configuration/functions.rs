@@ -21,19 +21,20 @@ pub(crate) fn copy_function_libraries(v: &ClusterView<'_>) -> Plan {
             Newest::Deleted => None,
             Newest::Unclear => continue,
         };
-        let has = owners().find(|(_, held)| desired.is_some() && held.libraries.get(name) == desired);
-        let from = has.and_then(|(m, _)| m.target());
+        let source = owners().find(|(_, loaded)| desired.is_some() && loaded.libraries.get(name) == desired);
+        let from = source.and_then(|(m, _)| m.target());
         // The library exists only in the record of the last agreed state, so no node has source code to
         // copy.
         if desired.is_some() && from.is_none() {
             continue;
         }
-        for (member, held) in owners().filter(|(_, held)| held.libraries.get(name) != desired) {
+        for (member, loaded) in owners().filter(|(_, loaded)| loaded.libraries.get(name) != desired) {
             if let Some(on) = member.target() {
-                let (name, was, from) = (name.to_owned(), held.libraries.get(name).cloned(), from.clone());
+                let (name, previous, from) =
+                    (name.to_owned(), loaded.libraries.get(name).cloned(), from.clone());
                 let note = "the function library was changed on other primaries only";
                 plan.steps.push(Proposal::new(
-                    NodeStep::Library { on, name, was, from },
+                    NodeStep::Library { on, name, was: previous, from },
                     Reason::Settings,
                     note,
                 ));

@@ -74,17 +74,17 @@ pub(super) fn rotate_passwords(v: &ClusterView<'_>, accounts: &SystemUserHashes,
 /// Returns the system users whose previous passwords are no longer in use.
 pub(super) fn fully_rotated_users<'a>(v: &ClusterView<'_>) -> BTreeSet<&'a str> {
     let Some(accounts) = &v.snapshot.secrets.system_users else { return BTreeSet::new() };
-    let last = |user: &str| match user {
+    let is_old_password_unused = |user: &str| match user {
         REPLICATION_USER => v.responding().all(|(_, n)| uses_password(n, &accounts.replication)),
         EXPORTER_USER => {
             v.all_members().all(|m| !m.pod.has_exporter || m.pod.created > accounts.exporter_since)
         }
         _ => true,
     };
-    let everywhere =
+    let is_accepted_everywhere =
         |user: &str| v.responding().all(|(_, n)| accepts_password(n, user, hash_of(accounts, user)));
     let all = SYSTEM_USERS.into_iter().filter(|_| all_nodes_reply(v));
-    all.filter(|user| everywhere(user) && last(user)).collect()
+    all.filter(|user| is_accepted_everywhere(user) && is_old_password_unused(user)).collect()
 }
 
 pub(super) fn hash_of<'a>(accounts: &'a SystemUserHashes, user: &str) -> &'a Digest {

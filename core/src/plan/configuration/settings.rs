@@ -35,12 +35,13 @@ use crate::view::{ClusterView, Member};
 pub(crate) fn apply_live_settings(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
     let forming = formation::all_nodes_respond(v) && v.responding().all(|(_, n)| n.keys == 0);
-    let few = v.snapshot.desired.shards().filter(|s| shards::is_new_shard(v, *s)).count() <= FAST_NEW_SHARDS;
-    let (mut known, closed) = (ManagedSettingsCache::new(), closed_shards(v));
+    let has_few_new_shards =
+        v.snapshot.desired.shards().filter(|s| shards::is_new_shard(v, *s)).count() <= FAST_NEW_SHARDS;
+    let (mut cache, closed) = (ManagedSettingsCache::new(), closed_shards(v));
     let mut refused: BTreeSet<String> = settings::databases_in_use(v).into_iter().collect();
     for (member, node) in v.responding().filter(|(_, n)| !n.config.is_empty()) {
-        let empty = forming || (few && leads_new_shard(v, member, node));
-        apply_managed_settings(v, member, node, empty, &mut known, &mut plan);
+        let empty = forming || (has_few_new_shards && is_new_shard_primary(v, member, node));
+        apply_managed_settings(v, member, node, empty, &mut cache, &mut plan);
         apply_memory_settings(v, member, node, closed.contains(&member.pod.shard), &mut plan);
         plan.steps.extend(stale_data_step(v, member, node));
         load_certificates(v, member, node, &mut plan);
@@ -64,7 +65,7 @@ pub(crate) fn apply_live_settings(v: &ClusterView<'_>) -> Plan {
 
 /// Whether the node is the designated primary of a shard that has no slots and is not importing any.
 /// The low node timeout is safe there: no data can be lost, and the node has no vote.
-fn leads_new_shard(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> bool {
+fn is_new_shard_primary(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> bool {
     let shard = member.pod.shard;
     shards::is_new_shard(v, shard)
         && shards::is_empty_primary(node)
@@ -96,14 +97,14 @@ pub(crate) fn node_timeout(v: &ClusterView<'_>, node: &NodeReport, forming: bool
 /// Whether this node's current state has yet to reach some peers in a new cluster. That takes up to 250
 /// ms with the low node timeout, and up to a ping interval with the final timeout.
 fn peers_have_old_state(v: &ClusterView<'_>, node: &NodeReport) -> bool {
-    let young = || {
+    let is_cluster_new = || {
         v.all_members()
             .map(|m| m.pod.created)
             .max()
             .is_some_and(|last| v.snapshot.now.since(last) < PROPAGATION_TIMEOUT_MS)
     };
     !v.snapshot.recorded.formation_complete
-        && young()
+        && is_cluster_new()
         && !formation::has_final_timeout(v, node)
         && !formation::is_listed_by_all(v, node)
 }
@@ -120,24 +121,24 @@ fn apply_managed_settings(
     member: &Member<'_>,
     node: &NodeReport,
     forming: bool,
-    known: &mut ManagedSettingsCache,
+    cache: &mut ManagedSettingsCache,
     plan: &mut Plan,
 ) {
     let timeout = node_timeout(v, node, forming);
-    let expected = known
+    let expected = cache
         .entry((node.version, timeout))
         .or_insert_with(|| managed_settings(&v.snapshot.desired, node.version, timeout));
     let differs = |(key, value): &(&String, &String)| {
         let is_suspended = *key == NODE_TIMEOUT && has_suspended_timeout(node);
         !is_suspended && !is_in_effect(node, key, value, &v.snapshot.valkey.applied)
     };
-    let differ: BTreeMap<String, String> =
+    let changed: BTreeMap<String, String> =
         expected.iter().filter(differs).map(|(k, value)| (k.clone(), value.clone())).collect();
-    let Some(on) = member.target().filter(|_| !differ.is_empty()) else { return };
+    let Some(on) = member.target().filter(|_| !changed.is_empty()) else { return };
     plan.steps.push(Proposal::new(
         NodeStep::Configure {
             on,
-            settings: differ,
+            settings: changed,
             only_empty: timeout < v.snapshot.desired.node_timeout_ms(),
         },
         if v.snapshot.recorded.formation_complete { Reason::Settings } else { Reason::Form },
@@ -175,7 +176,7 @@ fn apply_memory_settings(
 /// Returns the step that disables a replica's reads before its first sync, or enables them afterwards.
 fn stale_data_step(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> Option<Proposal> {
     let expected = settings::stale_data_setting(v, member)?;
-    node.config.get(SERVE_STALE_DATA).filter(|shown| *shown != expected)?;
+    node.config.get(SERVE_STALE_DATA).filter(|reported| *reported != expected)?;
     let settings = BTreeMap::from([(SERVE_STALE_DATA.to_owned(), expected.to_owned())]);
     let step = NodeStep::Configure { on: member.target()?, settings, only_empty: false };
     Some(Proposal::new(step, Reason::Capacity, "only a replica with data may serve reads"))
@@ -190,15 +191,19 @@ fn spec_settings<'a>(
 ) -> impl Iterator<Item = (&'a str, &'a str)> + use<'a> {
     let desired = &v.snapshot.desired;
     let statistics = wants_statistics(desired, node).then_some((SLOT_STATISTICS, "yes"));
-    let strict = must_exit_on_write_error(v, member, node).then_some((ON_WRITE_ERROR, PANIC_ON_REPLICAS));
-    let given = desired.config.iter().map(|(key, value)| (key.as_str(), value.as_str()));
-    given.filter(move |(key, _)| strict.is_none() || *key != ON_WRITE_ERROR).chain(statistics).chain(strict)
+    let exit_on_error =
+        must_exit_on_write_error(v, member, node).then_some((ON_WRITE_ERROR, PANIC_ON_REPLICAS));
+    let configured = desired.config.iter().map(|(key, value)| (key.as_str(), value.as_str()));
+    configured
+        .filter(move |(key, _)| exit_on_error.is_none() || *key != ON_WRITE_ERROR)
+        .chain(statistics)
+        .chain(exit_on_error)
 }
 
 /// Returns the spec field that one of the [`spec_settings`] comes from.
 fn source_field(v: &ClusterView<'_>, key: &str, value: &str) -> &'static str {
     match v.snapshot.desired.config.get(key) {
-        given if key == ON_WRITE_ERROR && given.is_none_or(|given| given != value) => {
+        configured if key == ON_WRITE_ERROR && configured.is_none_or(|configured| configured != value) => {
             "a change to spec.modules"
         }
         Some(_) => "spec.config",
@@ -229,8 +234,9 @@ fn apply_spec_settings(
         let Some(on) = member.target() else { continue };
         // This step comes first in its lane: a key that is set before its original value is
         // recorded can never be restored.
-        if let Some(before) = node.config.get(key).filter(|_| !member.pod.original_config.contains_key(key)) {
-            save_original(plan, member, key, Some(before), "saved before spec.config sets it");
+        if let Some(original) = node.config.get(key).filter(|_| !member.pod.original_config.contains_key(key))
+        {
+            save_original(plan, member, key, Some(original), "saved before spec.config sets it");
         }
         let why = format!("{} sets {key}", source_field(v, key, &value));
         let settings = BTreeMap::from([(key.to_owned(), value)]);
@@ -246,23 +252,23 @@ fn restore_removed_settings(v: &ClusterView<'_>, member: &Member<'_>, node: &Nod
         return;
     }
     let in_spec: BTreeMap<&str, &str> = spec_settings(v, member, node).collect();
-    let ours = settings::memory_settings(v, member, node);
-    for (key, before) in
+    let managed = settings::memory_settings(v, member, node);
+    for (key, original) in
         member.pod.original_config.iter().filter(|(key, _)| !in_spec.contains_key(key.as_str()))
     {
         if let Some(name) = canonical_name(key) {
             // An earlier release recorded the value under an alias.
-            save_original(plan, member, name, Some(before), "it was saved under another name");
+            save_original(plan, member, name, Some(original), "it was saved under another name");
             save_original(plan, member, key, None, "it was saved under another name");
-        } else if ours.contains_key(key)
+        } else if managed.contains_key(key)
             || [PING_INTERVAL, SERVE_STALE_DATA].contains(&key.as_str())
             || settings::is_overridden(v, member, key)
             || !node.config.contains_key(key)
-            || is_in_effect(node, key, before, &v.snapshot.valkey.applied)
+            || is_in_effect(node, key, original, &v.snapshot.valkey.applied)
         {
             save_original(plan, member, key, None, "spec.config no longer sets it");
         } else if let Some(on) = member.target() {
-            let settings = BTreeMap::from([(key.clone(), before.clone())]);
+            let settings = BTreeMap::from([(key.clone(), original.clone())]);
             plan.steps.push(Proposal::new(
                 NodeStep::Configure { on, settings, only_empty: false },
                 Reason::Settings,
@@ -309,9 +315,9 @@ pub(crate) fn load_certificates(
     let mut why = "the client certificate policy in the spec changed";
     if !certificate_settings_to_set(v, node, &published.current).is_empty() {
         why = "new certificates were published";
-        let of = secret::short_fingerprint(&published.current);
-        if member.pod.notified_certificates.as_ref() != Some(&of) {
-            let step = ApiStep::NotifyKubelet { pod: member.pod.reference(), of };
+        let fingerprint = secret::short_fingerprint(&published.current);
+        if member.pod.notified_certificates.as_ref() != Some(&fingerprint) {
+            let step = ApiStep::NotifyKubelet { pod: member.pod.reference(), of: fingerprint };
             plan.steps.push(Proposal::new(
                 step,
                 Reason::Settings,

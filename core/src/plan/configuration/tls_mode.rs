@@ -59,10 +59,10 @@ fn last_member_without_tls(v: &ClusterView<'_>) -> Option<Waiting> {
     let usable = v.snapshot.secrets.certificates.as_ref().is_some_and(|c| c.wanted.is_ok());
     let without_certificates: Vec<_> =
         v.responding().filter(|(m, _)| !m.pod.has_certificates && !m.is_unused()).collect();
-    let last = without_certificates.iter().all(|(m, _)| m.is_stopping());
+    let are_all_stopping = without_certificates.iter().all(|(m, _)| m.is_stopping());
     let (m, _) = without_certificates
         .first()
-        .filter(|_| last && usable && v.snapshot.desired.template.tls.is_some())?;
+        .filter(|_| are_all_stopping && usable && v.snapshot.desired.template.tls.is_some())?;
     let message = format!("TLS change is waiting for {} to terminate: it has no certificates", m.pod.name);
     Some(Waiting { shard: None, stage: Stage::SwitchingTls, message })
 }

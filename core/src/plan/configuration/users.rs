@@ -27,13 +27,13 @@ const ACL_PERMISSIONS: [&str; 2] = ["+acl|list", "+acl|deluser"];
 
 pub(crate) fn apply_users(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan { blocked: user_problems(v), ..Plan::default() };
-    let (user_rules, done, mut known) = (UserRules::new(v), fully_rotated_users(v), BTreeMap::new());
+    let (user_rules, rotated, mut cache) = (UserRules::new(v), fully_rotated_users(v), BTreeMap::new());
     for (member, node) in v.responding().filter(|(_, n)| !n.loading) {
-        if let Some(shown) = &node.users {
-            apply_system_users(v, member, node, shown, &done, &mut known, &mut plan);
-            apply_spec_users(&user_rules, member, node, shown, &mut plan);
+        if let Some(node_users) = &node.users {
+            apply_system_users(v, member, node, node_users, &rotated, &mut cache, &mut plan);
+            apply_spec_users(&user_rules, member, node, node_users, &mut plan);
             let is_closed = user_rules.closed.contains(&member.pod.shard) || is_detached_replica(v, member);
-            apply_transfer_users(v, member, node, shown, is_closed, &mut plan);
+            apply_transfer_users(v, member, node, node_users, is_closed, &mut plan);
         } else {
             let acl_permissions = ACL_PERMISSIONS.map(str::to_owned).to_vec();
             set_user(member, OPERATOR_USER, acl_permissions, "the operator cannot read the users", &mut plan);
@@ -52,9 +52,9 @@ fn apply_system_users<'a>(
     v: &ClusterView<'a>,
     member: &Member<'a>,
     node: &'a NodeReport,
-    shown: &'a AclList,
+    node_users: &'a AclList,
     rotated: &BTreeSet<&str>,
-    known: &mut SystemRulesCache<'a>,
+    cache: &mut SystemRulesCache<'a>,
     plan: &mut Plan,
 ) {
     // While the Secret lacks a password, the rules cannot be built.
@@ -62,9 +62,11 @@ fn apply_system_users<'a>(
         return;
     };
     for user in SYSTEM_USERS {
-        let own = desired_system_user(accounts, node, shown, user, rotated.contains(user));
-        let rules = known.entry(own).or_insert_with_key(|own| own.rules(v.snapshot.desired.failover.is_safe));
-        if !is_in_effect(&node.id, user, shown.get(user), rules, &v.snapshot.valkey.applied) {
+        let desired = desired_system_user(accounts, node, node_users, user, rotated.contains(user));
+        let rules = cache
+            .entry(desired)
+            .or_insert_with_key(|desired| desired.rules(v.snapshot.desired.failover.is_safe));
+        if !is_in_effect(&node.id, user, node_users.get(user), rules, &v.snapshot.valkey.applied) {
             set_user(member, user, rules.words.clone(), "operator system user", plan);
         }
     }
@@ -76,7 +78,7 @@ fn apply_transfer_users(
     v: &ClusterView<'_>,
     member: &Member<'_>,
     node: &NodeReport,
-    shown: &AclList,
+    node_users: &AclList,
     is_closed: bool,
     plan: &mut Plan,
 ) {
@@ -95,15 +97,18 @@ fn apply_transfer_users(
         (JOURNAL_USER, has_journal, has_outdated_journal(v.snapshot)),
     ] {
         if is_needed {
-            let former =
-                shown.get(user).filter(|_| keeps_former).into_iter().flat_map(|line| password_digests(line));
+            let former = node_users
+                .get(user)
+                .filter(|_| keeps_former)
+                .into_iter()
+                .flat_map(|line| password_digests(line));
             let digests: BTreeSet<&str> = former.chain([accounts.transfer.as_str()]).collect();
             let permissions = transfer_permissions(user, !v.snapshot.desired.template.modules.is_empty());
             let rules = AclRules::new(login_rules(true, &Vec::from_iter(digests), permissions));
-            if !is_in_effect(&node.id, user, shown.get(user), &rules, &v.snapshot.valkey.applied) {
+            if !is_in_effect(&node.id, user, node_users.get(user), &rules, &v.snapshot.valkey.applied) {
                 set_user(member, user, rules.words, "operator system user", plan);
             }
-        } else if !may_be_new && shown.get(user).is_some_and(|line| is_on(line)) {
+        } else if !may_be_new && node_users.get(user).is_some_and(|line| is_on(line)) {
             set_user(member, user, vec!["reset".to_owned()], "it is no longer needed", plan);
         }
     }
@@ -113,11 +118,11 @@ fn apply_spec_users(
     user_rules: &UserRules<'_, '_>,
     member: &Member<'_>,
     node: &NodeReport,
-    shown: &AclList,
+    node_users: &AclList,
     plan: &mut Plan,
 ) {
     for user in user_rules.rules.keys() {
-        match user_rules.change_on(node, shown, user) {
+        match user_rules.change_on(node, node_users, user) {
             UserChange::InEffect => {}
             UserChange::Set(rules) => set_user(member, user, rules, "as specified in spec.users", plan),
             UserChange::Refused(message) => {
@@ -127,7 +132,9 @@ fn apply_spec_users(
     }
     // Names that start with '_' are reserved for the operator, and may belong to another operator
     // version.
-    for user in shown.keys().filter(|u| !u.starts_with('_') && !user_rules.rules.contains_key(u.as_str())) {
+    for user in
+        node_users.keys().filter(|u| !u.starts_with('_') && !user_rules.rules.contains_key(u.as_str()))
+    {
         if let Some(on) = member.target() {
             let step = NodeStep::RemoveUser { on, user: user.clone() };
             plan.steps.push(Proposal::new(step, Reason::Settings, "spec.users does not list it"));
@@ -166,14 +173,15 @@ impl SystemUser<'_> {
 fn desired_system_user<'a>(
     accounts: &'a SystemUserHashes,
     node: &NodeReport,
-    shown: &'a AclList,
+    node_users: &'a AclList,
     user: &'static str,
     rotated: bool,
 ) -> SystemUser<'a> {
-    let (line, now) = (shown.get(user).map(String::as_str).unwrap_or_default(), hash_of(accounts, user));
+    let (line, current_digest) =
+        (node_users.get(user).map(String::as_str).unwrap_or_default(), hash_of(accounts, user));
     let mut digests: Vec<&str> = if rotated { Vec::new() } else { password_digests(line).collect() };
-    if !digests.contains(&now.as_str()) {
-        digests.push(now);
+    if !digests.contains(&current_digest.as_str()) {
+        digests.push(current_digest);
     }
     // The `EnableReplication` step enables this user and grants the permissions for the node's version.
     let on = user != REPLICATION_USER || is_on(line);
@@ -201,9 +209,9 @@ fn login_rules(
 /// Returns the users that a node reports right after loading its ACL file. Used by simulations without
 /// real nodes.
 pub fn users_of_acl_file(accounts: &SystemUserHashes) -> AclList {
-    let own = SYSTEM_USERS.map(|user| {
+    let system_users = SYSTEM_USERS.map(|user| {
         let rules = system_rules(user, user != REPLICATION_USER, false, &[hash_of(accounts, user)]);
         (user.to_owned(), expected_line(&rules).unwrap_or_default())
     });
-    own.into_iter().chain([(DEFAULT_USER.to_owned(), "on nopass ~* &* +@all".to_owned())]).collect()
+    system_users.into_iter().chain([(DEFAULT_USER.to_owned(), "on nopass ~* &* +@all".to_owned())]).collect()
 }

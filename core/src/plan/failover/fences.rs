@@ -8,7 +8,9 @@
 use crate::model::fence::{Fence, FenceOrder, WriteCondition};
 use crate::model::{LeadershipState, NodeReport, NodeStep, Plan, Proposal, Reason};
 use crate::plan::analysis::failure_domains::{FailureDomains, Spread};
-use crate::plan::analysis::fences::{OtherCopies, is_followed, is_linked, is_tripped, may_hold_fences};
+use crate::plan::analysis::fences::{
+    OtherCopies, is_linked, is_reached_by_all_replicas, is_tripped, may_hold_fences,
+};
 use crate::plan::analysis::in_sync::unseen_successor;
 use crate::plan::analysis::safe_fences::recorded_fence;
 use crate::plan::analysis::shards::has_disputed_slots;
@@ -25,7 +27,7 @@ enum Decision {
     LetTrip,
 }
 
-pub(crate) fn order_fences(v: &ClusterView<'_>) -> Plan {
+pub(crate) fn plan_fences(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
     if v.snapshot.desired.failover.is_safe && v.snapshot.recorded.formation_complete {
         return plan;
@@ -66,10 +68,10 @@ pub(crate) fn order_fences(v: &ClusterView<'_>) -> Plan {
 /// Whether the node's write settings must be reset to the spec. While reconciliation is paused, only a
 /// tripped fence is reset.
 fn needs_spec_settings(v: &ClusterView<'_>, node: &NodeReport) -> bool {
-    let open = WriteCondition::from_spec(&v.snapshot.desired);
+    let baseline = WriteCondition::from_spec(&v.snapshot.desired);
     match WriteCondition::in_settings(&node.config) {
         Some(_) if v.snapshot.desired.paused => is_tripped(v, node),
-        Some(shown) => shown != open,
+        Some(current) => current != baseline,
         None => false,
     }
 }
@@ -93,8 +95,8 @@ fn decide<'a>(
     if unseen_successor(v, member.pod.shard).is_some() {
         return Decision::LetTrip;
     }
-    let leads = primary.id == node.id;
-    if !leads && !node.slots().is_empty() {
+    let is_primary = primary.id == node.id;
+    if !is_primary && !node.slots().is_empty() {
         // The node either does not know yet that it was replaced, or is a second owner with its own
         // slots.
         return if has_disputed_slots(v, node) { Decision::LetTrip } else { Decision::Remove };
@@ -102,7 +104,7 @@ fn decide<'a>(
     // If one domain hosts most primaries, they can still elect a replica after the operator has
     // replaced them.
     let is_electable_in_partition = spread == Spread::Concentrated && v.peer_lists().voters() >= 3;
-    let needs_fence = leads || (is_electable_in_partition && is_linked(member, primary));
+    let needs_fence = is_primary || (is_electable_in_partition && is_linked(member, primary));
     if !needs_fence {
         return Decision::Remove;
     }
@@ -111,10 +113,10 @@ fn decide<'a>(
     let lacks_replicas = copies.linked < needed;
     if !may_hold_fences(s) {
         let would_block_writes = lacks_replicas || is_tripped(v, node);
-        if would_block_writes && domains.is_with_wide_majority(node) {
+        if would_block_writes && domains.reaches_multi_domain_majority(node) {
             return Decision::Remove;
         }
-        if copies.unresponsive > 0 || !is_followed(v, member.pod.shard) {
+        if copies.unresponsive > 0 || !is_reached_by_all_replicas(v, member.pod.shard) {
             return Decision::LetTrip;
         }
         // The standby leaves arming to the leader, which may still be running.
@@ -122,7 +124,7 @@ fn decide<'a>(
             return Decision::Remove;
         }
     }
-    if lacks_replicas && domains.is_with_wide_majority(node) {
+    if lacks_replicas && domains.reaches_multi_domain_majority(node) {
         return Decision::Remove;
     }
     if copies.unresponsive > 0 && domains.is_majority_missing() {
@@ -135,17 +137,17 @@ fn decide<'a>(
     if s.desired.paused || s.desired.deleting || !allows_fence(node) {
         return Decision::Remove;
     }
-    let open = WriteCondition::from_spec(&s.desired);
+    let baseline = WriteCondition::from_spec(&s.desired);
     // With a wide spread, a partitioned primary is in the minority and stops after the node timeout.
     let expires_after_ms = match spread {
         Spread::Wide => Some(u64::from(s.desired.node_timeout_ms())),
         Spread::Halved | Spread::Concentrated => None,
     };
     Decision::Hold(Fence {
-        open,
-        tripped: open.tripped(needed + copies.joining),
+        open: baseline,
+        tripped: baseline.tripped(needed + copies.joining),
         expires_after_ms,
-        replicated_slot: if leads { None } else { primary.slots().iter().next() },
+        replicated_slot: if is_primary { None } else { primary.slots().iter().next() },
     })
 }
 

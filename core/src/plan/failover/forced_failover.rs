@@ -27,7 +27,7 @@ use crate::model::{
 };
 use crate::plan::analysis::declared_dead;
 use crate::plan::analysis::failure_domains::FailureDomains;
-use crate::plan::analysis::in_sync::{has_only_excluded_replicas, has_unseen_successor, set_of};
+use crate::plan::analysis::in_sync::{has_only_excluded_replicas, has_unseen_successor, in_sync_set_for};
 use crate::plan::analysis::missing_primaries::{
     MissingPrimary, Reachability, count_votes, election_quorum, has_no_data, has_stale_epoch,
     missing_primaries, possibly_alive_replicas, unresponsive_member_with_copy,
@@ -44,7 +44,7 @@ const WITNESSES: usize = 8;
 
 /// The minimum time allowed for elections, in milliseconds. On Valkey 8.0, a replica that loses one
 /// retries only after four node timeouts.
-const ELECTION_MS: i64 = 10_000;
+const MIN_ELECTION_TIMEOUT_MS: i64 = 10_000;
 
 /// How long a node must be unreachable before the user is asked to act, in milliseconds.
 const REPORT_AFTER_MS: i64 = 5_000;
@@ -159,7 +159,7 @@ fn decide_failover<'a>(
             decide_unproven(v, primary)
         };
     }
-    if set_of(v, primary)
+    if in_sync_set_for(v, primary)
         .is_some_and(|set| set.successor.as_ref() != Some(primary.id) && has_unseen_successor(v, set))
     {
         return Decision::Wait("another replica may have taken over, and is not responding");
@@ -242,10 +242,11 @@ fn lost_by_majority(
         return None;
     }
     // A majority within a single domain may itself be the partitioned side that is being replaced.
-    let is_wide = v.responding_owners().next().is_some_and(|voter| domains.is_with_wide_majority(voter));
-    let is_with_api =
+    let majority_spans_domains =
+        v.responding_owners().next().is_some_and(|voter| domains.reaches_multi_domain_majority(voter));
+    let has_reached_api =
         s.history.lost_primaries.get(primary.id).is_some_and(|since| s.has_reached_api_since(*since));
-    if is_wide || is_with_api { Some(FailoverBasis::HostUnreachable) } else { None }
+    if majority_spans_domains || has_reached_api { Some(FailoverBasis::HostUnreachable) } else { None }
 }
 
 /// Handles a primary that may still be running when too few other primaries respond to elect a replica.
@@ -328,18 +329,21 @@ fn decide_unresponsive_copy(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_
 /// Whether Valkey has had enough time for its own election. A successful election finishes within two
 /// node timeouts (measured).
 fn is_election_overdue(v: &ClusterView<'_>) -> bool {
-    let timeout_ms = ELECTION_MS.max(2 * i64::from(v.snapshot.desired.node_timeout_ms()));
+    let timeout_ms = MIN_ELECTION_TIMEOUT_MS.max(2 * i64::from(v.snapshot.desired.node_timeout_ms()));
     v.snapshot.history.primary_missing_since.is_some_and(|since| v.snapshot.now.since(since) > timeout_ms)
 }
 
 /// Whether the slot owners have repeatedly withheld their votes.
 fn votes_refused_repeatedly(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> bool {
-    v.snapshot.history.forced_since(primary.id).is_some_and(|since| v.snapshot.now.since(since) > ELECTION_MS)
+    v.snapshot
+        .history
+        .forced_since(primary.id)
+        .is_some_and(|since| v.snapshot.now.since(since) > MIN_ELECTION_TIMEOUT_MS)
 }
 
 /// Returns why the replica takes over, for logs and events.
-fn failover_note(primary: &MissingPrimary<'_, '_>, by: FailoverBasis) -> String {
-    let why = match by {
+fn failover_note(primary: &MissingPrimary<'_, '_>, basis: FailoverBasis) -> String {
+    let why = match basis {
         FailoverBasis::ConnectionRefused => {
             "unavailable: connection refused, and other nodes also lost their connections".to_owned()
         }
@@ -388,14 +392,14 @@ fn failover_witnesses(
     v: &ClusterView<'_>,
     primary: &MissingPrimary<'_, '_>,
     promoted: &NodeId,
-    by: FailoverBasis,
+    basis: FailoverBasis,
 ) -> Vec<Target> {
     let siblings = primary.replicas.iter().filter_map(|m| m.target()).filter(|t| t.node != *promoted);
     let others = v.responding().filter(|(m, n)| {
         n.id != *promoted && !n.is_isolated() && m.link().is_none_or(|(of, _)| of != primary.id)
     });
     let (owning, rest): (Vec<_>, Vec<_>) = others.partition(|(_, n)| !n.slots().is_empty());
-    let by_majority = matches!(by, FailoverBasis::MajoritySuspects | FailoverBasis::HostUnreachable);
+    let by_majority = matches!(basis, FailoverBasis::MajoritySuspects | FailoverBasis::HostUnreachable);
     let limit = if by_majority { owning.len() } else { WITNESSES };
     let others = owning.into_iter().chain(rest).take(limit).filter_map(|(m, _)| m.target());
     siblings.chain(others).collect()

@@ -13,7 +13,7 @@ use crate::view::ClusterView;
 /// A pause is renewed when it falls short of the required duration by more than this many milliseconds.
 const RENEWAL_MS: u64 = 500;
 
-pub(crate) fn hold_writes_of_candidates(v: &ClusterView<'_>) -> Plan {
+pub(crate) fn pause_writes_on_candidates(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
     for (primary, since) in &v.snapshot.history.contested_since {
         let Some(ms) = pause_ms(v, primary, *since) else { continue };

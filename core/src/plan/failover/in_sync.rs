@@ -16,7 +16,7 @@ use crate::plan::analysis::in_sync::{has_only_excluded_replicas, unseen_successo
 use crate::plan::analysis::journal::confirming_storage;
 use crate::plan::analysis::missing_primaries::{may_hold_copy, missing_primaries};
 use crate::plan::analysis::missing_writes::{
-    judge_last_replica, judge_primary, stale_copy_problem, whole_seconds,
+    missing_writes_on_last_replica, missing_writes_on_primary, stale_copy_problem, whole_seconds,
 };
 use crate::plan::analysis::safe_fences::desired_fence;
 use crate::plan::analysis::shards::has_slots;
@@ -79,7 +79,7 @@ fn set_with_primary<'a>(
         Some(set) if set.primary == primary.id => (set.epoch, set.since),
         Some(_) | None => (primary.epoch, whole_seconds(s.now)),
     };
-    let loss = recorded.and_then(|set| judge_primary(v, shard, set, primary));
+    let loss = recorded.and_then(|set| missing_writes_on_primary(v, shard, set, primary));
     let mut set = InSyncSet {
         primary: primary.id.clone(),
         epoch,
@@ -180,7 +180,7 @@ fn set_with_last_replica(v: &ClusterView<'_>, shard: Shard, plan: &mut Plan) -> 
         .iter()
         .max_by_key(|member| (member.link().map(|(_, link)| link.offset), member.pod.index))?;
     let node = best.node()?;
-    let Some(loss) = judge_last_replica(v, shard, recorded, node) else {
+    let Some(loss) = missing_writes_on_last_replica(v, shard, recorded, node) else {
         let message = format!(
             "Slots {} are unavailable: no in-sync replica is responding, and {} may be missing writes",
             primary.slots, best.pod.name,

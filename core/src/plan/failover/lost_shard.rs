@@ -51,7 +51,8 @@ fn forget_lost_primary(
     {
         return Vec::new();
     }
-    let claims: Vec<Proposal> = receiving.iter().filter_map(|(m, n)| claim_partial(m, n, primary)).collect();
+    let claims: Vec<Proposal> =
+        receiving.iter().filter_map(|(m, n)| claim_partly_migrated_slots(m, n, primary)).collect();
     if !claims.is_empty() {
         return claims;
     }
@@ -63,7 +64,11 @@ fn forget_lost_primary(
 }
 
 /// Claims the slots that were migrating from the dead owner to this primary.
-fn claim_partial(m: &Member<'_>, n: &NodeReport, primary: &MissingPrimary<'_, '_>) -> Option<Proposal> {
+fn claim_partly_migrated_slots(
+    m: &Member<'_>,
+    n: &NodeReport,
+    primary: &MissingPrimary<'_, '_>,
+) -> Option<Proposal> {
     let slots = n.open_slots.incoming.get(primary.id)?.and(&primary.slots);
     if slots.is_empty() || m.link().is_some() {
         return None;
@@ -168,19 +173,19 @@ fn possible_unseen_owner<'v, 'a>(v: &'v ClusterView<'a>, ownerless: &[Shard]) ->
 /// Returns each shard's share of the orphaned slots: its slots from the status, or else an even share.
 /// Any remainder, such as recently migrated slots, goes to the first shard.
 fn split_orphaned_slots(v: &ClusterView<'_>, orphaned: &Slots, ownerless: &[Shard]) -> Vec<Slots> {
-    let of = count_shards_with_slots(v);
-    let mut left = orphaned.clone();
-    let mut out: Vec<Slots> = Vec::with_capacity(ownerless.len());
+    let shard_count = count_shards_with_slots(v);
+    let mut unassigned = orphaned.clone();
+    let mut shares: Vec<Slots> = Vec::with_capacity(ownerless.len());
     for shard in ownerless {
         let recorded = v.snapshot.recorded.slots.get(shard).cloned();
-        let share = recorded.unwrap_or_else(|| Slots::share(shard.0, of)).and(&left);
-        left = left.minus(&share);
-        out.push(share);
+        let share = recorded.unwrap_or_else(|| Slots::share(shard.0, shard_count)).and(&unassigned);
+        unassigned = unassigned.minus(&share);
+        shares.push(share);
     }
-    if let Some(first) = out.first_mut() {
-        *first = first.or(&left);
+    if let Some(first) = shares.first_mut() {
+        *first = first.or(&unassigned);
     }
-    out
+    shares
 }
 
 /// Assigns slots that a failure has left without a shard to the owner with the fewest slots.
@@ -223,8 +228,8 @@ fn may_own_slots(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
 }
 
 fn unproven_owner_problem(v: &ClusterView<'_>, m: &Member<'_>, slots: &Slots) -> Option<Blocked> {
-    let silent_ms = v.snapshot.history.unreachable_for_ms(&m.pod.uid, v.snapshot.now);
-    if silent_ms <= formation::START_TIMEOUT_MS || v.is_alive(m) {
+    let unreachable_ms = v.snapshot.history.unreachable_for_ms(&m.pod.uid, v.snapshot.now);
+    if unreachable_ms <= formation::START_TIMEOUT_MS || v.is_alive(m) {
         return None;
     }
     let advice = declared_dead::give_up_advice(v, m, declared_dead::DATA_LOSS_WARNING);

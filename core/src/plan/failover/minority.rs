@@ -64,8 +64,8 @@ fn may_keep_serving<'a>(
     if !s.history.lost_primaries.values().all(|since| s.has_reached_api_since(*since)) {
         return false;
     }
-    let is_held = may_hold_fences(s) && !domains.is_majority_missing();
-    node.slots().is_empty() || is_held || is_tripped(v, node)
+    let is_fence_renewed = may_hold_fences(s) && !domains.is_majority_missing();
+    node.slots().is_empty() || is_fence_renewed || is_tripped(v, node)
 }
 
 /// Whether the node would see a majority with the normal timeout. Its own links recover slowly after

@@ -28,8 +28,8 @@ pub(crate) fn spread_primaries(v: &ClusterView<'_>) -> Plan {
     let awaits_clients = has_replica(v, |m| !reach::can_take_clients(v, m));
     let is_held_up = awaits_clients || has_replica(v, has_stalled_link);
     if !awaits_clients && let Some((from, to)) = next_hand_over(v, &ready) {
-        let (here, there) = (location_of(v, from), location_of(v, to));
-        let note = format!("balance primaries: from worker {} to {}", here.worker, there.worker);
+        let (source, target) = (location_of(v, from), location_of(v, to));
+        let note = format!("balance primaries: from worker {} to {}", source.worker, target.worker);
         plan.steps.extend(hand_over_step(from, to, Reason::SpreadPrimaries, note));
     } else if is_held_up && let Some((from, to)) = later_hand_over(v) {
         let (shard, from, to) = (from.pod.shard, &from.pod.name, &to.pod.name);
@@ -82,9 +82,9 @@ fn next_hand_over<'v, 'a>(
         .iter()
         .map(|(shard, members)| (*shard, members.iter().map(|m| location_of(v, m)).collect()))
         .collect();
-    let now: BTreeMap<Shard, usize> = choices.keys().map(|shard| (*shard, 0)).collect();
+    let current: BTreeMap<Shard, usize> = choices.keys().map(|shard| (*shard, 0)).collect();
     let (shard, chosen) =
-        even_out(&places, &now, balance_scope(v)).into_iter().find(|(_, chosen)| *chosen > 0)?;
+        even_out(&places, &current, balance_scope(v)).into_iter().find(|(_, chosen)| *chosen > 0)?;
     let members = choices.get(&shard)?;
     Some((members.first()?, members.get(chosen)?))
 }
@@ -115,16 +115,16 @@ fn uneven_spread_problem(v: &ClusterView<'_>) -> Option<Blocked> {
     None
 }
 
-/// Returns a problem if the primary counts differ by more than one. `what` is "worker" or "zone", and
+/// Returns a problem if the primary counts differ by more than one. `domain_kind` is "worker" or "zone", and
 /// `field` is the matching field in `spec.scheduling`.
-fn imbalance_problem(what: &str, field: &str, loads: &BTreeMap<&str, usize>) -> Option<Blocked> {
-    let (most, many) = loads.iter().max_by_key(|(_, n)| **n)?;
-    let (least, few) = loads.iter().min_by_key(|(_, n)| **n)?;
-    if many - few <= 1 {
+fn imbalance_problem(domain_kind: &str, field: &str, loads: &BTreeMap<&str, usize>) -> Option<Blocked> {
+    let (busiest, max_count) = loads.iter().max_by_key(|(_, n)| **n)?;
+    let (emptiest, min_count) = loads.iter().min_by_key(|(_, n)| **n)?;
+    if max_count - min_count <= 1 {
         return None;
     }
     let message = format!(
-        "Primaries are not balanced: {what} {most} has {many} and {what} {least} has {few}, \
+        "Primaries are not balanced: {domain_kind} {busiest} has {max_count} and {domain_kind} {emptiest} has {min_count}, \
          spec.scheduling.{field}.spread.primaries is Required, and no replica is suitably placed to take \
          over; raise spec.replicas, spread the copies with {field}.spread.shard, or set spread.primaries to \
          Preferred"
@@ -137,14 +137,14 @@ fn primaries_by_place<'a>(
     v: &ClusterView<'a>,
     place: impl Fn(&Location<'a>) -> Option<&'a str>,
 ) -> BTreeMap<&'a str, usize> {
-    let mut out: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for (shard, members) in v.shards().filter(|(s, _)| shards::has_slots(v, *s)) {
-        let leads = v.primary(shard).map(|(m, _)| &m.pod.name);
+        let primary_name = v.primary(shard).map(|(m, _)| &m.pod.name);
         for m in members.iter().filter(|m| m.is_staying()) {
             if let Some(place) = place(&location_of(v, m)) {
-                *out.entry(place).or_default() += usize::from(leads == Some(&m.pod.name));
+                *counts.entry(place).or_default() += usize::from(primary_name == Some(&m.pod.name));
             }
         }
     }
-    out
+    counts
 }

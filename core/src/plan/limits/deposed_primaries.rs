@@ -37,6 +37,6 @@ fn affects(step: &Step, shard: Shard, successor: &NodeId) -> bool {
         Step::Node(NodeStep::RaiseEpochs { on, .. }) => on.iter().any(|target| target.shard == shard),
         // A refill starts from the newest backup, which would lack the successor's writes.
         Step::Api(ApiStep::StartTransfer(task)) => matches!(task.work, Work::Backup { .. }),
-        _ => step.member().is_some_and(|(_, of)| of == shard),
+        _ => step.member().is_some_and(|(_, step_shard)| step_shard == shard),
     }
 }

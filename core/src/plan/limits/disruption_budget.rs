@@ -108,11 +108,11 @@ fn shard_disrupted_by(proposal: &Proposal) -> Option<Shard> {
 
 /// Formats shard numbers for a message, summarizing all but the first few as a count.
 fn describe_shards(shards: &BTreeSet<Shard>) -> String {
-    const SHOWN: usize = 10;
-    let list: Vec<String> = shards.iter().take(SHOWN).map(ToString::to_string).collect();
-    let what = if list.len() == 1 { "shard" } else { "shards" };
+    const MAX_LISTED: usize = 10;
+    let list: Vec<String> = shards.iter().take(MAX_LISTED).map(ToString::to_string).collect();
+    let noun = if list.len() == 1 { "shard" } else { "shards" };
     match shards.len() - list.len() {
-        0 => format!("{what} {}", list.join(", ")),
-        more => format!("{what} {} and {more} others", list.join(", ")),
+        0 => format!("{noun} {}", list.join(", ")),
+        more => format!("{noun} {} and {more} others", list.join(", ")),
     }
 }

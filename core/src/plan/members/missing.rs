@@ -22,10 +22,11 @@ pub(crate) fn create_missing_members(v: &ClusterView<'_>) -> Plan {
         for shard in
             (0..shards_that_get_pods(v)).map(Shard).filter(|s| round < copies_to_fill(v, *s, target_shards))
         {
-            let have = members::expected_members(v, shard).count() + waiting_to_be_replaced(v, shard);
-            if have <= round {
+            let current_count =
+                members::expected_members(v, shard).count() + waiting_to_be_replaced(v, shard);
+            if current_count <= round {
                 let (why, note) = creation_reason(v, shard);
-                plan.steps.extend(create_step(v, shard, round - have, why, note));
+                plan.steps.extend(create_step(v, shard, round - current_count, why, note));
             }
         }
     }
@@ -47,13 +48,13 @@ pub(crate) fn create_missing_members(v: &ClusterView<'_>) -> Plan {
 /// Reports a Pod that has not started or is unresponsive. The cluster is not settled until its node
 /// responds.
 fn pending_member(m: &Member<'_>) -> Option<Waiting> {
-    let what = match m.pod.phase {
+    let state = match m.pod.phase {
         _ if m.pod.terminating => return None,
         Phase::Pending => "has not started",
         Phase::Running if m.node().is_none() => "is not responding",
         Phase::Running | Phase::Finished { .. } => return None,
     };
-    let message = format!("{} {what}", m.pod.name);
+    let message = format!("{} {state}", m.pod.name);
     Some(Waiting { shard: Some(m.pod.shard), stage: Stage::AddingPods, message })
 }
 

@@ -42,7 +42,7 @@ fn next_index(v: &ClusterView<'_>, shard: Shard, nth: usize, why: Reason) -> Opt
         return None;
     }
     let indexes = Indexes { view: v, shard, wants_stable_addresses: addresses::are_enabled(v) };
-    if indexes.wants_stable_addresses || !services::carry_clients(v) {
+    if indexes.wants_stable_addresses || !services::carry_external_traffic(v) {
         return indexes.unused().nth(nth);
     }
     indexes.nth_behind_service(nth, why)
@@ -72,16 +72,16 @@ impl Indexes<'_, '_> {
     fn nth_behind_service(&self, nth: usize, why: Reason) -> Option<u16> {
         let v = self.view;
         let range = baseline_indexes(&v.snapshot.desired);
-        let mut usual: Vec<u16> = range.clone().filter(|&index| self.is_free(index)).collect();
-        usual.sort_by_key(|&index| IndexRank {
+        let mut baseline: Vec<u16> = range.clone().filter(|&index| self.is_free(index)).collect();
+        baseline.sort_by_key(|&index| IndexRank {
             has_no_service_address: !self.has_service_address(index),
             is_cached: self.is_cached(index),
         });
         if matches!(why, Reason::Upgrade | Reason::Evacuate | Reason::Placement) {
-            usual.retain(|&index| self.has_service_address(index));
+            baseline.retain(|&index| self.has_service_address(index));
             // A gateway may still find the Pods by their internal names.
             if !has_external_services(&v.snapshot.kubernetes) {
-                usual.retain(|&index| !self.is_cached(index));
+                baseline.retain(|&index| !self.is_cached(index));
             }
             // A failed Pod keeps its name until it has a replacement, so waiting would not free it.
             let failed_pod_holds_index = v
@@ -89,11 +89,11 @@ impl Indexes<'_, '_> {
                 .iter()
                 .any(|m| replacement_backoff::is_kept_for_diagnosis(v, m) && range.contains(&m.pod.index));
             if !failed_pod_holds_index {
-                return usual.get(nth).copied();
+                return baseline.get(nth).copied();
             }
         }
         let additional = self.unused().filter(|index| !range.contains(index));
-        usual.into_iter().chain(additional).nth(nth)
+        baseline.into_iter().chain(additional).nth(nth)
     }
 
     fn is_free(&self, index: u16) -> bool {

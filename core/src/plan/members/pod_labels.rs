@@ -19,12 +19,13 @@ pub(crate) fn set_anti_affinity_labels(v: &ClusterView<'_>) -> Plan {
         return plan;
     }
     for m in v.all_members().filter(|m| !matches!(m.pod.phase, Phase::Finished { .. })) {
-        let counts = m.is_staying() && v.replacement_reason(m).is_none();
-        let known = m.pod.worker.is_some() || !counts;
-        if m.pod.placement.has_anti_affinity_label != counts && known {
-            let note = if counts { "keep other copies away" } else { "its replacement may share its worker" };
+        let needs_label = m.is_staying() && v.replacement_reason(m).is_none();
+        let can_update = m.pod.worker.is_some() || !needs_label;
+        if m.pod.placement.has_anti_affinity_label != needs_label && can_update {
+            let note =
+                if needs_label { "keep other copies away" } else { "its replacement may share its worker" };
             plan.steps.push(Proposal::new(
-                ApiStep::SetAntiAffinityLabel { pod: m.pod.reference(), counts },
+                ApiStep::SetAntiAffinityLabel { pod: m.pod.reference(), counts: needs_label },
                 Reason::Report,
                 note,
             ));
@@ -44,12 +45,12 @@ pub(crate) fn set_role_labels(v: &ClusterView<'_>) -> Plan {
     }
     for (shard, members) in v.shards() {
         // Leave the labels unchanged while the shard's primary is unresponsive.
-        let leader = v.primary(shard).map(|(m, _)| &m.pod.uid);
-        if has_slots(v, shard) && leader.is_none() {
+        let primary_uid = v.primary(shard).map(|(m, _)| &m.pod.uid);
+        if has_slots(v, shard) && primary_uid.is_none() {
             continue;
         }
         for m in members.iter().filter(|m| m.is_staying()) {
-            let (role, note) = if Some(&m.pod.uid) == leader {
+            let (role, note) = if Some(&m.pod.uid) == primary_uid {
                 (Some(RoleLabel::Primary), "primary of its shard")
             } else if is_deposed(v, m) {
                 (Some(RoleLabel::Deposed), "it was replaced as the primary while it was unresponsive")

@@ -28,10 +28,10 @@ pub(crate) fn prestart_replacements(v: &ClusterView<'_>) -> Plan {
     }
     let discard_all = reason_to_discard_all(v);
     for (shard, _) in v.shards() {
-        for (place, m) in prestarted_in(v, shard).into_iter().enumerate() {
+        for (position, m) in prestarted_in(v, shard).into_iter().enumerate() {
             if let Some(reason) = reason_to_discard(v, m).or(discard_all) {
                 plan.steps.extend(delete_step(m, reason));
-            } else if place >= replacements_left(v, shard) {
+            } else if position >= replacements_left(v, shard) {
                 plan.steps.extend(delete_step(m, "its shard does not need it"));
             }
         }

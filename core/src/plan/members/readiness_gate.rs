@@ -20,8 +20,11 @@ pub(crate) fn set_readiness_gates(v: &ClusterView<'_>) -> Plan {
     if !v.snapshot.recorded.formation_complete {
         return plan;
     }
-    let checks =
-        ReadinessChecks { view: v, user_rules: UserRules::new(v), by_name: host_names::are_enabled(v) };
+    let checks = ReadinessChecks {
+        view: v,
+        user_rules: UserRules::new(v),
+        uses_host_names: host_names::are_enabled(v),
+    };
     for (member, node) in v.responding().filter(|(m, _)| m.is_staying()) {
         if v.primary(member.pod.shard).is_none() {
             continue;
@@ -44,7 +47,7 @@ struct ReadinessChecks<'v, 'a> {
     view: &'v ClusterView<'a>,
     user_rules: UserRules<'v, 'a>,
     /// Whether nodes should redirect clients to hostnames.
-    by_name: bool,
+    uses_host_names: bool,
 }
 
 impl<'a> ReadinessChecks<'_, 'a> {
@@ -54,7 +57,7 @@ impl<'a> ReadinessChecks<'_, 'a> {
         check_serving(v, &self.user_rules, member, node)?;
         // A member that is already in service stays in service while its address changes.
         if member.pod.gate != Some(true) {
-            if self.by_name && host_names::needs_switch(v, self.by_name, member, node) {
+            if self.uses_host_names && host_names::needs_switch(v, self.uses_host_names, member, node) {
                 return Err("it does not redirect clients to hostnames yet");
             }
             if !reach::has_stable_address(v, member) {

@@ -142,7 +142,7 @@ fn pending_copy_on_other_worker<'v>(
     let worker = only_remaining_worker(v, shard, member)?;
     for other in members::expected_members(v, shard) {
         let will_stay = !members::is_leaving(other) && v.replacement_reason(other).is_none();
-        if will_stay && !has_synced_data(v, other) && is_elsewhere(other, worker) {
+        if will_stay && !has_synced_data(v, other) && is_on_other_worker(other, worker) {
             return Some(&other.pod.name);
         }
     }
@@ -154,7 +154,7 @@ fn pending_copy_on_other_worker<'v>(
 fn only_remaining_worker<'v>(
     v: &'v ClusterView<'_>,
     shard: Shard,
-    without: &Member<'_>,
+    removed: &Member<'_>,
 ) -> Option<&'v WorkerName> {
     let mut copies: Vec<_> = v.staying(shard).collect();
     // A terminating primary counts, too: it may serve until its replacement is in sync.
@@ -163,24 +163,24 @@ fn only_remaining_worker<'v>(
     {
         copies.push(primary);
     }
-    copies.retain(|m| m.pod.uid != without.pod.uid && has_synced_data(v, m));
+    copies.retain(|m| m.pod.uid != removed.pod.uid && has_synced_data(v, m));
     let worker = copies.first()?.pod.worker.as_ref()?;
-    let all_share_worker = copies.len() > 1 && !copies.iter().any(|m| is_elsewhere(m, worker));
-    if all_share_worker && is_elsewhere(without, worker) { Some(worker) } else { None }
+    let all_share_worker = copies.len() > 1 && !copies.iter().any(|m| is_on_other_worker(m, worker));
+    if all_share_worker && is_on_other_worker(removed, worker) { Some(worker) } else { None }
 }
 
 /// Whether the member is the primary of its shard or in sync with it.
 fn has_synced_data(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
-    let leads = v.primary(m.pod.shard).is_some_and(|(p, _)| p.pod.uid == m.pod.uid);
-    leads || v.synced_replicas(m.pod.shard).iter().any(|s| s.pod.uid == m.pod.uid)
+    let is_primary = v.primary(m.pod.shard).is_some_and(|(p, _)| p.pod.uid == m.pod.uid);
+    is_primary || v.synced_replicas(m.pod.shard).iter().any(|s| s.pod.uid == m.pod.uid)
 }
 
-fn is_elsewhere(m: &Member<'_>, place: &WorkerName) -> bool {
-    m.pod.worker.as_ref().is_some_and(|w| w != place)
+fn is_on_other_worker(m: &Member<'_>, worker: &WorkerName) -> bool {
+    m.pod.worker.as_ref().is_some_and(|w| w != worker)
 }
 
 /// Returns the replica that takes over, if the primary is the next member to replace.
-pub(crate) fn successor_of_primary<'v, 'a>(
+pub(crate) fn primary_successor<'v, 'a>(
     v: &'v ClusterView<'a>,
     shard: Shard,
     primary: &Member<'a>,

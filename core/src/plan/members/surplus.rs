@@ -21,11 +21,11 @@ pub(crate) fn remove_surplus_members(v: &ClusterView<'_>) -> Plan {
             continue;
         }
         remove_stray_replicas(v, shard, &mut plan);
-        let have = members::expected_members(v, shard).count();
-        if have <= v.snapshot.desired.copies() {
+        let current_count = members::expected_members(v, shard).count();
+        if current_count <= v.snapshot.desired.copies() {
             plan.steps.extend(v.staying(shard).filter_map(|m| cancel_retirement(v, m)));
         } else {
-            reduce_shard(v, shard, have - v.snapshot.desired.copies(), &mut plan);
+            reduce_shard(v, shard, current_count - v.snapshot.desired.copies(), &mut plan);
         }
     }
     plan
@@ -55,11 +55,11 @@ fn holds_nothing(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     if !is_empty(member) || has_migrating_slots(v, member) {
         return false;
     }
-    v.owned_slots().is_all() || copies_nothing(v, member)
+    v.owned_slots().is_all() || replicates_no_data(v, member)
 }
 
 /// Whether the member responds, and is either not a replica or replicates a primary without slots.
-fn copies_nothing(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
+fn replicates_no_data(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let Some((primary_id, _)) = m.link() else { return m.node().is_some() };
     v.by_id(primary_id).and_then(Member::node).is_some_and(|primary| primary.slots().is_empty())
 }
@@ -105,9 +105,13 @@ fn cancel_retirement(v: &ClusterView<'_>, member: &Member<'_>) -> Option<Proposa
     Some(Proposal::new(step, Reason::Repair, "its shard needs all its copies"))
 }
 
-fn reduce_shard(v: &ClusterView<'_>, shard: Shard, too_many: usize, plan: &mut Plan) {
-    let members = if too_many == 1 { "member" } else { "members" };
-    plan.wait(Some(shard), Stage::RemovingPods, format!("Shard {shard} has {too_many} surplus {members}"));
+fn reduce_shard(v: &ClusterView<'_>, shard: Shard, surplus_count: usize, plan: &mut Plan) {
+    let members = if surplus_count == 1 { "member" } else { "members" };
+    plan.wait(
+        Some(shard),
+        Stage::RemovingPods,
+        format!("Shard {shard} has {surplus_count} surplus {members}"),
+    );
     if is_replacing(v, shard) {
         // The spec change or drain was reverted, so different members are now due for removal.
         for member in v.staying(shard).filter(|m| v.replacement_reason(m).is_none()) {

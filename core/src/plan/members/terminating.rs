@@ -15,7 +15,7 @@ use crate::plan::analysis::addresses::connections::{
 };
 use crate::plan::analysis::failover_candidates::last_resort_candidates;
 use crate::plan::analysis::members::holds_obsolete_data;
-use crate::plan::analysis::shard_memory::holds_maxmemory_down;
+use crate::plan::analysis::shard_memory::caps_maxmemory;
 use crate::plan::analysis::shards::has_slots;
 use crate::plan::placement::successor::successor;
 use crate::plan::steps::hand_over::hand_over_step;
@@ -32,7 +32,7 @@ pub(crate) fn release_terminating_members(v: &ClusterView<'_>) -> Plan {
         if !node.is_released(&member.pod.uid) {
             release_when_safe(v, member, node, &mut plan);
         }
-        if holds_maxmemory_down(v, member) {
+        if caps_maxmemory(v, member) {
             let message =
                 format!("Waiting for {} to exit before using the higher memory limit", member.pod.name);
             plan.wait(Some(member.pod.shard), Stage::RemovingPods, message);
@@ -52,9 +52,9 @@ fn release_when_safe<'a>(v: &ClusterView<'a>, member: &Member<'a>, node: &NodeRe
             }
             _ => "until its clients have moved".to_owned(),
         };
-        plan.waiting.push(keeps_serving(member, Stage::RemovingPods, &until));
+        plan.waiting.push(still_serving_wait(member, Stage::RemovingPods, &until));
     } else if is_still_redirecting(v, node) {
-        plan.waiting.push(keeps_serving(member, Stage::Redirecting, "until its clients have moved"));
+        plan.waiting.push(still_serving_wait(member, Stage::Redirecting, "until its clients have moved"));
     } else if is_empty_and_unneeded(v, member, node) {
         plan.steps.extend(release_step(member, Some(DeletionPrecondition::Empty), "it has no data"));
     } else if is_isolated_duplicate_owner(v, node) {
@@ -99,26 +99,26 @@ fn has_grace_time_left(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
 
 /// Fails a stopping primary over to a replica that is staying.
 fn hand_over_stopping_primary<'a>(v: &ClusterView<'a>, m: &Member<'a>, plan: &mut Plan) {
-    let leads = v.primary(m.pod.shard).is_some_and(|(p, _)| p.pod.uid == m.pod.uid);
+    let is_primary = v.primary(m.pod.shard).is_some_and(|(p, _)| p.pod.uid == m.pod.uid);
     let candidate = if has_grace_time_left(v, m) {
         successor(v, m)
     } else {
         last_resort_candidates(v, m.pod.shard).first().copied()
     };
     match candidate {
-        Some(to) if leads => {
+        Some(to) if is_primary => {
             plan.steps.extend(hand_over_step(m, to, Reason::Repair, "the primary is terminating"));
         }
-        _ => plan.waiting.push(keeps_serving(m, Stage::Syncing, "until a replica can take over")),
+        _ => plan.waiting.push(still_serving_wait(m, Stage::Syncing, "until a replica can take over")),
     }
 }
 
 /// Lets a stopping replica exit once the shard that it replicates is fully replicated without it. After
 /// a failure, that may not be its own shard. The replica is kept while that shard has no primary,
 /// because it may be elected.
-fn release_stopping_replica(v: &ClusterView<'_>, m: &Member<'_>, of: &NodeId, plan: &mut Plan) {
-    let Some(shard) = shard_led_by(v, of) else {
-        plan.waiting.push(keeps_serving(m, Stage::Electing, "until it replicates from its primary"));
+fn release_stopping_replica(v: &ClusterView<'_>, m: &Member<'_>, primary_id: &NodeId, plan: &mut Plan) {
+    let Some(shard) = shard_led_by(v, primary_id) else {
+        plan.waiting.push(still_serving_wait(m, Stage::Electing, "until it replicates from its primary"));
         return;
     };
     // Do this even while the replica itself is out of sync: a primary that has just handed over is
@@ -132,7 +132,7 @@ fn release_stopping_replica(v: &ClusterView<'_>, m: &Member<'_>, of: &NodeId, pl
             "terminating, and its shard is fully replicated without it",
         ));
     } else {
-        plan.waiting.push(keeps_serving(m, Stage::Syncing, "until another copy is in sync"));
+        plan.waiting.push(still_serving_wait(m, Stage::Syncing, "until another copy is in sync"));
     }
 }
 
@@ -147,7 +147,7 @@ fn release_step(m: &Member<'_>, only_if: Option<DeletionPrecondition>, note: &st
     Some(Proposal::new(NodeStep::AllowTermination { on: m.target()?, only_if }, Reason::Evacuate, note))
 }
 
-fn keeps_serving(m: &Member<'_>, stage: Stage, until: &str) -> Waiting {
+fn still_serving_wait(m: &Member<'_>, stage: Stage, until: &str) -> Waiting {
     let message = format!("{} is terminating and will keep serving {until}", m.pod.name);
     Waiting { shard: Some(m.pod.shard), stage, message }
 }

@@ -12,7 +12,7 @@
 use crate::model::history::UNREACHABLE_MS;
 use crate::model::step::DeletionPrecondition;
 use crate::model::{ApiStep, Phase, Plan, Proposal, Reason, Worker};
-use crate::plan::analysis::members::{is_missing, is_silent};
+use crate::plan::analysis::members::{is_long_unresponsive, is_missing};
 use crate::plan::analysis::missing_primaries::{election_quorum, missing_primaries};
 use crate::plan::analysis::rival_epochs::epoch_to_exceed;
 use crate::view::{ClusterView, Member};
@@ -66,12 +66,12 @@ fn delete_if_unreachable(v: &ClusterView<'_>, m: &Member<'_>) -> Option<Proposal
 fn is_lost_with_worker(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     m.pod.phase == Phase::Running
         && v.snapshot.worker_of(m.pod).is_some_and(Worker::is_given_up)
-        && is_silent(v, m)
+        && is_long_unresponsive(v, m)
 }
 
 /// Whether the member has long been unresponsive, and most slot owners have lost it, too.
 fn is_lost_to_cluster(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
-    m.pod.phase == Phase::Running && m.is_staying() && is_silent(v, m) && is_missing(v, m)
+    m.pod.phase == Phase::Running && m.is_staying() && is_long_unresponsive(v, m) && is_missing(v, m)
 }
 
 fn is_pending_on_lost_worker(v: &ClusterView<'_>, m: &Member<'_>) -> bool {

@@ -21,7 +21,7 @@ use crate::plan::analysis::replacement_backoff;
 use crate::plan::analysis::slot_ownership::has_unreadable_keys;
 use crate::plan::analysis::{members, modules, prestarted, shards};
 use crate::plan::members::new_member;
-use crate::plan::members::removal_order::{copies_without_replacement, successor_of_primary};
+use crate::plan::members::removal_order::{copies_without_replacement, primary_successor};
 use crate::plan::placement::unschedulable;
 use crate::plan::steps::hand_over::hand_over_step;
 use crate::view::{ClusterView, Member};
@@ -43,7 +43,7 @@ pub(crate) fn replace_outdated_members(v: &ClusterView<'_>) -> Plan {
     let mut turn = JoinTurn::Free;
     for (reason, shard) in queue {
         let Some((primary, _)) = v.primary(shard) else { continue };
-        if let Some(successor) = successor_of_primary(v, shard, primary) {
+        if let Some(successor) = primary_successor(v, shard, primary) {
             hand_over(primary, successor, reason, &mut plan);
             continue;
         }
@@ -157,13 +157,13 @@ fn hand_over(primary: &Member<'_>, successor: &Member<'_>, why: Reason, plan: &m
 }
 
 fn report_progress(v: &ClusterView<'_>, shard: Shard, why: Reason, plan: &mut Plan) {
-    let have = remaining_members(v, shard).count();
-    let unfit = remaining_members(v, shard).filter(|m| v.replacement_reason(m).is_some()).count();
-    let what = modules::indexing_wait(v, shard)
-        .unwrap_or_else(|| format!("Replacing {unfit} of {have} members of shard {shard}"));
-    let has_replacement = have > copies_without_replacement(v, shard);
+    let total = remaining_members(v, shard).count();
+    let to_replace = remaining_members(v, shard).filter(|m| v.replacement_reason(m).is_some()).count();
+    let activity = modules::indexing_wait(v, shard)
+        .unwrap_or_else(|| format!("Replacing {to_replace} of {total} members of shard {shard}"));
+    let has_replacement = total > copies_without_replacement(v, shard);
     let stage = if has_replacement { Stage::Syncing } else { Stage::AddingPods };
-    plan.wait(Some(shard), stage, replacement_note(why, &what));
+    plan.wait(Some(shard), stage, replacement_note(why, &activity));
 }
 
 /// Whether the next replacement may start: the shard has exactly its usual number of members, they
@@ -222,11 +222,11 @@ fn join_prestarted(v: &ClusterView<'_>, shard: Shard, turn: &mut JoinTurn, plan:
     plan.steps.push(Proposal::new(NodeStep::EnableReplication { on }, Reason::Upgrade, note));
 }
 
-fn replacement_note(why: Reason, what: &str) -> String {
-    let because = match why {
+fn replacement_note(why: Reason, activity: &str) -> String {
+    let cause = match why {
         Reason::Evacuate => "its worker is draining",
         Reason::Placement => "to improve the spread",
         _ => "the spec has changed",
     };
-    format!("{what}: {because}")
+    format!("{activity}: {cause}")
 }

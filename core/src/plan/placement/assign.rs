@@ -18,8 +18,8 @@ use crate::view::{ClusterView, Member};
 /// Pod to be scheduled.
 pub(crate) fn assign_workers(v: &ClusterView<'_>, plan: &mut Plan) {
     plan.blocked.extend(violated_constraints(v));
-    let places = plan.steps.iter().any(|p| matches!(p.step, Step::Api(ApiStep::CreatePod { .. })));
-    if !places && v.all_members().all(|m| m.pod.worker.is_some()) {
+    let creates_pods = plan.steps.iter().any(|p| matches!(p.step, Step::Api(ApiStep::CreatePod { .. })));
+    if !creates_pods && v.all_members().all(|m| m.pod.worker.is_some()) {
         plan.blocked.sort();
         return;
     }
@@ -28,14 +28,16 @@ pub(crate) fn assign_workers(v: &ClusterView<'_>, plan: &mut Plan) {
         v.snapshot.desired.shards().filter_map(|shard| unplaceable_replacement(v, &occupancy, shard)),
     );
     leave_out_deleted_prestarts(v, plan, &mut occupancy);
-    let mut uncounted = BTreeSet::new();
-    let mut kept = Vec::with_capacity(plan.steps.len());
+    let mut shards_with_unlabelled_pod = BTreeSet::new();
+    let mut placed_steps = Vec::with_capacity(plan.steps.len());
     for mut p in std::mem::take(&mut plan.steps) {
         if let Step::Api(ApiStep::CreatePod { shard, worker, constraints, .. }) = &mut p.step {
             let prestarted = constraints.prestarted;
             *constraints =
                 PlacementConstraints { prestarted, ..placement_constraints(v, &occupancy, *shard) };
-            if constraints.uncounted && (!uncounted.insert(*shard) || has_unplaced_copy(v, *shard)) {
+            if constraints.uncounted
+                && (!shards_with_unlabelled_pod.insert(*shard) || has_unplaced_copy(v, *shard))
+            {
                 continue;
             }
             *worker = best_worker(v, &occupancy, *shard, constraints);
@@ -51,9 +53,9 @@ pub(crate) fn assign_workers(v: &ClusterView<'_>, plan: &mut Plan) {
                 plan.blocked.push(no_worker_problem(v, *shard, constraints));
             }
         }
-        kept.push(p);
+        placed_steps.push(p);
     }
-    plan.steps = kept;
+    plan.steps = placed_steps;
     plan.blocked.sort();
 }
 

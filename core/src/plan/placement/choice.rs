@@ -13,7 +13,7 @@ pub(crate) struct Score {
     /// Copies of the same shard on the worker.
     shard_on_worker: usize,
     /// Members recently `OOMKilled` or evicted on the worker.
-    killed_by_worker: usize,
+    recent_kills: usize,
     /// Copies of the same shard in the worker's zone.
     shard_in_zone: usize,
     /// Whether an autoscaler has marked the worker for removal, or a taint discourages scheduling on
@@ -21,7 +21,7 @@ pub(crate) struct Score {
     avoided: bool,
     /// Whether the shard's current or next primary is on the worker. The primary is the last member to
     /// leave a worker.
-    beside_primary: bool,
+    hosts_primary: bool,
     /// Departing copies of the same shard on the worker. Until they leave, they would fail together
     /// with the new member.
     leaving_on_worker: usize,
@@ -54,8 +54,9 @@ pub(crate) fn placement_constraints(
     constraints.uncounted =
         scheduling.is_strict() && members.any(|m| !stays(m) || !m.pod.placement.has_anti_affinity_label);
     if constraints.uncounted && scheduling.zone.shard == SpreadMode::Required {
-        let least = occupancy.open_zones().map(|z| occupancy.shard_in(shard, z)).min().unwrap_or(0);
-        let full = occupancy.open_zones().filter(|z| occupancy.shard_in(shard, *z) > least);
+        let min_copies =
+            occupancy.schedulable_zones().map(|z| occupancy.copies_in_zone(shard, z)).min().unwrap_or(0);
+        let full = occupancy.schedulable_zones().filter(|z| occupancy.copies_in_zone(shard, *z) > min_copies);
         constraints.excluded_zones = occupancy.names_of(full).cloned().collect();
     }
     constraints
@@ -66,8 +67,9 @@ pub(crate) fn placement_constraints(
 pub(crate) fn pinned_zone(v: &ClusterView<'_>, occupancy: &Occupancy<'_>, shard: Shard) -> Option<Zone> {
     let zones = v.snapshot.desired.template.scheduling.zones_of(shard, v.snapshot.desired.copies());
     let desired = |zone: &Zone| zones.iter().filter(|z| **z == zone).count();
-    let short = zones.iter().find(|z| occupancy.shard_in(shard, occupancy.zone_number(z)) < desired(z));
-    short.or(zones.first()).map(|z| (*z).clone())
+    let underfilled =
+        zones.iter().find(|z| occupancy.copies_in_zone(shard, occupancy.zone_number(z)) < desired(z));
+    underfilled.or(zones.first()).map(|z| (*z).clone())
 }
 
 /// Returns the best worker that the hard constraints allow.
@@ -98,12 +100,16 @@ fn best_worker_among(
     occupancy: &Occupancy<'_>,
     shard: Shard,
     constraints: &PlacementConstraints,
-    suits: impl Fn(&Worker) -> bool,
+    is_eligible: impl Fn(&Worker) -> bool,
 ) -> Option<WorkerName> {
-    let open = occupancy.open.iter().enumerate().filter(|(_, w)| suits(w));
-    let open = open.filter(|(place, w)| is_worker_allowed(v, occupancy, shard, constraints, *place, w));
+    let candidates = occupancy.available.iter().enumerate().filter(|(_, w)| is_eligible(w));
+    let candidates = candidates
+        .filter(|(worker_index, w)| is_worker_allowed(v, occupancy, shard, constraints, *worker_index, w));
     let primary_worker = current_or_next_primary(v, shard).and_then(|m| m.pod.worker.as_ref());
-    open.min_by_key(|(place, w)| (score_worker(v, occupancy, shard, *place, w, primary_worker), &w.name))
+    candidates
+        .min_by_key(|(worker_index, w)| {
+            (score_worker(v, occupancy, shard, *worker_index, w, primary_worker), &w.name)
+        })
         .map(|(_, w)| w.name.clone())
 }
 
@@ -112,7 +118,7 @@ pub(crate) fn is_worker_allowed(
     occupancy: &Occupancy<'_>,
     shard: Shard,
     constraints: &PlacementConstraints,
-    place: usize,
+    worker_index: usize,
     w: &Worker,
 ) -> bool {
     let scheduling = &v.snapshot.desired.template.scheduling;
@@ -120,23 +126,23 @@ pub(crate) fn is_worker_allowed(
     let is_required = |mode: SpreadMode| mode == SpreadMode::Required;
     constraints.zone.as_ref().is_none_or(|z| zone == Some(z))
         && zone.is_none_or(|z| !constraints.excluded_zones.contains(z))
-        && (!is_required(scheduling.node.shard) || occupancy.shard_on(shard, place) == 0)
+        && (!is_required(scheduling.node.shard) || occupancy.copies_on_worker(shard, worker_index) == 0)
         && (!is_required(scheduling.zone.shard)
-            || is_in_emptiest_zone(occupancy, place, |z| occupancy.shard_in(shard, z)))
-        && (!is_required(scheduling.node.pods) || is_emptiest_worker(occupancy, place))
+            || is_in_emptiest_zone(occupancy, worker_index, |z| occupancy.copies_in_zone(shard, z)))
+        && (!is_required(scheduling.node.pods) || is_emptiest_worker(occupancy, worker_index))
         && (!is_required(scheduling.zone.pods)
-            || is_in_emptiest_zone(occupancy, place, |z| occupancy.members_in(z)))
+            || is_in_emptiest_zone(occupancy, worker_index, |z| occupancy.members_in(z)))
 }
 
 /// Whether no available worker has fewer members than `worker`.
 fn is_emptiest_worker(occupancy: &Occupancy<'_>, worker: usize) -> bool {
-    let fewest = (0..occupancy.open.len()).map(|other| occupancy.members_on(other)).min().unwrap_or(0);
+    let fewest = (0..occupancy.available.len()).map(|other| occupancy.members_on(other)).min().unwrap_or(0);
     occupancy.members_on(worker) <= fewest
 }
 
 /// Whether the worker has a zone, and no zone with an available worker has a lower count.
 fn is_in_emptiest_zone(occupancy: &Occupancy<'_>, worker: usize, count_in: impl Fn(usize) -> usize) -> bool {
-    let fewest = occupancy.open_zones().map(&count_in).min().unwrap_or(0);
+    let fewest = occupancy.schedulable_zones().map(&count_in).min().unwrap_or(0);
     occupancy.zone_of(worker).is_some_and(|zone| count_in(zone) <= fewest)
 }
 
@@ -146,23 +152,23 @@ pub(crate) fn score_worker(
     v: &ClusterView<'_>,
     occupancy: &Occupancy<'_>,
     shard: Shard,
-    place: usize,
+    worker_index: usize,
     w: &Worker,
     primary_worker: Option<&WorkerName>,
 ) -> Score {
-    let counts = colocation_counts(v, occupancy, shard, place);
-    let all = occupancy.members_on(place) + occupancy.leaving_on(place);
+    let counts = colocation_counts(v, occupancy, shard, worker_index);
+    let member_count = occupancy.members_on(worker_index) + occupancy.leaving_on(worker_index);
     Score {
-        full: w.capacity.is_some_and(|room| all >= room),
+        full: w.capacity.is_some_and(|room| member_count >= room),
         shard_on_worker: counts.shard_on_worker,
-        killed_by_worker: occupancy.killed_on(place),
+        recent_kills: occupancy.killed_on(worker_index),
         shard_in_zone: counts.shard_in_zone,
         avoided: w.avoid,
-        beside_primary: primary_worker == Some(&w.name),
-        leaving_on_worker: occupancy.leaving_of_shard_on(shard, place),
+        hosts_primary: primary_worker == Some(&w.name),
+        leaving_on_worker: occupancy.leaving_copies_on(shard, worker_index),
         members_on_worker: counts.members_on_worker,
         members_in_zone: counts.members_in_zone,
-        ring_distance: occupancy.ring_distance(place),
+        ring_distance: occupancy.ring_distance(worker_index),
     }
 }
 
@@ -202,11 +208,11 @@ pub(crate) fn colocation_counts(
     let if_enabled = |mode: SpreadMode, count: usize| if mode == SpreadMode::Disabled { 0 } else { count };
     let (node, zone) = (scheduling.node, scheduling.zone);
     // Zone pinning overrides zone spreading.
-    let here = occupancy.zone_of(number).filter(|_| scheduling.pinned.is_empty());
+    let zone_index = occupancy.zone_of(number).filter(|_| scheduling.pinned.is_empty());
     ColocationCounts {
-        shard_on_worker: if_enabled(node.shard, occupancy.shard_on(shard, number)),
-        shard_in_zone: if_enabled(zone.shard, here.map_or(0, |z| occupancy.shard_in(shard, z))),
+        shard_on_worker: if_enabled(node.shard, occupancy.copies_on_worker(shard, number)),
+        shard_in_zone: if_enabled(zone.shard, zone_index.map_or(0, |z| occupancy.copies_in_zone(shard, z))),
         members_on_worker: if_enabled(node.pods, occupancy.members_on(number)),
-        members_in_zone: if_enabled(zone.pods, here.map_or(0, |z| occupancy.members_in(z))),
+        members_in_zone: if_enabled(zone.pods, zone_index.map_or(0, |z| occupancy.members_in(z))),
     }
 }

@@ -20,13 +20,13 @@ const FEW_WORKERS: usize = 4;
 #[derive(Debug)]
 pub(crate) struct Occupancy<'a> {
     /// The workers available for new members, sorted by name. A worker's position here is its index.
-    pub open: Vec<&'a Worker>,
+    pub available: Vec<&'a Worker>,
     workers: NameIndex<WorkerName>,
     zones: NameIndex<Zone>,
     /// The zone of each worker that Kubernetes lists.
     worker_zones: Vec<Option<usize>>,
     /// The zones that have an available worker.
-    open_zones: BTreeSet<usize>,
+    schedulable_zones: BTreeSet<usize>,
     on_worker: Counts,
     in_zone: Counts,
     /// Members that are about to be replaced. They only break ties between workers.
@@ -80,37 +80,43 @@ struct Counts {
 }
 
 impl Counts {
-    fn add(&mut self, shard: Shard, place: usize) {
-        let of = self.by_shard.entry(shard).or_default();
-        match of.iter_mut().find(|(at, _)| *at == place) {
+    fn add(&mut self, shard: Shard, index: usize) {
+        let entries = self.by_shard.entry(shard).or_default();
+        match entries.iter_mut().find(|(entry_index, _)| *entry_index == index) {
             Some((_, n)) => *n += 1,
-            None => of.push((place, 1)),
+            None => entries.push((index, 1)),
         }
-        increment_at(&mut self.totals, place);
+        increment_at(&mut self.totals, index);
     }
 
-    fn remove(&mut self, shard: Shard, place: usize) {
-        let of = self.by_shard.get_mut(&shard).and_then(|of| of.iter_mut().find(|(at, _)| *at == place));
-        for n in of.map(|(_, n)| n).into_iter().chain(self.totals.get_mut(place)) {
+    fn remove(&mut self, shard: Shard, index: usize) {
+        let entries = self
+            .by_shard
+            .get_mut(&shard)
+            .and_then(|entries| entries.iter_mut().find(|(entry_index, _)| *entry_index == index));
+        for n in entries.map(|(_, n)| n).into_iter().chain(self.totals.get_mut(index)) {
             *n = n.saturating_sub(1);
         }
     }
 
-    fn of_shard(&self, shard: Shard, place: usize) -> usize {
-        let of = self.by_shard.get(&shard).and_then(|of| of.iter().find(|(at, _)| *at == place));
-        of.map_or(0, |(_, n)| *n)
+    fn of_shard(&self, shard: Shard, index: usize) -> usize {
+        let entries = self
+            .by_shard
+            .get(&shard)
+            .and_then(|entries| entries.iter().find(|(entry_index, _)| *entry_index == index));
+        entries.map_or(0, |(_, n)| *n)
     }
 
-    fn total(&self, place: usize) -> usize {
-        self.totals.get(place).copied().unwrap_or(0)
+    fn total(&self, index: usize) -> usize {
+        self.totals.get(index).copied().unwrap_or(0)
     }
 }
 
-fn increment_at(counts: &mut Vec<usize>, place: usize) {
-    if counts.len() <= place {
-        counts.resize(place + 1, 0);
+fn increment_at(counts: &mut Vec<usize>, index: usize) {
+    if counts.len() <= index {
+        counts.resize(index + 1, 0);
     }
-    if let Some(n) = counts.get_mut(place) {
+    if let Some(n) = counts.get_mut(index) {
         *n += 1;
     }
 }
@@ -120,17 +126,17 @@ impl<'a> Occupancy<'a> {
     pub(crate) fn new(v: &ClusterView<'a>) -> Self {
         let suspects: Vec<&WorkerName> = members::workers_with_missing_members(v).collect();
         let listed = v.snapshot.kubernetes.workers.values();
-        let (open, closed): (Vec<_>, Vec<_>) =
+        let (available, unavailable): (Vec<_>, Vec<_>) =
             listed.partition(|w| w.schedulable && !suspects.contains(&&w.name));
-        let all = || open.iter().chain(&closed);
+        let all = || available.iter().chain(&unavailable);
         let workers = NameIndex::new(all().map(|worker| worker.name.clone()).collect());
         let mut zones = NameIndex::new(Vec::new());
         let worker_zones: Vec<_> =
             all().map(|worker| Some(zones.number_for(worker.zone.as_ref()?))).collect();
         let mut occupancy = Self {
-            open_zones: worker_zones.iter().take(open.len()).flatten().copied().collect(),
-            first: start_of_ring(&v.snapshot.desired, open.len()),
-            open,
+            schedulable_zones: worker_zones.iter().take(available.len()).flatten().copied().collect(),
+            first: start_of_ring(&v.snapshot.desired, available.len()),
+            available,
             workers,
             zones,
             worker_zones,
@@ -163,12 +169,12 @@ impl<'a> Occupancy<'a> {
     /// Adds a member. If it has no worker, at least its zone may be known.
     pub(crate) fn add(&mut self, shard: Shard, worker: Option<&WorkerName>, zone: Option<&Zone>) {
         let worker = worker.map(|w| self.workers.number_for(w));
-        let home = worker.and_then(|w| self.zone_of(w));
+        let worker_zone = worker.and_then(|w| self.zone_of(w));
         if let Some(worker) = worker {
             self.on_worker.add(shard, worker);
-            self.last = Some(worker).filter(|place| *place < self.open.len());
+            self.last = Some(worker).filter(|index| *index < self.available.len());
         }
-        if let Some(zone) = home.or_else(|| zone.map(|z| self.zones.number_for(z))) {
+        if let Some(zone) = worker_zone.or_else(|| zone.map(|z| self.zones.number_for(z))) {
             self.in_zone.add(shard, zone);
         }
     }
@@ -198,8 +204,8 @@ impl<'a> Occupancy<'a> {
     }
 
     /// Returns the zones that have an available worker.
-    pub(crate) fn open_zones(&self) -> impl Iterator<Item = usize> {
-        self.open_zones.iter().copied()
+    pub(crate) fn schedulable_zones(&self) -> impl Iterator<Item = usize> {
+        self.schedulable_zones.iter().copied()
     }
 
     /// Returns the names of these zones.
@@ -208,12 +214,12 @@ impl<'a> Occupancy<'a> {
     }
 
     /// Counts the copies of the shard on the worker.
-    pub(crate) fn shard_on(&self, shard: Shard, worker: usize) -> usize {
+    pub(crate) fn copies_on_worker(&self, shard: Shard, worker: usize) -> usize {
         self.on_worker.of_shard(shard, worker)
     }
 
     /// Counts the copies of the shard in the zone.
-    pub(crate) fn shard_in(&self, shard: Shard, zone: usize) -> usize {
+    pub(crate) fn copies_in_zone(&self, shard: Shard, zone: usize) -> usize {
         self.in_zone.of_shard(shard, zone)
     }
 
@@ -233,7 +239,7 @@ impl<'a> Occupancy<'a> {
     }
 
     /// Counts the shard's departing members on the worker that a replacement should avoid.
-    pub(crate) fn leaving_of_shard_on(&self, shard: Shard, worker: usize) -> usize {
+    pub(crate) fn leaving_copies_on(&self, shard: Shard, worker: usize) -> usize {
         self.leaving.of_shard(shard, worker) - self.deleted.of_shard(shard, worker)
     }
 
@@ -243,20 +249,22 @@ impl<'a> Occupancy<'a> {
     }
 
     /// Returns this worker's round-robin distance from the worker that most recently received a member.
-    pub(crate) fn ring_distance(&self, here: usize) -> usize {
-        let all = self.open.len().max(1);
+    pub(crate) fn ring_distance(&self, worker: usize) -> usize {
+        let worker_count = self.available.len().max(1);
         let next = self.last.map_or(self.first, |last| last + 1);
-        (here + all - next) % all
+        (worker + worker_count - next) % worker_count
     }
 }
 
 /// Returns the index of the worker at which a cluster's round-robin starts. It is derived from the UID,
 /// so that small clusters do not all prefer the same workers.
-fn start_of_ring(desired: &Desired, open: usize) -> usize {
-    if open <= desired.members().max(FEW_WORKERS) {
+fn start_of_ring(desired: &Desired, worker_count: usize) -> usize {
+    if worker_count <= desired.members().max(FEW_WORKERS) {
         return 0;
     }
-    Sha256::digest(&desired.key.uid).iter().fold(0, |rest, byte| (rest * 256 + usize::from(*byte)) % open)
+    Sha256::digest(&desired.key.uid)
+        .iter()
+        .fold(0, |rest, byte| (rest * 256 + usize::from(*byte)) % worker_count)
 }
 
 /// Returns the member's worker, or its requested worker if it is not scheduled yet.

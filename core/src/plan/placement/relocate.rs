@@ -52,11 +52,11 @@ fn relocation_in_progress(v: &ClusterView<'_>) -> Option<Misplaced> {
 fn is_better_placed(v: &ClusterView<'_>, replacement: &Member<'_>, old: &Member<'_>) -> bool {
     let worker = |m: &Member<'_>| m.pod.worker.clone().filter(|_| v.replacement_reason(m).is_none());
     let Some((to, from)) = worker(replacement).zip(worker(old)) else { return true };
-    let Some(here) = v.snapshot.kubernetes.workers.get(&from) else { return true };
+    let Some(current_worker) = v.snapshot.kubernetes.workers.get(&from) else { return true };
     let mut occupancy = Occupancy::new(v);
     occupancy.remove(old.pod.shard, &to);
     occupancy.remove(old.pod.shard, &from);
-    spread_improvement(v, &occupancy, old.pod.shard, here, &to) > SpreadImprovement::default()
+    spread_improvement(v, &occupancy, old.pod.shard, current_worker, &to) > SpreadImprovement::default()
 }
 
 fn is_surplus(v: &ClusterView<'_>, shard: Shard) -> bool {
@@ -65,7 +65,7 @@ fn is_surplus(v: &ClusterView<'_>, shard: Shard) -> bool {
 
 fn is_cluster_quiet(v: &ClusterView<'_>) -> bool {
     let copies = v.snapshot.desired.copies();
-    let whole = |shard: Shard, members: &[Member<'_>]| {
+    let is_fully_replicated = |shard: Shard, members: &[Member<'_>]| {
         members.len() == copies
             && shards::has_slots(v, shard)
             && v.synced_replicas(shard).len() + 1 >= copies
@@ -74,7 +74,8 @@ fn is_cluster_quiet(v: &ClusterView<'_>) -> bool {
     let settled =
         |m: &Member<'_>| m.is_staying() && m.pod.phase == Phase::Running && v.replacement_reason(m).is_none();
     v.all_members().all(|m| settled(m) && v.snapshot.now.since(m.pod.created) >= PAUSE_MS)
-        && v.shards().all(|(shard, members)| v.snapshot.desired.wants(shard) && whole(shard, members))
+        && v.shards()
+            .all(|(shard, members)| v.snapshot.desired.wants(shard) && is_fully_replicated(shard, members))
 }
 
 /// Returns the member whose relocation helps most. Ties go to replicas.
@@ -84,15 +85,15 @@ fn best_relocation(v: &ClusterView<'_>) -> Option<Misplaced> {
     let evens_out = can_even_out_pods(v);
     let mut found: Option<Relocation> = None;
     for m in v.all_members() {
-        let Some(here) = m.pod.worker.as_ref() else { continue };
-        occupancy.remove(m.pod.shard, here);
+        let Some(current_worker) = m.pod.worker.as_ref() else { continue };
+        occupancy.remove(m.pod.shard, current_worker);
         if let Some(relocation) = relocation_of(v, &occupancy, &floor, m)
             && (evens_out || relocation.gain.improves_shard_spread())
-            && found.as_ref().is_none_or(|most| relocation.rank() > most.rank())
+            && found.as_ref().is_none_or(|best| relocation.rank() > best.rank())
         {
             found = Some(relocation);
         }
-        occupancy.add(m.pod.shard, Some(here), None);
+        occupancy.add(m.pod.shard, Some(current_worker), None);
     }
     found.map(|relocation| relocation.misplaced)
 }
@@ -115,8 +116,11 @@ struct LowestOccupancy {
 impl LowestOccupancy {
     fn of(occupancy: &Occupancy<'_>) -> Self {
         Self {
-            worker: (0..occupancy.open.len()).map(|worker| occupancy.members_on(worker)).min().unwrap_or(0),
-            zone: occupancy.open_zones().map(|z| occupancy.members_in(z)).min().unwrap_or(0),
+            worker: (0..occupancy.available.len())
+                .map(|worker| occupancy.members_on(worker))
+                .min()
+                .unwrap_or(0),
+            zone: occupancy.schedulable_zones().map(|z| occupancy.members_in(z)).min().unwrap_or(0),
         }
     }
 }
@@ -171,21 +175,22 @@ fn relocation_of(
     m: &Member<'_>,
 ) -> Option<Relocation> {
     let shard = m.pod.shard;
-    let here = v.snapshot.worker_of(m.pod)?;
+    let current_worker = v.snapshot.worker_of(m.pod)?;
     let constraints = placement_constraints(v, occupancy, shard);
-    let in_wrong_zone = constraints.zone.is_some() && here.zone != constraints.zone;
-    let now = colocation_counts(v, occupancy, shard, occupancy.worker_number(&here.name));
-    let least = occupancy.open_zones().map(|z| occupancy.shard_in(shard, z)).min().unwrap_or(0);
-    let fine = now.shard_on_worker == 0
-        && now.shard_in_zone <= least
-        && now.members_on_worker <= floor.worker
-        && now.members_in_zone <= floor.zone;
-    if fine && !in_wrong_zone {
+    let in_wrong_zone = constraints.zone.is_some() && current_worker.zone != constraints.zone;
+    let before = colocation_counts(v, occupancy, shard, occupancy.worker_number(&current_worker.name));
+    let min_copies =
+        occupancy.schedulable_zones().map(|z| occupancy.copies_in_zone(shard, z)).min().unwrap_or(0);
+    let is_well_placed = before.shard_on_worker == 0
+        && before.shard_in_zone <= min_copies
+        && before.members_on_worker <= floor.worker
+        && before.members_in_zone <= floor.zone;
+    if is_well_placed && !in_wrong_zone {
         return None;
     }
     let to = best_worker_to_move_to(v, occupancy, shard, &constraints)
-        .filter(|w| *w != here.name && has_settled(v, w))?;
-    let gain = spread_improvement(v, occupancy, shard, here, &to);
+        .filter(|w| *w != current_worker.name && has_settled(v, w))?;
+    let gain = spread_improvement(v, occupancy, shard, current_worker, &to);
     let misplaced = Misplaced { uid: m.pod.uid.clone(), to };
     let moves_primary = m.link().is_none();
     (gain > SpreadImprovement::default()).then_some(Relocation { gain, moves_primary, misplaced })
@@ -198,24 +203,24 @@ fn has_settled(v: &ClusterView<'_>, worker: &WorkerName) -> bool {
     ready_since.is_none_or(|since| v.snapshot.now.since(since) >= PAUSE_MS)
 }
 
-/// Returns the improvement from moving one of the shard's copies from `here` to `to`. `occupancy` must
+/// Returns the improvement from moving one of the shard's copies from `current_worker` to `to`. `occupancy` must
 /// exclude that copy.
 fn spread_improvement(
     v: &ClusterView<'_>,
     occupancy: &Occupancy<'_>,
     shard: Shard,
-    here: &Worker,
+    current_worker: &Worker,
     to: &WorkerName,
 ) -> SpreadImprovement {
     let pinned = pinned_zone(v, occupancy, shard);
-    let now = colocation_counts(v, occupancy, shard, occupancy.worker_number(&here.name));
-    let then = colocation_counts(v, occupancy, shard, occupancy.worker_number(to));
-    let less = |a: usize, b: usize| i64::try_from(a).unwrap_or(0) - i64::try_from(b).unwrap_or(0);
+    let before = colocation_counts(v, occupancy, shard, occupancy.worker_number(&current_worker.name));
+    let after = colocation_counts(v, occupancy, shard, occupancy.worker_number(to));
+    let reduction = |a: usize, b: usize| i64::try_from(a).unwrap_or(0) - i64::try_from(b).unwrap_or(0);
     SpreadImprovement {
-        in_wrong_zone: pinned.is_some() && here.zone != pinned,
-        shard_on_worker: less(now.shard_on_worker, then.shard_on_worker),
-        shard_in_zone: less(now.shard_in_zone, then.shard_in_zone),
-        members_on_worker: less(now.members_on_worker, then.members_on_worker),
-        members_in_zone: less(now.members_in_zone, then.members_in_zone),
+        in_wrong_zone: pinned.is_some() && current_worker.zone != pinned,
+        shard_on_worker: reduction(before.shard_on_worker, after.shard_on_worker),
+        shard_in_zone: reduction(before.shard_in_zone, after.shard_in_zone),
+        members_on_worker: reduction(before.members_on_worker, after.members_on_worker),
+        members_in_zone: reduction(before.members_in_zone, after.members_in_zone),
     }
 }

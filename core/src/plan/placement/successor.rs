@@ -32,9 +32,11 @@ pub(crate) fn successor<'v, 'a>(v: &'v ClusterView<'a>, primary: &'v Member<'a>)
     let replacement =
         members::expected_members(v, shard).find(|m| !is_candidate(m) && !members::is_leaving(m));
     let is_missing = members::expected_members(v, shard).count() < v.snapshot.desired.copies();
-    let later = replacement.or(is_missing.then_some(primary));
-    let later = later.and_then(actual_or_requested_worker).map(|worker| location_on(v, worker));
-    let options: Vec<Location<'_>> = candidates.iter().map(|m| location_of(v, m)).chain(later).collect();
+    let future_location = replacement.or(is_missing.then_some(primary));
+    let future_location =
+        future_location.and_then(actual_or_requested_worker).map(|worker| location_on(v, worker));
+    let options: Vec<Location<'_>> =
+        candidates.iter().map(|m| location_of(v, m)).chain(future_location).collect();
     let best = (0..options.len()).find(|chosen| is_balanced(v, shard, &options, *chosen)).unwrap_or(0);
     match candidates.get(best) {
         Some(candidate) => Some(candidate),
@@ -50,14 +52,14 @@ fn location_on<'a>(v: &ClusterView<'a>, worker: &'a WorkerName) -> Location<'a> 
 
 /// Whether primary balancing would change nothing if the shard's primary were at the chosen location.
 fn is_balanced(v: &ClusterView<'_>, shard: Shard, options: &[Location<'_>], chosen: usize) -> bool {
-    let of_shard = |(other, _): (Shard, _)| {
+    let shard_locations = |(other, _): (Shard, _)| {
         let members = [v.primary(other)?.0].into_iter().chain(v.synced_replicas(other));
         Some((other, members.map(|m| location_of(v, m)).collect()))
     };
-    let mut choices: BTreeMap<Shard, Vec<Location<'_>>> = v.shards().filter_map(of_shard).collect();
+    let mut choices: BTreeMap<Shard, Vec<Location<'_>>> = v.shards().filter_map(shard_locations).collect();
     choices.insert(shard, options.to_vec());
-    let now = choices.keys().map(|other| (*other, if *other == shard { chosen } else { 0 })).collect();
-    even_out(&choices, &now, balance_scope(v)) == now
+    let current = choices.keys().map(|other| (*other, if *other == shard { chosen } else { 0 })).collect();
+    even_out(&choices, &current, balance_scope(v)) == current
 }
 
 /// Whether the replacement can be expected to be in sync within half of the grace period.

@@ -21,8 +21,8 @@ fn excluding_fields(v: &ClusterView<'_>) -> Vec<String> {
     for field in v.snapshot.kubernetes.workers.values().filter_map(|w| w.excluded_by.as_deref()) {
         *all.entry(field).or_default() += 1;
     }
-    let describe = |(field, many)| {
-        format!("{field}, which excludes {many} of {} workers", v.snapshot.kubernetes.workers.len())
+    let describe = |(field, count)| {
+        format!("{field}, which excludes {count} of {} workers", v.snapshot.kubernetes.workers.len())
     };
     all.into_iter().map(describe).collect()
 }
@@ -33,9 +33,9 @@ pub(crate) fn no_worker_problem(
     shard: Shard,
     constraints: &PlacementConstraints,
 ) -> Blocked {
-    let barriers = excluding_fields(v).join("; ");
-    let message = match (v.snapshot.has_schedulable_worker(), barriers.is_empty()) {
-        (true, _) => no_match_message(v, shard, constraints, &barriers),
+    let exclusions = excluding_fields(v).join("; ");
+    let message = match (v.snapshot.has_schedulable_worker(), exclusions.is_empty()) {
+        (true, _) => no_match_message(v, shard, constraints, &exclusions),
         (false, true) => format!(
             "Shard {shard} is waiting for a worker: all are cordoned, tainted or not Ready; uncordon or add \
              a worker (a member is removed only after its replacement is in sync)"
@@ -44,13 +44,13 @@ pub(crate) fn no_worker_problem(
             let others = v.snapshot.kubernetes.workers.values().any(|w| w.excluded_by.is_none());
             let others = if others { "; the others are cordoned, tainted or not Ready" } else { "" };
             format!(
-                "Shard {shard} is waiting for a worker: {barriers}{others}; correct the spec, or add or \
+                "Shard {shard} is waiting for a worker: {exclusions}{others}; correct the spec, or add or \
                  label a matching worker (a member is removed only after its replacement is in sync)"
             )
         }
     };
     let blocked = Blocked::new(BlockReason::NoWorker, Some(shard), message);
-    if !v.snapshot.has_schedulable_worker() && !barriers.is_empty() {
+    if !v.snapshot.has_schedulable_worker() && !exclusions.is_empty() {
         // The spec may exclude an additional worker, too.
         return blocked;
     }
@@ -62,9 +62,9 @@ fn no_match_message(
     v: &ClusterView<'_>,
     shard: Shard,
     constraints: &PlacementConstraints,
-    barriers: &str,
+    exclusions: &str,
 ) -> String {
-    let (rules, more) = match &constraints.zone {
+    let (rules, advice) = match &constraints.zone {
         Some(zone) => {
             (format!("it is pinned to zone {zone}"), "in that zone, or change spec.scheduling.zone.pinning")
         }
@@ -76,10 +76,10 @@ fn no_match_message(
             "that matches, or use Preferred",
         ),
     };
-    let besides = if barriers.is_empty() { String::new() } else { format!("; {barriers}") };
+    let suffix = if exclusions.is_empty() { String::new() } else { format!("; {exclusions}") };
     format!(
-        "Shard {shard} is waiting for a worker: no available worker matches ({rules}{besides}); add or \
-         uncordon a worker {more} (a member is removed only after its replacement is in sync)"
+        "Shard {shard} is waiting for a worker: no available worker matches ({rules}{suffix}); add or \
+         uncordon a worker {advice} (a member is removed only after its replacement is in sync)"
     )
 }
 
@@ -102,7 +102,7 @@ enum Violation {
     /// The member is pinned to this zone, whose workers cannot accept it.
     ZoneFull(Zone),
     /// The member shares a worker or zone with other copies, which this field forbids.
-    NotApart(&'static str),
+    Colocated(&'static str),
 }
 
 /// Returns the violated constraints that no available worker could satisfy.
@@ -115,22 +115,22 @@ pub(crate) fn violated_constraints(v: &ClusterView<'_>) -> Vec<Blocked> {
         return Vec::new();
     }
     let mut occupancy = Occupancy::new(v);
-    let mut broken: BTreeMap<Violation, BTreeSet<Shard>> = BTreeMap::new();
+    let mut violations: BTreeMap<Violation, BTreeSet<Shard>> = BTreeMap::new();
     // Only settled shards are checked, because during a replacement both the old and the new member
     // would be counted.
     let copies = v.snapshot.desired.copies();
     let settled =
         |m: &Member<'_>| m.is_staying() && m.pod.phase == Phase::Running && v.replacement_reason(m).is_none();
-    let whole = v.shards().filter(|(_, all)| all.len() == copies && all.iter().all(settled));
-    for m in whole.flat_map(|(_, members)| members) {
-        let Some(here) = m.pod.worker.as_ref() else { continue };
-        occupancy.remove(m.pod.shard, here);
-        if let Some(rule) = unsatisfiable_violation(v, &occupancy, m, here) {
-            broken.entry(rule).or_default().insert(m.pod.shard);
+    let settled_shards = v.shards().filter(|(_, all)| all.len() == copies && all.iter().all(settled));
+    for m in settled_shards.flat_map(|(_, members)| members) {
+        let Some(current_worker) = m.pod.worker.as_ref() else { continue };
+        occupancy.remove(m.pod.shard, current_worker);
+        if let Some(rule) = unsatisfiable_violation(v, &occupancy, m, current_worker) {
+            violations.entry(rule).or_default().insert(m.pod.shard);
         }
-        occupancy.add(m.pod.shard, Some(here), None);
+        occupancy.add(m.pod.shard, Some(current_worker), None);
     }
-    broken.into_iter().map(|(rule, shards)| explain_violation(v, &rule, &shards)).collect()
+    violations.into_iter().map(|(rule, shards)| explain_violation(v, &rule, &shards)).collect()
 }
 
 /// Returns the constraint that this member violates, if no worker can take the member and satisfy
@@ -139,63 +139,67 @@ fn unsatisfiable_violation(
     v: &ClusterView<'_>,
     occupancy: &Occupancy<'_>,
     m: &Member<'_>,
-    here: &WorkerName,
+    current_worker: &WorkerName,
 ) -> Option<Violation> {
     let (scheduling, shard) = (&v.snapshot.desired.template.scheduling, m.pod.shard);
     let constraints = placement_constraints(v, occupancy, shard);
-    let home = v.snapshot.kubernetes.workers.get(here)?.zone.as_ref();
+    let current_zone = v.snapshot.kubernetes.workers.get(current_worker)?.zone.as_ref();
     let rule = match &constraints.zone {
-        Some(zone) if home != Some(zone) => {
-            if open_zones(v).contains(zone) {
+        Some(zone) if current_zone != Some(zone) => {
+            if schedulable_zones(v).contains(zone) {
                 Violation::ZoneFull(zone.clone())
             } else {
                 Violation::NoWorkerInZone
             }
         }
         _ if scheduling.node.shard == SpreadMode::Required
-            && occupancy.shard_on(shard, occupancy.worker_number(here)) > 0 =>
+            && occupancy.copies_on_worker(shard, occupancy.worker_number(current_worker)) > 0 =>
         {
-            Violation::NotApart("node.spread.shard")
+            Violation::Colocated("node.spread.shard")
         }
         _ if scheduling.zone.shard == SpreadMode::Required => {
-            let number = home.map(|zone| occupancy.zone_number(zone))?;
-            let least = occupancy.open_zones().map(|zone| occupancy.shard_in(shard, zone)).min()?;
-            (occupancy.shard_in(shard, number) > least).then_some(Violation::NotApart("zone.spread.shard"))?
+            let number = current_zone.map(|zone| occupancy.zone_number(zone))?;
+            let min_copies =
+                occupancy.schedulable_zones().map(|zone| occupancy.copies_in_zone(shard, zone)).min()?;
+            (occupancy.copies_in_zone(shard, number) > min_copies)
+                .then_some(Violation::Colocated("zone.spread.shard"))?
         }
         _ => return None,
     };
     best_worker_to_move_to(v, occupancy, shard, &constraints).is_none().then_some(rule)
 }
 
-fn open_zones<'a>(v: &ClusterView<'a>) -> BTreeSet<&'a Zone> {
+fn schedulable_zones<'a>(v: &ClusterView<'a>) -> BTreeSet<&'a Zone> {
     v.snapshot.kubernetes.workers.values().filter(|w| w.schedulable).filter_map(|w| w.zone.as_ref()).collect()
 }
 
 fn explain_violation(v: &ClusterView<'_>, rule: &Violation, shards: &BTreeSet<Shard>) -> Blocked {
     let numbers: Vec<String> = shards.iter().take(10).map(ToString::to_string).collect();
-    let what = if shards.len() == 1 { "shard" } else { "shards" };
-    let of = format!("{what} {}{}", numbers.join(", "), if shards.len() > 10 { " and others" } else { "" });
+    let noun = if shards.len() == 1 { "shard" } else { "shards" };
+    let shard_list =
+        format!("{noun} {}{}", numbers.join(", "), if shards.len() > 10 { " and others" } else { "" });
     let message = match rule {
         Violation::NoWorkerInZone => {
-            let open = open_zones(v);
+            let open = schedulable_zones(v);
             let names = |zones: &[&Zone]| zones.iter().map(|z| z.as_str()).collect::<Vec<_>>().join(", ");
             let pinned = v.snapshot.desired.template.scheduling.pinned.iter();
             let missing: Vec<&Zone> = pinned.filter(|zone| !open.contains(zone)).collect();
-            let there: Vec<&Zone> = open.into_iter().collect();
-            let there = if there.is_empty() { "no zone".to_owned() } else { names(&there) };
+            let available_zones: Vec<&Zone> = open.into_iter().collect();
+            let available_zones =
+                if available_zones.is_empty() { "no zone".to_owned() } else { names(&available_zones) };
             format!(
-                "spec.scheduling.zone.pinning lists {}, but the available workers are in {there}; correct \
-                 the zones, or add a worker there (members of {of} keep serving where they are)",
+                "spec.scheduling.zone.pinning lists {}, but the available workers are in {available_zones}; correct \
+                 the zones, or add a worker there (members of {shard_list} keep serving where they are)",
                 names(&missing)
             )
         }
         Violation::ZoneFull(zone) => format!(
-            "spec.scheduling.zone.pinning requires a member of {of} in {zone}, but no worker there has \
+            "spec.scheduling.zone.pinning requires a member of {shard_list} in {zone}, but no worker there has \
              capacity for it; add a worker there, or correct the zones (the member keeps serving where it \
              is)"
         ),
-        Violation::NotApart(field) => format!(
-            "spec.scheduling.{field} is Required, but copies of {of} are co-located, and no available \
+        Violation::Colocated(field) => format!(
+            "spec.scheduling.{field} is Required, but copies of {shard_list} are co-located, and no available \
              worker can take one of them; add a worker, or set {field} to Preferred (the members keep \
              serving where they are)"
         ),

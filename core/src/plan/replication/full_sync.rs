@@ -18,7 +18,7 @@ pub(crate) fn guard_full_syncs(v: &ClusterView<'_>) -> Plan {
         let Some((source, node)) = primary_or_designated(v, shard) else { continue };
         plan.blocked.extend(repeated_failure(v, shard, source, node));
         let guard = forks::running_guard(v, source);
-        if is_read_by_backup_alone(v, node) {
+        if is_backup_sole_receiver(v, node) {
             continue;
         }
         if node.syncs.is_forked && guard.is_none() {
@@ -66,7 +66,7 @@ fn has_just_migrated(node: &NodeReport) -> bool {
 
 /// Whether a backup Pod is the only receiver of this node's snapshot. That Pod runs its own fork guard,
 /// and two guards would lift each other's pauses.
-fn is_read_by_backup_alone(v: &ClusterView<'_>, node: &NodeReport) -> bool {
+fn is_backup_sole_receiver(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     let backup = v.snapshot.kubernetes.transfers.backup.as_ref().and_then(|pod| pod.ip);
     backup.is_some() && node.syncs.receivers.iter().eq([&backup])
 }
@@ -78,8 +78,8 @@ fn repeated_failure(
     source: &Member<'_>,
     node: &NodeReport,
 ) -> Option<Blocked> {
-    let past = &v.snapshot.history;
-    let attempts = past.copies.attempts.get(&node.id).filter(|a| a.failures >= SyncAttempts::REPEATED)?;
+    let history = &v.snapshot.history;
+    let attempts = history.copies.attempts.get(&node.id).filter(|a| a.failures >= SyncAttempts::REPEATED)?;
     // A replica whose version is too old to read the data is reported separately.
     let has_older_version =
         v.staying(shard).filter_map(Member::node).any(|other| other.version.line() < node.version.line());
@@ -87,7 +87,7 @@ fn repeated_failure(
     if !lacks_copy || has_older_version {
         return None;
     }
-    let (cause, remedy) = match past.guards.get(&source.pod.uid).and_then(|guard| guard.failure) {
+    let (cause, remedy) = match history.guards.get(&source.pod.uid).and_then(|guard| guard.failure) {
         Some(failure) => (failure.to_string(), failure.remedy()),
         None if node.syncs.overflows > attempts.overflows => (
             "clients write faster than replicas read, and the replica buffer overflows; reduce the write \

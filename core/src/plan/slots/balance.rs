@@ -18,7 +18,7 @@ pub(crate) fn record_layout(v: &ClusterView<'_>) -> Plan {
     if s.desired.balance.is_none() || !s.recorded.formation_complete || purge::is_purge_pending(v) {
         return plan;
     }
-    let new = |layout, purpose| BalanceRecord { layout, purpose, planned_at: s.now, reached_at: None };
+    let new_record = |layout, purpose| BalanceRecord { layout, purpose, planned_at: s.now, reached_at: None };
     plan.balance_record = if awaits_layout(v) && are_owners_guessed(v) {
         plan.wait(
             None,
@@ -28,12 +28,12 @@ pub(crate) fn record_layout(v: &ClusterView<'_>) -> Plan {
         None
     } else if awaits_layout(v) {
         plan.wait(None, Stage::MovingSlots, "Measuring slot load before migrating".to_owned());
-        layout_for_scaling(v).map(|layout| new(layout, LayoutPurpose::Scaling))
+        layout_for_scaling(v).map(|layout| new_record(layout, LayoutPurpose::Scaling))
     } else if let Some(record) = shards::balance_record(v).filter(|record| record.reached_at.is_none()) {
         let reached = settled_owners(v).filter(|owners| owners.keys().eq(record.layout.keys()));
         reached.map(|layout| BalanceRecord { layout, reached_at: Some(s.now), ..record.clone() })
     } else {
-        layout_of_due_round(v).map(|layout| new(layout, LayoutPurpose::Load))
+        due_round_layout(v).map(|layout| new_record(layout, LayoutPurpose::Load))
     };
     plan
 }
@@ -71,7 +71,7 @@ fn settled_owners(v: &ClusterView<'_>) -> Option<Layout> {
 
 /// Returns the layout of a round that may start. The limits also hold it back while there is any
 /// other work.
-fn layout_of_due_round(v: &ClusterView<'_>) -> Option<Layout> {
+fn due_round_layout(v: &ClusterView<'_>) -> Option<Layout> {
     let s = v.snapshot;
     let settings = s.desired.balance.filter(|settings| settings.is_automatic)?;
     let last_move = shards::balance_record(v).and_then(|record| record.reached_at);

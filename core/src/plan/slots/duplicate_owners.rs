@@ -16,35 +16,35 @@ pub(crate) fn merge_duplicate_owners(v: &ClusterView<'_>) -> Plan {
     }
     open_slots::resume_key_migration(v, &mut plan);
     open_slots::clear_stale_migration_state(v, &mut plan);
-    let twice = slots_claimed_twice(v);
-    plan.waiting.extend((!twice.is_empty()).then(|| Waiting {
+    let disputed = slots_claimed_twice(v);
+    plan.waiting.extend((!disputed.is_empty()).then(|| Waiting {
         shard: None,
         stage: Stage::Agreeing,
-        message: format!("Slots {twice} are claimed by two nodes; waiting until the newer claim wins"),
+        message: format!("Slots {disputed} are claimed by two nodes; waiting until the newer claim wins"),
     }));
     for (shard, _) in v.shards() {
-        let Some((leader, primary_node)) = v.primary(shard) else { continue };
+        let Some((primary, primary_node)) = v.primary(shard) else { continue };
         for (member, node) in duplicate_owners(v, shard) {
             plan.wait(
                 Some(shard),
                 Stage::MovingSlots,
-                format!("{} and {} both own slots of shard {shard}", leader.pod.name, member.pod.name),
+                format!("{} and {} both own slots of shard {shard}", primary.pod.name, member.pod.name),
             );
             let idle = !node.is_moving_slots() && !primary_node.is_moving_slots();
             // During a failover, both nodes briefly report being the primary. A disputed claim may be
             // outdated, so that node must not receive more slots or overwrite the other node's keys.
-            let settled = !has_disputed_slots(v, node) && !primary_node.slots().overlaps(&twice);
+            let settled = !has_disputed_slots(v, node) && !primary_node.slots().overlaps(&disputed);
             if idle && settled && primary_node.state_ok && ClusterView::know_each_other(node, primary_node) {
                 let note = &format!("shard {shard} has two slot owners");
-                let all = Move {
+                let merge = Move {
                     source: member,
-                    target: leader,
+                    target: primary,
                     slots: node.slots(),
                     is_only_source: false,
                     why: Reason::Repair,
                     note,
                 };
-                next_migration::propose_migrations(v, &all, 1, &mut plan);
+                next_migration::propose_migrations(v, &merge, 1, &mut plan);
             }
         }
     }
@@ -59,10 +59,10 @@ fn slots_claimed_twice(v: &ClusterView<'_>) -> Slots {
         return Slots::none();
     }
     let mut seen = Slots::none();
-    let mut twice = Slots::none();
+    let mut disputed = Slots::none();
     for (_, n) in v.responding() {
-        twice = twice.or(&seen.and(n.slots()));
+        disputed = disputed.or(&seen.and(n.slots()));
         seen = seen.or(n.slots());
     }
-    twice
+    disputed
 }

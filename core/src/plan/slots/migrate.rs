@@ -13,7 +13,7 @@ use crate::plan::algorithms::slot_moves::SlotMove;
 use crate::plan::analysis::addresses::host_names;
 use crate::plan::analysis::addresses::reach;
 use crate::plan::analysis::failure_domains::FailureDomains;
-use crate::plan::analysis::journal::awaits_reader;
+use crate::plan::analysis::journal::awaits_journal;
 use crate::plan::analysis::members;
 use crate::plan::analysis::rival_epochs::epoch_to_exceed;
 use crate::plan::analysis::shards::primary_or_designated;
@@ -32,7 +32,7 @@ pub(crate) fn propose_moves(v: &ClusterView<'_>, desired_moves: &[SlotMove], not
     if desired_moves.is_empty() {
         return;
     }
-    if let Some(why) = why_no_slots_move(v) {
+    if let Some(why) = migration_blocker(v) {
         plan.wait(None, Stage::MovingSlots, format!("Slot migration is on hold {why}"));
         return;
     }
@@ -40,14 +40,14 @@ pub(crate) fn propose_moves(v: &ClusterView<'_>, desired_moves: &[SlotMove], not
     for m in desired_moves {
         sources.entry(m.from).or_default().push(m);
     }
-    let closing: BTreeSet<Shard> = stale_slots(v).keys().map(|on| on.shard).collect();
+    let awaiting_cleanup: BTreeSet<Shard> = stale_slots(v).keys().map(|on| on.shard).collect();
     for (from, moves) in sources {
         // Sources begin with different targets, so that the work is spread.
         let start = usize::from(from.0) % moves.len().max(1);
         let order = moves.iter().cycle().skip(start).take(moves.len());
         let Some((source, owner)) = v.primary(from) else { continue };
         let mut capacity = if source.is_staying() { migration_capacity(source, owner) } else { 0 };
-        for m in order.filter(|m| !closing.contains(&m.from) && !closing.contains(&m.to)) {
+        for m in order.filter(|m| !awaiting_cleanup.contains(&m.from) && !awaiting_cleanup.contains(&m.to)) {
             if capacity == 0 {
                 break;
             }
@@ -60,7 +60,7 @@ pub(crate) fn propose_moves(v: &ClusterView<'_>, desired_moves: &[SlotMove], not
 }
 
 /// Returns the reason if a network partition prevents migrations from starting.
-fn why_no_slots_move(v: &ClusterView<'_>) -> Option<&'static str> {
+fn migration_blocker(v: &ClusterView<'_>) -> Option<&'static str> {
     // The unreachable majority may have replaced a source. A new shard would never learn of that, and
     // would serve the same slots concurrently.
     if FailureDomains::new(v).is_majority_missing() {
@@ -80,8 +80,8 @@ fn migration_capacity(source: &Member<'_>, owner: &NodeReport) -> usize {
     if !owner.open_slots.is_empty() || running().any(|j| j.incoming) {
         return 0;
     }
-    let most = if source.pod.memory_limit.is_some() { 1 } else { QUEUED_MIGRATIONS };
-    most.saturating_sub(running().count())
+    let max_migrations = if source.pod.memory_limit.is_some() { 1 } else { QUEUED_MIGRATIONS };
+    max_migrations.saturating_sub(running().count())
 }
 
 /// Returns the member that receives a shard's slots, or reports why the shard is not ready for them.
@@ -126,7 +126,7 @@ pub(crate) fn why_not_ready_for_slots(v: &ClusterView<'_>, shard: Shard) -> Opti
     if in_sync < usize::from(v.snapshot.desired.replicas) {
         return Some(format!("{in_sync} of {} replicas are in sync", v.snapshot.desired.replicas));
     }
-    if awaits_reader(v, member) {
+    if awaits_journal(v, member) {
         return Some(format!("the journal is not reading from {} yet", member.pod.name));
     }
     if !node.state_ok {

@@ -16,7 +16,7 @@ pub(super) fn check_target(
     let (Some(owner), Some(target_node), shard) = (source.node(), target.node(), target.pod.shard) else {
         return false;
     };
-    let lacking = |m: &Member<'_>| {
+    let missing_module = |m: &Member<'_>| {
         let name = m.node()?.modules.first_missing(&owner.modules)?;
         let is_transient = v.snapshot.is_outdated(m.pod) || v.snapshot.is_outdated(source.pod);
         Some((
@@ -24,8 +24,8 @@ pub(super) fn check_target(
             is_transient,
         ))
     };
-    let (has, needs) = (target_node.modules.search_indexes, owner.modules.search_indexes);
-    let why = match v.staying(shard).find_map(lacking) {
+    let (existing, required) = (target_node.modules.search_indexes, owner.modules.search_indexes);
+    let why = match v.staying(shard).find_map(missing_module) {
         Some((why, true)) => why,
         Some((why, false)) => {
             let message = format!(
@@ -35,11 +35,11 @@ pub(super) fn check_target(
             plan.block(BlockReason::ModuleMissing, Some(shard), message);
             return false;
         }
-        None if has >= needs || has_slots(v, shard) => return true,
+        None if existing >= required || has_slots(v, shard) => return true,
         None if uses_coordinator(&v.snapshot.desired.template.modules) => {
-            format!("it has {has} of {needs} search indexes")
+            format!("it has {existing} of {required} search indexes")
         }
-        None => format!("it has {has} of {needs} search indexes; create them on {}", target.pod.name),
+        None => format!("it has {existing} of {required} search indexes; create them on {}", target.pod.name),
     };
     let message = format!("Shard {shard} cannot receive slots yet: {why}");
     let entry = Waiting { shard: Some(shard), stage: Stage::MovingSlots, message };

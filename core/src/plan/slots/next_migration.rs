@@ -26,10 +26,10 @@ const INITIAL_BACKOFF_MS: i64 = 500;
 const MAX_BACKOFF_MS: i64 = 30_000;
 
 /// How long a failure is reported, in milliseconds.
-const REPORTED_MS: i64 = 120_000;
+const REPORT_WINDOW_MS: i64 = 120_000;
 
 /// The number of consecutive failures after which the user must intervene.
-const REPEATED: usize = 4;
+const STUCK_AFTER_FAILURES: usize = 4;
 
 /// Slots to move from one member to another.
 pub(crate) struct Move<'m, 'a> {
@@ -50,8 +50,8 @@ pub(crate) fn propose_migrations(
     budget: usize,
     plan: &mut Plan,
 ) -> usize {
-    let ends = m.source.node().zip(m.source.target()).zip(m.target.node().zip(m.target.target()));
-    let Some(((node, on), (receiver, to))) = ends else { return 0 };
+    let participants = m.source.node().zip(m.source.target()).zip(m.target.node().zip(m.target.target()));
+    let Some(((node, on), (receiver, to))) = participants else { return 0 };
     if !can_import_from(receiver, node) {
         plan.waiting.push(waiting_for_newer_target(v, &on, &to));
         return 0;
@@ -61,15 +61,15 @@ pub(crate) fn propose_migrations(
     }
     let is_backing_up = v.snapshot.kubernetes.transfers.is_backing_up();
     let failures = failures_in_a_row(node, &to, is_backing_up);
-    let usual = migration_bytes(v, [m.source, m.target], data_size(node));
+    let default_bytes = migration_bytes(v, [m.source, m.target], data_size(node));
     // Under a memory limit, sources take turns with large migrations: each one costs a fork.
     let takes_turns = m.target.pod.memory_limit.is_some();
-    let is_alone =
+    let is_sole_source =
         failures.is_empty() && (takes_turns || (m.is_only_source && !receiver.runs_slot_migration()));
-    let bytes = if is_alone {
+    let bytes = if is_sole_source {
         sole_source_migration_bytes(v, m.source, m.target)
     } else {
-        usual >> failures.len().min(8)
+        default_bytes >> failures.len().min(8)
     };
     let next = first_slots_within(v, node, m.slots, bytes);
     let size = bytes_in(v, node, &next);
@@ -77,7 +77,7 @@ pub(crate) fn propose_migrations(
         plan.blocked.push(no_room_problem(&to));
         return 0;
     }
-    if is_by_key(node, receiver, max_bytes_in(v, node, m.slots)) {
+    if must_migrate_by_key(node, receiver, max_bytes_in(v, node, m.slots)) {
         // Valkey rejects a key-by-key migration while an atomic migration is running.
         if node.runs_slot_migration() || receiver.runs_slot_migration() {
             return 0;
@@ -98,13 +98,13 @@ pub(crate) fn propose_migrations(
         return 0;
     }
     let arriving = if takes_turns { bytes_from_others(v, plan, &on, &to) } else { 0 };
-    if arriving > 0 && arriving.saturating_add(size) > usual.saturating_mul(MIGRATIONS_IN_BUFFER) {
+    if arriving > 0 && arriving.saturating_add(size) > default_bytes.saturating_mul(MIGRATIONS_IN_BUFFER) {
         return 0;
     }
     let budget = match failures.first() {
         None => budget,
         // A retry is already in progress.
-        Some(_) if is_exporting_to(node, &to) && failures.len() < REPEATED => 0,
+        Some(_) if is_exporting_to(node, &to) && failures.len() < STUCK_AFTER_FAILURES => 0,
         Some(last) => {
             plan.blocked.push(failed_migration_problem(
                 last,
@@ -115,15 +115,15 @@ pub(crate) fn propose_migrations(
             ));
             let doublings = u32::try_from(failures.len() - 1).unwrap_or(u32::MAX);
             let pause_ms = doubled_delay(INITIAL_BACKOFF_MS, doublings, MAX_BACKOFF_MS);
-            let leaves_backup_alone = is_backing_up && failures.len() >= REPEATED;
-            usize::from(last.age_ms >= pause_ms && !is_exporting_to(node, &to) && !leaves_backup_alone)
+            let yields_to_backup = is_backing_up && failures.len() >= STUCK_AFTER_FAILURES;
+            usize::from(last.age_ms >= pause_ms && !is_exporting_to(node, &to) && !yields_to_backup)
         }
     };
     // A single slot can exceed the target migration size.
     let purpose = GuardPurpose::Migration(bytes.max(size));
     plan.steps.extend(fork_guard::guard_step(v, m.source, purpose, Reason::Scale).filter(|_| budget > 0));
-    let (mut begun, mut left) = (0, m.slots.clone());
-    while begun < budget && !left.is_empty() {
+    let (mut started, mut left) = (0, m.slots.clone());
+    while started < budget && !left.is_empty() {
         let slots = first_slots_within(v, node, &left, bytes);
         left = left.minus(&slots);
         plan.steps.push(Proposal::new(
@@ -131,9 +131,9 @@ pub(crate) fn propose_migrations(
             m.why,
             m.note,
         ));
-        begun += 1;
+        started += 1;
     }
-    begun
+    started
 }
 
 /// Returns the bytes that other shards are sending to this target, including migrations in this plan.
@@ -154,7 +154,7 @@ fn bytes_from_others(v: &ClusterView<'_>, plan: &Plan, source: &Target, target: 
 ///
 /// Slots also move key by key when modules are loaded. Valkey rejects an atomic migration unless every module
 /// declares support, and even then it fails if a module command is outside `@write`.
-fn is_by_key(source: &NodeReport, target: &NodeReport, bytes: u64) -> bool {
+fn must_migrate_by_key(source: &NodeReport, target: &NodeReport, bytes: u64) -> bool {
     let evicts =
         source.memory.is_some() && target.memory.is_some_and(|receiver| may_evict_for(&receiver, bytes));
     evicts || [source, target].iter().any(|end| end.version < SLOT_MIGRATION_SINCE || !end.modules.is_empty())
@@ -184,8 +184,8 @@ pub(super) fn waiting_for_newer_target(v: &ClusterView<'_>, on: &Target, to: &Ta
 
 /// Whether the node runs a slot migration to this target.
 fn is_exporting_to(node: &NodeReport, to: &Target) -> bool {
-    let gives = |j: &SlotMigration| !j.incoming && j.other.as_ref() == Some(&to.node);
-    node.slot_migrations.iter().any(|j| gives(j) && j.state == MigrationState::Running)
+    let is_export_to_target = |j: &SlotMigration| !j.incoming && j.other.as_ref() == Some(&to.node);
+    node.slot_migrations.iter().any(|j| is_export_to_target(j) && j.state == MigrationState::Running)
 }
 
 /// Returns the latest consecutive failed migrations to this target, newest first. Returns none if the last
@@ -194,31 +194,35 @@ fn failures_in_a_row<'n>(node: &'n NodeReport, to: &Target, is_backing_up: bool)
     let ended = |j: &&SlotMigration| {
         !j.incoming && j.other.as_ref() == Some(&to.node) && j.state != MigrationState::Running
     };
-    let row: Vec<_> =
+    let failures: Vec<_> =
         node.slot_migrations.iter().filter(ended).take_while(|j| j.state == MigrationState::Failed).collect();
-    if row.first().is_some_and(|last| last.age_ms <= REPORTED_MS || is_backing_up) { row } else { Vec::new() }
+    if failures.first().is_some_and(|last| last.age_ms <= REPORT_WINDOW_MS || is_backing_up) {
+        failures
+    } else {
+        Vec::new()
+    }
 }
 
 /// Returns the problem to report for a failed migration. The source often knows only that the target
 /// closed the connection, so the target's error is included.
 fn failed_migration_problem(
     last: &SlotMigration,
-    times: usize,
-    on_target: &[SlotMigration],
+    failure_count: usize,
+    target_migrations: &[SlotMigration],
     on: &Target,
     to: &Target,
 ) -> Blocked {
     let source_error = if last.message.is_empty() { "it was cancelled" } else { last.message.trim() };
     let is_same =
         |j: &&SlotMigration| j.incoming && j.state == MigrationState::Failed && j.slots == last.slots;
-    let target_error = on_target.iter().find(is_same).map(|j| j.message.trim());
+    let target_error = target_migrations.iter().find(is_same).map(|j| j.message.trim());
     let target_error =
         target_error.filter(|target_error| !target_error.is_empty() && *target_error != source_error);
     let target_error =
         target_error.map(|target_error| format!(" (the target reports: {target_error})")).unwrap_or_default();
     let errors = format!("{source_error}{target_error}");
     let message = format!("Slot migration from {} to {} failed: {errors}", on.pod, to.pod);
-    if times < REPEATED {
+    if failure_count < STUCK_AFTER_FAILURES {
         return Blocked::new(BlockReason::MigrationFailed, Some(on.shard), message);
     }
     let remedy = if errors.contains("OOM") || errors.contains("memory") {
@@ -257,7 +261,7 @@ mod tests {
                 message: error.to_owned(),
                 age_ms: 0,
             };
-            let problem = failed_migration_problem(&failed, REPEATED, &[], &node, &node);
+            let problem = failed_migration_problem(&failed, STUCK_AFTER_FAILURES, &[], &node, &node);
             assert_eq!(problem.message.contains("NetworkPolicy"), suggests_network, "{}", problem.message);
         }
     }

@@ -41,9 +41,9 @@ pub(crate) fn resume_key_migration(v: &ClusterView<'_>, plan: &mut Plan) {
         }
         let has_stalled = !can_finish || stall.is_some();
         // A rollback lifts the target's write pause, which a running fork guard relies on.
-        let can_return = nodes.is_some_and(|(source, target)| can_read_all_keys(source, target))
+        let can_roll_back = nodes.is_some_and(|(source, target)| can_read_all_keys(source, target))
             && target.is_some_and(|target| running_guard(v, target).is_none());
-        if has_stalled && can_return {
+        if has_stalled && can_roll_back {
             let limit = source.and_then(|source| source.pod.memory_limit).unwrap_or(u64::MAX);
             let most_bytes = ROLLBACK_BYTES.min(limit / ROLLBACK_SHARE);
             let step = NodeStep::RollBackSlots { on, to, slots, most_bytes };
@@ -61,7 +61,7 @@ fn open_slots_by_pair(v: &ClusterView<'_>) -> BTreeMap<(Target, Target), Slots> 
             reported.push((m.target(), current_target(v, id), slots.and(n.slots())));
         }
         // Only the target reports these slots. Their owner is the source.
-        for slots in n.open_slots.incoming.values().filter(|_| may_lead_its_shard(v, m)) {
+        for slots in n.open_slots.incoming.values().filter(|_| may_be_primary(v, m)) {
             let owned = v.responding().map(|(owner, node)| (owner, slots.and(node.slots())));
             reported.extend(owned.map(|(owner, slots)| (owner.target(), m.target(), slots)));
         }
@@ -87,7 +87,7 @@ fn current_target(v: &ClusterView<'_>, id: &NodeId) -> Option<Target> {
 }
 
 /// Whether no other member is the primary of its shard.
-fn may_lead_its_shard(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
+fn may_be_primary(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     v.primary(m.pod.shard).is_none_or(|(primary, _)| primary.pod.uid == m.pod.uid)
 }
 

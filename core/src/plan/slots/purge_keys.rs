@@ -28,8 +28,8 @@ pub(crate) fn purge_keys(v: &ClusterView<'_>) -> Plan {
         v.responding().filter(|(m, n)| m.link().is_none() && (m.is_staying() || !n.slots().is_empty()));
     let on = primaries.filter_map(|(m, _)| m.target()).collect();
     let note = match &v.snapshot.recorded.shape {
-        Some(was) if was.shards != v.snapshot.desired.shards => {
-            format!("the spec requests {} shards instead of {}", v.snapshot.desired.shards, was.shards)
+        Some(recorded) if recorded.shards != v.snapshot.desired.shards => {
+            format!("the spec requests {} shards instead of {}", v.snapshot.desired.shards, recorded.shards)
         }
         _ => "the spec requires new Pods".to_owned(),
     };

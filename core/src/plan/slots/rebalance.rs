@@ -24,8 +24,8 @@ pub(crate) fn rebalance_slots(v: &ClusterView<'_>) -> Plan {
         }
         Ok(_) => {}
     }
-    let (even, _): (Vec<_>, Vec<_>) =
+    let (rebalancing_moves, _): (Vec<_>, Vec<_>) =
         next_moves(v).into_iter().partition(|m| v.snapshot.desired.wants(m.from));
-    migrate::propose_moves(v, &even, "balance slots across the shards", &mut plan);
+    migrate::propose_moves(v, &rebalancing_moves, "balance slots across the shards", &mut plan);
     plan
 }

@@ -15,8 +15,9 @@ pub(crate) fn drain_removed_shards(v: &ClusterView<'_>) -> Plan {
     if !v.snapshot.recorded.formation_complete {
         return plan;
     }
-    plan.blocked
-        .extend(scale_in_shortage(v).filter(|_| !awaits_sizes(v)).map(|short| scale_in_refusal(v, short)));
+    plan.blocked.extend(
+        scale_in_shortage(v).filter(|_| !awaits_sizes(v)).map(|shortage| scale_in_refusal(v, shortage)),
+    );
     let desired_moves = slot_ownership::next_moves(v);
     let (leaving, _): (Vec<_>, Vec<_>) =
         desired_moves.into_iter().partition(|m| !v.snapshot.desired.wants(m.from));

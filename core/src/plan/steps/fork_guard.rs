@@ -52,7 +52,7 @@ pub(crate) fn guard_step(
     let node = source.node()?;
     let budget = forks::member_budget(source, &v.snapshot.desired)?;
     let all_data = node.memory.map_or(0, |memory| memory.used);
-    let (copy, occasion) = match purpose {
+    let (copied_bytes, trigger) = match purpose {
         GuardPurpose::FullSync => (all_data, "a full sync is starting"),
         GuardPurpose::Migration(bytes) => (bytes, "a slot migration is starting"),
         GuardPurpose::Running => (all_data, "it has forked"),
@@ -61,7 +61,7 @@ pub(crate) fn guard_step(
     let limits = ForkLimits {
         memory: budget.limit,
         replica_buffer: budget.replica_buffer,
-        copy,
+        copy: copied_bytes,
         cautious: has_lost_a_primary_during_fork(v, source.pod.shard),
     };
     let sync = match purpose {
@@ -72,7 +72,7 @@ pub(crate) fn guard_step(
             SyncPermission::GuardOnly
         }
     };
-    Some(Proposal::new(NodeStep::GuardFork { on: source.target()?, limits, sync }, why, occasion))
+    Some(Proposal::new(NodeStep::GuardFork { on: source.target()?, limits, sync }, why, trigger))
 }
 
 /// Whether a full sync from this primary failed so recently that the next one must wait.
@@ -93,7 +93,7 @@ fn replicas_that_must_not_sync(
     node: &NodeReport,
 ) -> BTreeSet<IpAddr> {
     possible_replicas(v, source)
-        .filter(|replica| forks::cannot_sync_beside_keys(replica, node, &v.snapshot.desired))
+        .filter(|replica| forks::cannot_sync_while_holding_keys(replica, node, &v.snapshot.desired))
         .filter_map(|replica| replica.pod.ip)
         .collect()
 }
@@ -103,7 +103,7 @@ fn possible_replicas<'v, 'a>(
     v: &'v ClusterView<'a>,
     source: &Member<'_>,
 ) -> impl Iterator<Item = &'v Member<'a>> + use<'v, 'a> {
-    let silent =
+    let unresponsive =
         v.members(source.pod.shard).iter().filter(|m| matches!(m.observed, Observed::Unreachable(_)));
-    source.node().map_or(&[][..], |node| v.replicas_of(&node.id)).iter().chain(silent)
+    source.node().map_or(&[][..], |node| v.replicas_of(&node.id)).iter().chain(unresponsive)
 }

@@ -19,26 +19,31 @@ pub(crate) fn change_to(
 ) -> Option<SetChange> {
     let s = v.snapshot;
     let from = s.recorded.in_sync.get(&shard);
-    let both: Vec<&InSyncSet> = from.into_iter().chain(&to).collect();
+    let old_and_new: Vec<&InSyncSet> = from.into_iter().chain(&to).collect();
     let mut change = SetChange {
         primary: v.primary(shard).and_then(|(member, _)| member.target()),
         ..SetChange::default()
     };
     for member in v.members(shard) {
         let Some((node, on)) = member.node().zip(member.target()) else { continue };
-        let is_in = |set: Option<&InSyncSet>| set.is_some_and(|set| set.members.contains_key(&node.id));
+        let is_member_of =
+            |set: Option<&InSyncSet>| set.is_some_and(|set| set.members.contains_key(&node.id));
         // A node outside the set keeps its settings: it may be a deposed primary.
-        if to.is_some() && !is_in(to.as_ref()) {
+        if to.is_some() && !is_member_of(to.as_ref()) {
             continue;
         }
-        let (strict, desired) =
-            (settings_for(s, node, &both, storage), settings_for(s, node, &Vec::from_iter(&to), storage));
+        let (strict, desired) = (
+            settings_for(s, node, &old_and_new, storage),
+            settings_for(s, node, &Vec::from_iter(&to), storage),
+        );
         if strict.iter().any(|(key, value)| node.config.get(key) != Some(value))
             || (from != to.as_ref() && !strict.is_empty())
         {
             change.tighten.push((on.clone(), strict.clone()));
         }
-        if !is_in(from) && is_in(to.as_ref()) && change.primary.as_ref().is_some_and(|primary| *primary != on)
+        if !is_member_of(from)
+            && is_member_of(to.as_ref())
+            && change.primary.as_ref().is_some_and(|primary| *primary != on)
         {
             change.joining.push(on.clone());
         }
@@ -61,9 +66,9 @@ fn settings_for(
 ) -> BTreeMap<String, String> {
     let mut settings = BTreeMap::new();
     if s.desired.failover.is_safe {
-        let open = WriteCondition::from_spec(&s.desired);
+        let baseline = WriteCondition::from_spec(&s.desired);
         let fence = sets.iter().map(|set| set.fence_of(&node.id)).max().unwrap_or(0);
-        settings = if fence > 0 { open.tripped(fence.into()) } else { open }.settings();
+        settings = if fence > 0 { baseline.tripped(fence.into()) } else { baseline }.settings();
     }
     if s.desired.has_journal() && !sets.is_empty() {
         let others = sets.iter().flat_map(|set| &set.members).filter(|(id, _)| **id != node.id);

@@ -75,8 +75,10 @@ pub(crate) fn start_step(
 /// Returns the backup that must exist when restoring from a storage other than the recorded one, which
 /// might otherwise supply an outdated backup of this cluster.
 fn required_backup(s: &Snapshot, work: &Work) -> Option<String> {
-    let (Work::Restore { storage, .. }, Some(known)) = (work, &s.recorded.refill_from) else { return None };
-    (known.storage != *storage).then(|| known.backup.clone())
+    let (Work::Restore { storage, .. }, Some(refill_source)) = (work, &s.recorded.refill_from) else {
+        return None;
+    };
+    (refill_source.storage != *storage).then(|| refill_source.backup.clone())
 }
 
 fn owns_any(v: &ClusterView<'_>, shard: Shard, slots: &Slots) -> bool {

@@ -30,7 +30,7 @@ pub(crate) fn forget_removed_nodes(v: &ClusterView<'_>) -> Plan {
         let obstacle = match reason_to_keep_listed(v, id) {
             None if plan.steps.len() < IDS_PER_PASS => None,
             None => Some("other nodes are being forgotten first".to_owned()),
-            Some(what) => Some(what),
+            Some(reason) => Some(reason),
         };
         match obstacle {
             // Only departing members list this ID, so it disappears with them.
@@ -46,8 +46,8 @@ pub(crate) fn forget_removed_nodes(v: &ClusterView<'_>) -> Plan {
                 Reason::Repair,
                 "its Pod no longer exists",
             )),
-            Some(what) => {
-                let message = format!("Node {} stays in the cluster for now: {what}", short_id(id));
+            Some(reason) => {
+                let message = format!("Node {} stays in the cluster for now: {reason}", short_id(id));
                 plan.wait(None, Stage::Agreeing, message);
             }
         }
@@ -60,10 +60,10 @@ pub(crate) fn forget_removed_nodes(v: &ClusterView<'_>) -> Plan {
 fn members_listing<'v, 'a>(v: &'v ClusterView<'a>, id: &'v NodeId) -> impl Iterator<Item = &'v Member<'a>> {
     let lists =
         v.peer_lists().iter().filter(move |list| list.line(id).is_some()).flat_map(|list| &list.holders);
-    let may = move |(m, n): &&'v (Member<'a>, &'a NodeReport)| {
+    let can_forget = move |(m, n): &&'v (Member<'a>, &'a NodeReport)| {
         m.takes_part() && n.id != *id && !is_replica_of(n, id)
     };
-    lists.filter(may).map(|(m, _)| m).filter(|m| m.pod.ip.is_some())
+    lists.filter(can_forget).map(|(m, _)| m).filter(|m| m.pod.ip.is_some())
 }
 
 /// Caches targets by the set of lists that contain a node ID. Nodes that list one ID nearly always list the
@@ -123,8 +123,9 @@ fn reason_to_keep_listed<'a>(v: &ClusterView<'a>, id: &'a NodeId) -> Option<Stri
     // Avoid a deadlock: a replacement that owns the slots is not introduced to nodes that list the dead
     // owner, and the dead owner's replica cannot be attached to a node that it does not know. If no
     // data can be lost, the other nodes therefore forget the owner first.
-    let others = || v.responding().any(|(_, n)| n.peers.contains_key(id) && !is_replica_of(n, id));
-    if has_nothing_to_lose(v) && others() {
+    let is_listed_by_others =
+        || v.responding().any(|(_, n)| n.peers.contains_key(id) && !is_replica_of(n, id));
+    if has_nothing_to_lose(v) && is_listed_by_others() {
         return None;
     }
     v.replicas_of(id).first().map(|m| format!("{} still replicates from it", m.pod.name))
@@ -158,10 +159,10 @@ fn is_tied_with_successor(v: &ClusterView<'_>, id: &NodeId) -> bool {
 fn last_copy_of<'a>(v: &ClusterView<'a>, id: &'a NodeId) -> Option<&'a NodeId> {
     let owner = v.peer_lists().lines_about(id).find_map(|p| p.replica_of.as_ref())?;
     let unowned = || !v.listed_slots(owner).minus(v.owned_slots()).is_empty();
-    let alone =
+    let has_no_responsive_copy =
         v.snapshot.recorded.formation_complete && v.by_id(owner).is_none() && v.replicas_of(owner).is_empty();
     let dead = || evidence_about(v, id, Slots::none()).proof_of_death(v).is_some();
-    (alone && unowned() && !dead()).then_some(owner)
+    (has_no_responsive_copy && unowned() && !dead()).then_some(owner)
 }
 
 /// Whether no data can be lost: the formation is not complete, and no node holds a key. Even a slot

@@ -38,7 +38,7 @@ pub(crate) fn form_cluster(v: &ClusterView<'_>) -> Plan {
     let unowned = Slots::all().minus(v.owned_slots());
     // A podless node still owns its slots until it fails over or exits.
     let podless = v.snapshot.valkey.podless_nodes.values().filter_map(Observed::reported);
-    let free = podless.fold(unowned.clone(), |left, n| left.minus(n.slots()));
+    let free = podless.fold(unowned.clone(), |remaining, n| remaining.minus(n.slots()));
     if !v.snapshot.recorded.formation_started {
         plan.steps.push(Proposal::new(ApiStep::MarkFormed, Reason::Form, "slots are about to be assigned"));
         return plan;
@@ -58,8 +58,8 @@ pub(crate) fn form_cluster(v: &ClusterView<'_>) -> Plan {
 /// data.
 fn unreachable_member_problem(v: &ClusterView<'_>, m: &Member<'_>) -> Option<Blocked> {
     let Observed::Unreachable(failure) = m.observed else { return None };
-    let long = v.snapshot.now.since(m.pod.created) > START_TIMEOUT_MS;
-    (m.pod.phase == Phase::Running && long).then(|| Blocked::new(BlockReason::Unseen, Some(m.pod.shard), format!(
+    let is_overdue = v.snapshot.now.since(m.pod.created) > START_TIMEOUT_MS;
+    (m.pod.phase == Phase::Running && is_overdue).then(|| Blocked::new(BlockReason::Unseen, Some(m.pod.shard), format!(
             "{} is running but not responding ({failure}): check its log, or delete the Pod to replace it",
             m.pod.name
         )))
@@ -84,24 +84,26 @@ fn not_empty_problem(v: &ClusterView<'_>) -> Option<Blocked> {
 /// fewest.
 fn assign_slots(v: &ClusterView<'_>, unowned: &Slots) -> Vec<Proposal> {
     let primaries = initial_primaries(v);
-    let mut left = unowned.clone();
-    let mut out: Vec<(Target, Slots)> = Vec::new();
+    let mut remaining = unowned.clone();
+    let mut assignments: Vec<(Target, Slots)> = Vec::new();
     for (shard, member) in &primaries {
         let empty = member.node().is_some_and(|n| n.slots().is_empty());
-        let share = Slots::share(shard.0, v.snapshot.desired.shards).and(&left);
+        let share = Slots::share(shard.0, v.snapshot.desired.shards).and(&remaining);
         if let Some(on) = member.target().filter(|_| empty && !share.is_empty()) {
-            left = left.minus(&share);
-            out.push((on, share));
+            remaining = remaining.minus(&share);
+            assignments.push((on, share));
         }
     }
     let all_shards = primaries.len() == usize::from(v.snapshot.desired.shards);
-    let fewest = primaries.values().min_by_key(|m| m.node().map_or(0, |n| n.slots().len()));
-    if let Some(on) =
-        fewest.and_then(|m| m.target()).filter(|_| all_shards && !left.is_empty() && out.is_empty())
+    let smallest_primary = primaries.values().min_by_key(|m| m.node().map_or(0, |n| n.slots().len()));
+    if let Some(on) = smallest_primary
+        .and_then(|m| m.target())
+        .filter(|_| all_shards && !remaining.is_empty() && assignments.is_empty())
     {
-        out.push((on, left));
+        assignments.push((on, remaining));
     }
-    out.into_iter()
+    assignments
+        .into_iter()
         .map(|(on, slots)| {
             let note = format!("primary of shard {}", on.shard);
             Proposal::new(NodeStep::AssignSlots { on, slots }, Reason::Form, note)
@@ -120,12 +122,14 @@ fn assign_epochs(v: &ClusterView<'_>) -> Vec<Proposal> {
     let known = listed.chain(v.responding().map(|(_, n)| n.epoch));
     let mut fresh: Vec<_> = forming_nodes(v).filter(|(_, n)| n.is_isolated() && n.epoch == 0).collect();
     let primaries = initial_primaries(v);
-    fresh.sort_by_key(|(m, _)| primaries.get(&m.pod.shard).is_some_and(|lead| lead.pod.uid == m.pod.uid));
+    fresh.sort_by_key(|(m, _)| {
+        primaries.get(&m.pod.shard).is_some_and(|primary| primary.pod.uid == m.pod.uid)
+    });
     let free = known.max().unwrap_or(0).saturating_add(1)..;
-    let give = |(on, epoch)| {
+    let to_step = |(on, epoch)| {
         Proposal::new(NodeStep::SetEpoch { on, epoch }, Reason::Form, "each node needs a unique epoch")
     };
-    fresh.iter().filter_map(|(m, _)| m.target()).zip(free).map(give).collect()
+    fresh.iter().filter_map(|(m, _)| m.target()).zip(free).map(to_step).collect()
 }
 
 fn formation_progress(v: &ClusterView<'_>, unowned: &Slots) -> Waiting {

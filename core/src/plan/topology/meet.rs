@@ -32,14 +32,14 @@ pub(crate) fn introduce_nodes(v: &ClusterView<'_>) -> Plan {
     plan.blocked.extend(members.iter().filter_map(|(m, n)| refuse_isolated_node_with_data(v, m, n)));
     // If the only established node is isolated, new nodes must meet it before they meet each other.
     // Otherwise the two groups would have no node in common.
-    let alone = v.snapshot.recorded.formation_complete
+    let has_isolated_survivor = v.snapshot.recorded.formation_complete
         && members.iter().any(|(m, n)| n.is_isolated() && !m.is_unused());
     let mut meetings: BTreeMap<&PodName, (&Member<'_>, Vec<Target>)> = BTreeMap::new();
     let pairs = unlisted_pairs(v, &members);
     let pending = pairs.len() + unreachable.iter().filter(|(m, _)| m.is_unused()).count();
     let handshakes = if pairs.is_empty() { BTreeSet::new() } else { open_handshakes(v) };
     for (a, b) in pairs {
-        let both_wait = alone && a.0.is_unused() && b.0.is_unused();
+        let both_wait = has_isolated_survivor && a.0.is_unused() && b.0.is_unused();
         if both_wait || is_handshake_in_progress(&handshakes, a, b) || !can_introduce(v, a, b) {
             continue;
         }
@@ -60,7 +60,7 @@ pub(crate) fn introduce_nodes(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-type Joined<'v, 'a> = (&'v Member<'a>, &'a NodeReport);
+type MemberNode<'v, 'a> = (&'v Member<'a>, &'a NodeReport);
 
 /// Returns the pairs of nodes that have not completed a handshake in both directions, in member order.
 ///
@@ -68,18 +68,25 @@ type Joined<'v, 'a> = (&'v Member<'a>, &'a NodeReport);
 /// every pair.
 fn unlisted_pairs<'l, 'v, 'a>(
     v: &ClusterView<'a>,
-    members: &'l [Joined<'v, 'a>],
-) -> Vec<(&'l Joined<'v, 'a>, &'l Joined<'v, 'a>)> {
-    let places: BTreeMap<&NodeId, usize> = members.iter().enumerate().map(|(i, (_, n))| (&n.id, i)).collect();
+    members: &'l [MemberNode<'v, 'a>],
+) -> Vec<(&'l MemberNode<'v, 'a>, &'l MemberNode<'v, 'a>)> {
+    let indexes: BTreeMap<&NodeId, usize> =
+        members.iter().enumerate().map(|(i, (_, n))| (&n.id, i)).collect();
     let mut pairs: Vec<(usize, usize)> = Vec::new();
     for list in v.peer_lists().iter() {
-        let lacks = list.unlisted(places.iter().map(|(id, place)| (*id, place)));
-        if lacks.is_empty() {
+        let unlisted = list.unlisted(indexes.iter().map(|(id, index)| (*id, index)));
+        if unlisted.is_empty() {
             continue;
         }
-        let of: Vec<usize> = list.holders.iter().filter_map(|(_, n)| places.get(&n.id).copied()).collect();
-        for other in lacks {
-            pairs.extend(of.iter().filter(|own| *own != other).map(|own| (*own.min(other), *own.max(other))));
+        let holder_indexes: Vec<usize> =
+            list.holders.iter().filter_map(|(_, n)| indexes.get(&n.id).copied()).collect();
+        for other in unlisted {
+            pairs.extend(
+                holder_indexes
+                    .iter()
+                    .filter(|own| *own != other)
+                    .map(|own| (*own.min(other), *own.max(other))),
+            );
         }
     }
     pairs.sort_unstable();
@@ -101,10 +108,14 @@ fn open_handshakes<'a>(v: &ClusterView<'a>) -> Handshakes<'a> {
 }
 
 /// Whether a handshake between the two nodes is already in progress.
-fn is_handshake_in_progress(handshakes: &Handshakes<'_>, a: &Joined<'_, '_>, b: &Joined<'_, '_>) -> bool {
-    let sees =
+fn is_handshake_in_progress(
+    handshakes: &Handshakes<'_>,
+    a: &MemberNode<'_, '_>,
+    b: &MemberNode<'_, '_>,
+) -> bool {
+    let has_handshake =
         |n: &NodeReport, other: &Member<'_>| other.pod.ip.is_some_and(|ip| handshakes.contains(&(&n.id, ip)));
-    sees(a.1, b.0) || sees(b.1, a.0)
+    has_handshake(a.1, b.0) || has_handshake(b.1, a.0)
 }
 
 /// Whether `CLUSTER MEET` is sent to `first` rather than `second`. A new node gets the commands for all
@@ -119,12 +130,12 @@ fn first_gets_command(v: &ClusterView<'_>, first: &NodeReport, second: &NodeRepo
 }
 
 /// Whether the two may be introduced to each other. The cases are listed at the top of this file.
-fn can_introduce(v: &ClusterView<'_>, a: &Joined<'_, '_>, b: &Joined<'_, '_>) -> bool {
+fn can_introduce(v: &ClusterView<'_>, a: &MemberNode<'_, '_>, b: &MemberNode<'_, '_>) -> bool {
     let formed = v.snapshot.recorded.formation_complete;
     if have_common_peer(a.1, b.1) {
         return true;
     }
-    let is_new = |(m, n): &Joined<'_, '_>| {
+    let is_new = |(m, n): &MemberNode<'_, '_>| {
         m.is_unused() || if formed { holds_nothing(v, n) } else { n.is_isolated() && n.keys == 0 }
     };
     let claim_same_slots = claims_listed_slots(a.1, b.1) || claims_listed_slots(b.1, a.1);
@@ -173,9 +184,10 @@ fn claims_listed_slots(a: &NodeReport, b: &NodeReport) -> bool {
 /// established cluster. This does not apply to a cluster's last remaining node, which is expected to be
 /// isolated.
 fn refuse_isolated_node_with_data(v: &ClusterView<'_>, m: &Member<'_>, n: &NodeReport) -> Option<Blocked> {
-    let others = || v.responding().any(|(o, other)| o.pod.uid != m.pod.uid && !holds_nothing(v, other));
+    let has_other_data =
+        || v.responding().any(|(o, other)| o.pod.uid != m.pod.uid && !holds_nothing(v, other));
     let is_established =
-        v.snapshot.recorded.formation_complete && n.is_isolated() && !m.is_unused() && others();
+        v.snapshot.recorded.formation_complete && n.is_isolated() && !m.is_unused() && has_other_data();
     is_established.then(|| Blocked::new(BlockReason::NotEmpty, Some(m.pod.shard), format!(
             "{} is isolated but has {} slots and {} keys, so it cannot join the cluster; delete the Pod to \
              replace it",

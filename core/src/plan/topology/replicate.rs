@@ -14,20 +14,20 @@ use crate::view::{ClusterView, Member};
 
 pub(crate) fn attach_replicas(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
-    let by_name = v.snapshot.desired.host_names.is_some() && host_names::are_in_use(v);
+    let uses_host_names = v.snapshot.desired.host_names.is_some() && host_names::are_in_use(v);
     for (shard, members) in v.shards() {
-        let served = shards::has_slots(v, shard);
+        let has_slots = shards::has_slots(v, shard);
         match shards::primary_or_designated(v, shard) {
             Some((source, primary)) => {
                 let attached: Vec<Proposal> =
-                    members.iter().filter_map(|m| replicate_step(v, m, primary, by_name)).collect();
+                    members.iter().filter_map(|m| replicate_step(v, m, primary, uses_host_names)).collect();
                 // A pre-approved sync forks immediately; otherwise it can wait up to a second.
                 plan.steps
                     .extend(attached.first().and_then(|p| fork_guard::allow_sync_step(v, source, p.why)));
                 plan.steps.extend(attached);
                 plan.waiting.extend(waiting_for_sync(v, shard, primary));
             }
-            None if v.snapshot.recorded.formation_complete && served => {
+            None if v.snapshot.recorded.formation_complete && has_slots => {
                 plan.wait(Some(shard), Stage::Electing, format!("Shard {shard} has no available primary"));
             }
             None => {}
@@ -41,25 +41,28 @@ fn replicate_step(
     v: &ClusterView<'_>,
     m: &Member<'_>,
     primary: &NodeReport,
-    by_name: bool,
+    uses_host_names: bool,
 ) -> Option<Proposal> {
     let node = m.node()?;
-    if m.is_prestarted() || awaits_address(v, m, node) || (by_name && !is_discoverable(v, node)) {
+    if m.is_prestarted() || awaits_address(v, m, node) || (uses_host_names && !is_discoverable(v, node)) {
         return None;
     }
-    let knows = || node.peers.get(&primary.id).is_some_and(|p| !p.handshake);
+    let knows_primary = || node.peers.get(&primary.id).is_some_and(|p| !p.handshake);
     if node.id == primary.id || !m.is_staying() || !node.slots().is_empty() || !primary.replication_enabled {
         return None;
     }
-    let free = match &node.role {
+    let can_attach = match &node.role {
         Role::Primary { .. } => node.keys == 0 && !awaits_voters(v, m, node),
         Role::Replica { of, .. } => *of != primary.id && (node.keys == 0 || owns_nothing(v, node, of)),
     };
-    (free && knows() && modules::can_all_replicate(v, m.pod.shard)).then(|| m.target()).flatten().map(|on| {
-        let why = if v.snapshot.recorded.formation_complete { Reason::Capacity } else { Reason::Form };
-        let reason = format!("replica of shard {}", on.shard);
-        Proposal::new(NodeStep::Replicate { on, primary: primary.id.clone() }, why, reason)
-    })
+    (can_attach && knows_primary() && modules::can_all_replicate(v, m.pod.shard))
+        .then(|| m.target())
+        .flatten()
+        .map(|on| {
+            let why = if v.snapshot.recorded.formation_complete { Reason::Capacity } else { Reason::Form };
+            let reason = format!("replica of shard {}", on.shard);
+            Proposal::new(NodeStep::Replicate { on, primary: primary.id.clone() }, why, reason)
+        })
 }
 
 /// The uptime after which `Fast` lets a shard's only replica sync without knowing all voters, in
@@ -112,18 +115,18 @@ const HOST_NAME_TIMEOUT_MS: i64 = 15_000;
 
 /// Whether the node with this ID owns no slots, according to both itself and its peers.
 fn owns_nothing(v: &ClusterView<'_>, node: &NodeReport, id: &crate::model::NodeId) -> bool {
-    let own_view = node.peers.get(id).is_none_or(|p| p.slots.is_empty());
-    let answers = v.by_id(id).and_then(Member::node).is_none_or(|n| n.slots().is_empty());
-    own_view && answers && v.listed_slots(id).is_empty()
+    let is_listed_without_slots = node.peers.get(id).is_none_or(|p| p.slots.is_empty());
+    let reports_no_slots = v.by_id(id).and_then(Member::node).is_none_or(|n| n.slots().is_empty());
+    is_listed_without_slots && reports_no_slots && v.listed_slots(id).is_empty()
 }
 
 fn waiting_for_sync(v: &ClusterView<'_>, shard: Shard, primary: &NodeReport) -> Option<Waiting> {
     let members = v.staying(shard).filter(|m| m.node().is_some_and(|n| n.id != primary.id));
-    let behind = members.filter(|m| !crate::view::member::is_in_sync_with(m, primary)).count();
+    let out_of_sync = members.filter(|m| !crate::view::member::is_in_sync_with(m, primary)).count();
     let retiring = v.staying(shard).filter(|m| m.node().is_some_and(NodeReport::is_retiring)).count();
-    (behind > retiring).then(|| Waiting {
+    (out_of_sync > retiring).then(|| Waiting {
         shard: Some(shard),
         stage: Stage::Syncing,
-        message: format!("Waiting for replicas of shard {shard} to sync: {} left", behind - retiring),
+        message: format!("Waiting for replicas of shard {shard} to sync: {} left", out_of_sync - retiring),
     })
 }

@@ -11,7 +11,7 @@ use crate::plan::analysis::backups::{next_backup, verified_storage};
 use crate::plan::analysis::in_sync::is_missing_writes;
 use crate::plan::analysis::journal::is_journal_starting;
 use crate::plan::analysis::members;
-use crate::plan::analysis::rewind::holds_backups;
+use crate::plan::analysis::rewind::blocks_backups;
 use crate::plan::analysis::slot_ownership::is_migrating_slots;
 use crate::plan::analysis::transfers::has_different_settings;
 use crate::plan::steps::transfers::{start_step, stop_step};
@@ -33,9 +33,9 @@ pub(crate) fn make_backups(v: &ClusterView<'_>) -> Plan {
 fn start_backup(v: &ClusterView<'_>) -> Option<Proposal> {
     let s = v.snapshot;
     let (settings, (due, why)) = (s.desired.backup.as_ref()?, next_backup(s)?);
-    let is_whole = s.recorded.formation_complete && v.owned_slots().is_all();
+    let serves_all_slots = s.recorded.formation_complete && v.owned_slots().is_all();
     // The journal cannot continue from a backup taken before its first segment.
-    if due > s.now || !is_whole || is_journal_starting(v) || more_important_work(v).is_some() {
+    if due > s.now || !serves_all_slots || is_journal_starting(v) || more_important_work(v).is_some() {
         return None;
     }
     let BackupSettings { storage, mut keep, consistency, .. } = settings.clone();
@@ -79,8 +79,8 @@ fn settings_fingerprint(settings: &BackupSettings) -> Fingerprint {
 fn start_verification(v: &ClusterView<'_>) -> Option<Proposal> {
     let s = v.snapshot;
     let (request, (storage, pod)) = (s.requests.verification.as_ref()?, verified_storage(&s.desired)?);
-    let is_answered = s.recorded.verification.as_ref().is_some_and(|last| last.request == *request);
-    if is_answered || holds_backups(s) || members::recently_lacked_capacity(v) {
+    let is_handled = s.recorded.verification.as_ref().is_some_and(|last| last.request == *request);
+    if is_handled || blocks_backups(s) || members::recently_lacked_capacity(v) {
         return None;
     }
     let name = request.split_whitespace().next().unwrap_or(LATEST).to_owned();
@@ -92,7 +92,7 @@ fn stop_verification(v: &ClusterView<'_>, pod: &TransferPod) -> Option<Proposal>
     let s = v.snapshot;
     let obsolete = match verified_storage(&s.desired) {
         _ if pod.result().is_some() => None,
-        _ if holds_backups(s) => Some(REWINDING),
+        _ if blocks_backups(s) => Some(REWINDING),
         Some(settings) if !has_different_settings(pod, &fingerprint_of(&settings)) => {
             members::recently_lacked_capacity(v).then_some(NO_ROOM)
         }
@@ -106,7 +106,7 @@ fn more_important_work(v: &ClusterView<'_>) -> Option<&'static str> {
     if v.snapshot.recorded.restore.is_some() {
         return Some("shards are being loaded");
     }
-    if holds_backups(v.snapshot) {
+    if blocks_backups(v.snapshot) {
         return Some(REWINDING);
     }
     // The backup's retention could delete the confirmed writes, and a refill would start from that

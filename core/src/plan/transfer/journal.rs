@@ -82,16 +82,16 @@ fn has_stopped_responding(v: &ClusterView<'_>) -> bool {
 fn cannot_find_primaries(v: &ClusterView<'_>, pod: &TransferPod) -> bool {
     let s = v.snapshot;
     let Some((report, task)) = journal_report(s).zip(pod.task.as_ref()) else { return false };
-    let has_had_time =
+    let has_timed_out =
         report.lag_ms.min(s.now.since(task.order.at).max(0).unsigned_abs()) > DISCOVERY_TIMEOUT_MS;
-    let is_missed = |node: &NodeReport| admits_journal(node) && !report.followed.contains(&node.id);
-    has_had_time && report.problem.is_none() && v.responding_owners().any(is_missed)
+    let is_unfollowed = |node: &NodeReport| admits_journal(node) && !report.followed.contains(&node.id);
+    has_timed_out && report.problem.is_none() && v.responding_owners().any(is_unfollowed)
 }
 
 fn start_journal(v: &ClusterView<'_>) -> Option<Proposal> {
     let (s, pods) = (v.snapshot, &v.snapshot.kubernetes.transfers);
     let settings = journal_settings(s)?;
-    let has_unread_failure = pods.journals.iter().flatten().any(|pod| {
+    let has_unrecorded_failure = pods.journals.iter().flatten().any(|pod| {
         matches!(pod.result(), Some(TransferResult::Failed(_)))
             && !pod.terminating
             && !is_recorded(pod, s.recorded.journal.run.as_ref())
@@ -99,7 +99,7 @@ fn start_journal(v: &ClusterView<'_>) -> Option<Proposal> {
     let is_delayed =
         s.recorded.journal.run.as_ref().is_some_and(|run| s.now < retry_at(run, s.desired.generation));
     if pods.active_journal().is_some()
-        || has_unread_failure
+        || has_unrecorded_failure
         || is_delayed
         || members::recently_lacked_capacity(v)
     {

@@ -115,9 +115,9 @@ fn move_empty_slots(v: &ClusterView<'_>, layout: &Layout, plan: &mut Plan) {
     let left: u16 = moves.iter().map(|m| m.slots.len()).sum();
     moves.retain_mut(|m| {
         if layout.contains_key(&m.from) {
-            let own = owners.get(&m.from).cloned().unwrap_or_default();
-            let keeps_some = layout.get(&m.from).is_some_and(|desired| desired.overlaps(&own));
-            m.slots = m.slots.minus(&own.iter().take(usize::from(!keeps_some)).collect());
+            let owned = owners.get(&m.from).cloned().unwrap_or_default();
+            let keeps_a_slot = layout.get(&m.from).is_some_and(|desired| desired.overlaps(&owned));
+            m.slots = m.slots.minus(&owned.iter().take(usize::from(!keeps_a_slot)).collect());
         }
         let may_begin = !m.slots.is_empty() && !sources.contains(&m.to) && !targets.contains(&m.from);
         if may_begin {

@@ -3,7 +3,7 @@
 
 use crate::model::transfer::{RewindPhase, TransferKind, TransferPod, TransferResult};
 use crate::model::{Plan, Slots, Snapshot, Stage};
-use crate::plan::analysis::rewind::{holds_backups, obstacle, required_check};
+use crate::plan::analysis::rewind::{blocks_backups, obstacle, required_check};
 use crate::plan::analysis::transfers::has_different_settings;
 use crate::plan::steps::transfers::{start_step, stop_step};
 use crate::view::ClusterView;
@@ -37,7 +37,7 @@ pub(crate) fn prepare_rewind(v: &ClusterView<'_>) -> Plan {
 
 fn why_obsolete(s: &Snapshot, pod: &TransferPod) -> Option<&'static str> {
     let Some((_, inputs)) = required_check(s) else { return Some("the rewind no longer needs it") };
-    if has_different_settings(pod, &inputs) || !holds_backups(s) {
+    if has_different_settings(pod, &inputs) || !blocks_backups(s) {
         return Some("the cluster or its backups have changed");
     }
     let has_failed = matches!(pod.result(), Some(TransferResult::Failed(_)));

@@ -81,13 +81,17 @@ pub fn is_departing(member: &Member<'_>) -> bool {
 
 /// Whether a route has changed so recently that stuck clients must be noticed quickly.
 pub fn is_watching_clients(s: &Snapshot) -> bool {
-    let past = &s.history.clients;
+    let history = &s.history.clients;
     let is_recent = |visit: &Visit| matches!(visit, Visit::Ended(at) if s.now.since(*at) < WATCH_MS);
-    past.activity.keys().filter_map(|node| past.visits.get(node)).any(|visits| visits.values().any(is_recent))
+    history
+        .activity
+        .keys()
+        .filter_map(|node| history.visits.get(node))
+        .any(|visits| visits.values().any(is_recent))
 }
 
 /// Whether the node has disconnected its clients since `moment`.
-pub(crate) fn has_closed_after(v: &ClusterView<'_>, node: &NodeId, moment: Moment) -> bool {
+pub(crate) fn has_disconnected_clients_since(v: &ClusterView<'_>, node: &NodeId, moment: Moment) -> bool {
     v.snapshot.history.clients.closed_at.get(node).is_some_and(|at| *at > moment)
 }
 
@@ -95,7 +99,7 @@ pub(crate) fn has_closed_after(v: &ClusterView<'_>, node: &NodeId, moment: Momen
 /// them. Once its Pod is gone, such a connection would hang until the client times out.
 pub(crate) fn is_still_routed_to(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> bool {
     let (s, shard) = (v.snapshot, member.pod.shard);
-    let has_other = if has_slots(v, shard) {
+    let has_other_backend = if has_slots(v, shard) {
         v.primary(shard).is_some()
     } else {
         s.desired.shards().any(|other| v.primary(other).is_some())
@@ -109,7 +113,7 @@ pub(crate) fn is_still_routed_to(v: &ClusterView<'_>, member: &Member<'_>, node:
             s.now < propagation_deadline(v, at) || (s.now.since(at) < SERVICE_TIMEOUT_MS && may_have_clients)
         }
     };
-    node.slots().is_empty() && has_other && visits(v, &node.id).any(is_in_use)
+    node.slots().is_empty() && has_other_backend && visits(v, &node.id).any(is_in_use)
 }
 
 /// Whether clients still connect to a node after its Services were rerouted.

@@ -78,9 +78,9 @@ impl<'a> DesiredEndpoints<'a> {
             InternalNames::Kept(domain) => {
                 let is_internal =
                     |name: &&String| !name.is_empty() && !is_external_name(&v.snapshot.desired.key, name);
-                let own =
+                let current =
                     node.config.get(HOST_NAME).filter(is_internal).and_then(|name| name.split_once('.'));
-                name_in(own.map_or(domain, |(_, own_domain)| own_domain))?
+                name_in(current.map_or(domain, |(_, own_domain)| own_domain))?
             }
             InternalNames::Disabled => String::new(),
             InternalNames::Unchanged => return None,
@@ -96,12 +96,14 @@ impl<'a> DesiredEndpoints<'a> {
         }
         let is_external = |endpoint: &Endpoint| is_external_name(&v.snapshot.desired.key, &endpoint.host);
         let is_switching = |(member, node): &(&Member<'_>, &NodeReport)| {
-            let own = node.endpoint();
+            let current = node.endpoint();
             let listed = v.peer_lists().iter().filter_map(|list| list.line(&node.id)?.endpoint.as_deref());
-            let mut shown = own.iter().chain(listed);
+            let mut advertised = current.iter().chain(listed);
             // Its internal hostname has not been resolved yet.
-            let Some(desired) = self.of(v, member, node) else { return shown.any(is_external) };
-            shown.any(|shown| !is_same(&desired, shown) && (is_external(&desired) || is_external(shown)))
+            let Some(desired) = self.of(v, member, node) else { return advertised.any(is_external) };
+            advertised.any(|advertised| {
+                !is_same(&desired, advertised) && (is_external(&desired) || is_external(advertised))
+            })
         };
         v.responding().filter(|(m, _)| !m.is_unused()).filter(is_switching).count()
     }
@@ -125,9 +127,10 @@ fn first_label(v: &ClusterView<'_>, member: &Member<'_>, target: Option<ServiceT
 
 /// Whether the endpoints match. TLS clients see a plaintext node listed with its separate TLS port, so
 /// that port also matches.
-fn is_same(desired: &Endpoint, shown: &Endpoint) -> bool {
-    desired.host == shown.host
-        && (desired.port == shown.port || (desired.port, shown.port) == (CLIENT_PORT, SEPARATE_TLS_PORT))
+fn is_same(desired: &Endpoint, advertised: &Endpoint) -> bool {
+    desired.host == advertised.host
+        && (desired.port == advertised.port
+            || (desired.port, advertised.port) == (CLIENT_PORT, SEPARATE_TLS_PORT))
 }
 
 fn has_unresponsive_member(v: &ClusterView<'_>) -> bool {

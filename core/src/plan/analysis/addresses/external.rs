@@ -53,7 +53,7 @@ pub(crate) fn ignores_ports(v: &ClusterView<'_>, version: Version) -> bool {
 }
 
 fn are_ports_in_use(v: &ClusterView<'_>) -> bool {
-    v.responding().any(|(_, node)| node.endpoint().is_some_and(|own| own.port != CLIENT_PORT))
+    v.responding().any(|(_, node)| node.endpoint().is_some_and(|endpoint| endpoint.port != CLIENT_PORT))
 }
 
 /// Returns the Service that clients reach this member through, if it has one.
@@ -100,7 +100,7 @@ fn is_too_old(v: &ClusterView<'_>, external: &External) -> bool {
 }
 
 /// Returns an obstacle if a node allows unauthenticated access, regardless of the spec.
-pub(crate) fn open_node(v: &ClusterView<'_>) -> Option<Obstacle> {
+pub(crate) fn unauthenticated_access_obstacle(v: &ClusterView<'_>) -> Option<Obstacle> {
     let (member, _) = v.responding().find(|(_, n)| may_have_open_user(n) && !requires_certificates(n))?;
     let name = &member.pod.name;
     Some(if user_problems(v).is_empty() {
@@ -119,7 +119,7 @@ pub(crate) fn open_node(v: &ClusterView<'_>) -> Option<Obstacle> {
 /// Returns what prevents exposing the cluster for the first time. Every node must be seen to require
 /// authentication, and new Pods must require it at startup.
 pub(crate) fn first_obstacle(v: &ClusterView<'_>, external: &External) -> Option<Obstacle> {
-    if let Some(obstacle) = refusal(v, external).or_else(|| open_node(v)) {
+    if let Some(obstacle) = refusal(v, external).or_else(|| unauthenticated_access_obstacle(v)) {
         return Some(obstacle);
     }
     let s = v.snapshot;
@@ -129,7 +129,7 @@ pub(crate) fn first_obstacle(v: &ClusterView<'_>, external: &External) -> Option
         Some(_) => TlsMode::of(node) == Some(TlsMode::Tls),
         None => s.secrets.certificates.is_none(),
     };
-    let what = if let Some(m) = v.all_members().find(|m| may_run(m.pod) && m.node().is_none()) {
+    let condition = if let Some(m) = v.all_members().find(|m| may_run(m.pod) && m.node().is_none()) {
         format!("{} responds", m.pod.name)
     } else if !v.responding().all(|(_, node)| has_desired_mode(node)) {
         "the TLS change is complete".to_owned()
@@ -138,7 +138,7 @@ pub(crate) fn first_obstacle(v: &ClusterView<'_>, external: &External) -> Option
     } else {
         return None;
     };
-    Some(Obstacle::Pending(format!("External access is on hold until {what}")))
+    Some(Obstacle::Pending(format!("External access is on hold until {condition}")))
 }
 
 /// Whether nodes may start getting external names. A port must not be announced while any node redirects
@@ -147,15 +147,16 @@ fn can_begin(v: &ClusterView<'_>, external: &External) -> bool {
     let targets = v.responding().filter_map(|(m, _)| target_of(v, m));
     host_names::are_in_use(v)
         && v.responding().all(|(m, node)| node.redirects_by_hostname() || m.is_unused())
-        && is_certified(v)
+        && certificates_cover_names(v)
         && first_obstacle(v, external).is_none()
         && targets.chain([ServiceTarget::AnyMember]).all(|target| port_of(v, external, target).is_some())
 }
 
 /// Whether every node's certificate covers the external names in the spec. Always true without TLS.
-fn is_certified(v: &ClusterView<'_>) -> bool {
+fn certificates_cover_names(v: &ClusterView<'_>) -> bool {
     let certificates = v.snapshot.secrets.certificates.as_ref();
-    certificates.is_none_or(|c| c.without_external_names.is_none()) && host_names::are_certified(v)
+    certificates.is_none_or(|c| c.without_external_names.is_none())
+        && host_names::are_covered_by_certificates(v)
 }
 
 /// The external names that nodes should announce. A node never loses its external name while the spec
@@ -174,13 +175,14 @@ impl<'a> ExternalNames<'a> {
     pub(crate) fn desired(v: &ClusterView<'a>) -> Option<Self> {
         let external = v.snapshot.desired.access.external.as_ref()?;
         let domain_of = |node| Some(external_endpoint(v, node)?.host.split_once('.')?.1.to_owned());
-        let mut used = v.responding().filter_map(|(_, node)| domain_of(node)).peekable();
-        let Some(first) = used.peek().cloned() else {
+        let mut domains_in_use = v.responding().filter_map(|(_, node)| domain_of(node)).peekable();
+        let Some(first) = domains_in_use.peek().cloned() else {
             let domain = external.domain.clone();
             let names = Self { external, domain, is_frozen: false, keeps_default_port: false };
             return can_begin(v, external).then_some(names);
         };
-        let keeps_domain = !used.any(|domain| domain == external.domain) && !is_certified(v);
+        let keeps_domain =
+            !domains_in_use.any(|domain| domain == external.domain) && !certificates_cover_names(v);
         let is_too_old = is_too_old(v, external);
         Some(Self {
             external,
@@ -209,7 +211,8 @@ impl<'a> ExternalNames<'a> {
         node: &NodeReport,
     ) -> Option<Endpoint> {
         let cluster = &v.snapshot.desired.key.name;
-        let matches_target = |own: &Endpoint| own.host.starts_with(&external_name(cluster, target, ""));
+        let matches_target =
+            |endpoint: &Endpoint| endpoint.host.starts_with(&external_name(cluster, target, ""));
         let current = external_endpoint(v, node).filter(matches_target);
         if self.is_frozen && current.is_some() {
             return current;

@@ -24,7 +24,7 @@ pub(crate) fn are_enabled(v: &ClusterView<'_>) -> bool {
 
 /// Whether the domain in the spec resolves and is covered by the certificates.
 pub(crate) fn is_domain_usable(v: &ClusterView<'_>) -> bool {
-    are_certified(v) && domain_verdict(v) == Verdict::Works
+    are_covered_by_certificates(v) && domain_verdict(v) == Verdict::Works
 }
 
 /// Returns whether `spec.networking.clusterDomain` resolves.
@@ -57,7 +57,7 @@ pub(crate) fn domain_in_use<'a>(v: &ClusterView<'a>) -> Option<&'a str> {
 }
 
 /// Whether every node's certificate covers the hostnames in the spec.
-pub(crate) fn are_certified(v: &ClusterView<'_>) -> bool {
+pub(crate) fn are_covered_by_certificates(v: &ClusterView<'_>) -> bool {
     let Some(certificates) = v.snapshot.secrets.certificates.as_ref() else { return true };
     let published = certificates.published.as_ref().map(|g| &g.current);
     certificates.without_names.is_none()
@@ -66,36 +66,44 @@ pub(crate) fn are_certified(v: &ClusterView<'_>) -> bool {
         && nodes_with_old_certificates(v) == 0
 }
 
-/// Whether the member must switch from IP addresses to hostnames (if `by_name` is true) or back. A new
+/// Whether the member must switch from IP addresses to hostnames (if `use_host_names` is true) or back. A new
 /// node must join the cluster first.
-pub(crate) fn needs_switch(v: &ClusterView<'_>, by_name: bool, m: &Member<'_>, n: &NodeReport) -> bool {
+pub(crate) fn needs_switch(
+    v: &ClusterView<'_>,
+    use_host_names: bool,
+    m: &Member<'_>,
+    n: &NodeReport,
+) -> bool {
     v.snapshot.recorded.formation_complete
         && n.config.contains_key(ENDPOINT_TYPE)
-        && n.redirects_by_hostname() != by_name
+        && n.redirects_by_hostname() != use_host_names
         && !m.is_unused()
 }
 
 /// Counts the members that must switch between IP addresses and hostnames.
 pub(crate) fn count_members_to_switch(v: &ClusterView<'_>) -> usize {
-    let by_name = are_enabled(v);
-    v.responding().filter(|(m, n)| needs_switch(v, by_name, m, n)).count()
+    let use_host_names = are_enabled(v);
+    v.responding().filter(|(m, n)| needs_switch(v, use_host_names, m, n)).count()
 }
 
 /// Whether this peer list has a hostname for every node. Nodes marked as failed are ignored unless they
 /// respond to the operator.
 pub(crate) fn has_all_names(v: &ClusterView<'_>, list: &PeerList<'_>) -> bool {
-    let itself = |n: &NodeReport| matches!(list.holders.as_slice(), [(_, only)] if only.id == n.id);
-    let has = |n: &NodeReport| list.line(&n.id).is_some_and(|p| p.endpoint.is_some() && !p.handshake);
+    let is_own_list = |n: &NodeReport| matches!(list.holders.as_slice(), [(_, only)] if only.id == n.id);
+    let lists_host_name =
+        |n: &NodeReport| list.line(&n.id).is_some_and(|p| p.endpoint.is_some() && !p.handshake);
     list.lines().all(|(_, p)| p.endpoint.is_some() || p.handshake || p.failed)
-        && v.responding().filter(|(m, _)| !m.is_unused()).all(|(_, n)| itself(n) || has(n))
+        && v.responding().filter(|(m, _)| !m.is_unused()).all(|(_, n)| is_own_list(n) || lists_host_name(n))
 }
 
 /// Whether clients can be redirected to this node: every peer that redirects by hostname knows its
 /// name.
 pub(crate) fn is_known_by_name(v: &ClusterView<'_>, node: &NodeReport) -> bool {
-    let itself = |list: &PeerList<'_>| matches!(list.holders.as_slice(), [(_, only)] if only.id == node.id);
-    let needs_name =
-        |list: &&PeerList<'_>| !itself(list) && list.holders.iter().any(|(_, n)| n.redirects_by_hostname());
+    let is_own_list =
+        |list: &PeerList<'_>| matches!(list.holders.as_slice(), [(_, only)] if only.id == node.id);
+    let needs_name = |list: &&PeerList<'_>| {
+        !is_own_list(list) && list.holders.iter().any(|(_, n)| n.redirects_by_hostname())
+    };
     v.snapshot.desired.host_names.is_none()
         || v.peer_lists()
             .iter()

@@ -138,7 +138,7 @@ pub(crate) fn fit(v: &ClusterView<'_>, member: &Member<'_>, index: u16) -> Fit {
 }
 
 /// Whether the member announces a temporary address, which most clients do not know.
-pub(crate) fn is_at_spare(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
+pub(crate) fn uses_spare_address(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     announced_by(v, member).is_some_and(|address| fit(v, member, address.index) != Fit::Permanent)
 }
 

@@ -21,12 +21,12 @@ pub fn select_probes(s: &mut Snapshot) -> Vec<Probe> {
         probes.extend(routes(&v).into_iter().chain(names(s)));
         watched = watched_nodes(&v);
     }
-    let past = &mut s.history.clients;
-    past.activity.retain(|node, _| watched.contains(node));
+    let history = &mut s.history.clients;
+    history.activity.retain(|node, _| watched.contains(node));
     for node in watched {
-        past.activity.entry(node).or_insert(Activity::new(s.now));
+        history.activity.entry(node).or_insert(Activity::new(s.now));
     }
-    past.probes.select(probes, s.now)
+    history.probes.select(probes, s.now)
 }
 
 /// Returns the domain in which a [`Probe::Name`] is looked up, or `None` while no domain can be used.

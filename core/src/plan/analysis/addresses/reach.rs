@@ -58,7 +58,7 @@ fn awaits_regular_address(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeR
         };
     let mut regular = addresses::of_shard(v, member.pod.shard)
         .filter(|address| addresses::fit(v, member, address.index) == Fit::Permanent);
-    addresses::is_at_spare(v, member)
+    addresses::uses_spare_address(v, member)
         && announced_ms(v, member, node) < SERVICE_TIMEOUT_MS
         && regular.any(is_becoming_free)
 }

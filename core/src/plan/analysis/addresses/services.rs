@@ -64,7 +64,7 @@ fn external_kind(v: &ClusterView<'_>, is_frozen: bool) -> Option<ServiceKind> {
 }
 
 /// Whether the Services may carry external traffic, directly or through a gateway.
-pub(crate) fn carry_clients(v: &ClusterView<'_>) -> bool {
+pub(crate) fn carry_external_traffic(v: &ClusterView<'_>) -> bool {
     (v.snapshot.desired.access.has_node_services || has_external_services(&v.snapshot.kubernetes))
         && external::is_in_use(v)
 }
