@@ -1,4 +1,5 @@
-//! Fences that have tripped and that this pass could not reset.
+//! Reports tripped fences that this pass could not reset. A tripped fence prevents split brain by
+//! making a primary reject writes unless it can reach its replicas.
 
 use super::health::Health;
 use super::types::short_list;

@@ -177,8 +177,17 @@ mod tests {
         assert!(!is_reported(&first, None));
         let status = last_loss(None, &[former_primary_loss(&first)], None, Moment(100_200));
         assert!(is_reported(&first, status.as_ref()));
-        assert!(is_reported(&lost(102_000, "0-9"), status.as_ref()), "a standby detected the same loss");
-        assert!(!is_reported(&lost(100_900, "10-19"), status.as_ref()), "another shard in the same second");
-        assert!(!is_reported(&lost(130_000, "0-9"), status.as_ref()), "a later partition");
+        assert!(
+            is_reported(&lost(102_000, "0-9"), status.as_ref()),
+            "a standby should not report the same loss again"
+        );
+        assert!(
+            !is_reported(&lost(100_900, "10-19"), status.as_ref()),
+            "another shard's loss in the same second should be new"
+        );
+        assert!(
+            !is_reported(&lost(130_000, "0-9"), status.as_ref()),
+            "a later loss of the same slots should be new"
+        );
     }
 }

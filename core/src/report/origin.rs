@@ -1,4 +1,5 @@
-//! Derives the origin of a cluster's data from its status.
+//! Derives the origin of a cluster's data from its status. A new origin starts a new lineage, which is
+//! a series of backups with no data loss between them.
 
 use super::types::moment_of;
 use crate::api::StatusReason;

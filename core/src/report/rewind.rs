@@ -1,5 +1,5 @@
-//! Advances the rewind state machine in `status.rewind`. The operator only acts on a phase after it has
-//! been persisted.
+//! Advances the state machine in `status.rewind`, which restores a running cluster to an earlier point
+//! in time. The operator only acts on a phase after it has been persisted.
 
 use std::collections::BTreeMap;
 

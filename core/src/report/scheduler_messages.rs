@@ -106,7 +106,7 @@ mod tests {
         assert_eq!(
             with_related_fields(unmatched, &plain),
             unmatched,
-            "the spec sets no selector or affinity"
+            "fields that the spec does not set should not be named"
         );
         assert_eq!(with_related_fields("image not found", &selector), "image not found");
     }

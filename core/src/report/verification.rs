@@ -17,8 +17,8 @@ pub(super) fn last_verification(
     ended_verification(s, done).or_else(|| previous?.last_verification.clone())
 }
 
-/// Updates `status.backup.failedVerification`. A mistyped name or an old backup says nothing about the newest one, so
-/// it neither sets nor clears the failure.
+/// Updates `status.backup.failedVerification`. A mistyped name or an old backup says nothing about the
+/// newest one, so it neither sets nor clears the failure.
 pub(super) fn record_failed_verification(s: &Snapshot, done: &[StepResult], status: &mut BackupStatus) {
     let Some((ended, newest)) = ended_verification(s, done).zip(status.recent.first()) else { return };
     if ended.backup == newest.name

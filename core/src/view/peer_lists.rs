@@ -257,7 +257,7 @@ mod tests {
         };
         assert_eq!(missing(&[], &[&a, &b, &c]), "abc");
         assert_eq!(missing(&[&b], &[&a, &b, &c]), "ac");
-        assert_eq!(missing(&[&a, &b], &[&a, &c]), "c", "known ids without an entry are skipped");
+        assert_eq!(missing(&[&a, &b], &[&a, &c]), "c", "known IDs without an entry should be skipped");
         assert_eq!(missing(&[&a, &b, &c], &[&a, &b, &c]), "");
     }
 }

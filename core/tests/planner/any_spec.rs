@@ -75,7 +75,11 @@ fn crash_fails_over_with_any_spec() {
             let restored =
                 working_spec::choose(&cluster(&json!({"shards": 0})), store(&spec).as_deref(), false);
             let restored = Desired { source: SpecSource::Current, ..restored.unwrap() };
-            assert_eq!(Ok(restored), api::desired(&cluster(&spec)), "it changes when it is stored: {spec}");
+            assert_eq!(
+                Ok(restored),
+                api::desired(&cluster(&spec)),
+                "the spec should survive being stored: {spec}"
+            );
         }
     }
     assert!((SPECS / 5..SPECS * 4 / 5).contains(&invalid), "{invalid} of {SPECS} specs are invalid");

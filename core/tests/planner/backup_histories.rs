@@ -125,12 +125,12 @@ impl World {
         for name in catalog.expired(&cluster.key, &cluster.keep, now) {
             assert!(
                 !self.pre_loss_backups.contains(&name) || self.released.contains(&name),
-                "{name} is from before a loss"
+                "{name} predates a data loss and should not expire"
             );
-            assert!(!cluster.keep.pinned.contains(&name), "{name} is pinned");
+            assert!(!cluster.keep.pinned.contains(&name), "{name} is pinned and should not expire");
             assert!(
                 self.now.since(self.true_history[&name].1) > i64::from(cluster.keep.days) * 24 * HOUR,
-                "{name} is young"
+                "{name} is too recent to expire"
             );
             assert_eq!(self.manifests.remove(&name).unwrap().0.cluster, cluster.key);
             *counts
@@ -140,7 +140,7 @@ impl World {
         let remaining = self.manifests.values().filter(|(backup, _)| backup.cluster == cluster.key).count();
         let allowed =
             cluster.keep.last as usize + cluster.keep.pinned.len() + catalog.held(&cluster.key).len();
-        assert!(cluster.keep.days > 0 || remaining <= allowed, "{remaining} backups are left");
+        assert!(cluster.keep.days > 0 || remaining <= allowed, "too many backups remain: {remaining}");
     }
 
     fn break_history(&mut self, index: usize) {
@@ -224,7 +224,7 @@ impl World {
                 let covered: BTreeSet<&String> =
                     self.released.iter().chain([&chosen.name]).flat_map(|name| self.ancestry(name)).collect();
                 let uncovered = self.manifests.keys().find(|name| !covered.contains(name));
-                assert_eq!(uncovered, None, "latest has taken {}", chosen.name);
+                assert_eq!(uncovered, None, "`latest` selected {} despite an unrelated backup", chosen.name);
                 let spans_clusters =
                     self.ancestry(&chosen.name).any(|name| !name.ends_with(&chosen.cluster.uid));
                 if spans_clusters { "taken after a restore" } else { "taken" }
@@ -304,7 +304,11 @@ fn latest_legacy_backup(history: &[(&str, u64)]) -> Result<u64, String> {
 #[test]
 fn legacy_backups_compare_by_key_count() {
     assert_eq!(latest_legacy_backup(&[("a", 1000), ("a", 500)]), Ok(500));
-    assert_eq!(latest_legacy_backup(&[("a", 1000), ("b", 990), ("c", 2000)]), Ok(2000), "restored twice");
+    assert_eq!(
+        latest_legacy_backup(&[("a", 1000), ("b", 990), ("c", 2000)]),
+        Ok(2000),
+        "the newest backup should win after two restores"
+    );
     for ambiguous in [
         &[("a", 1000), ("a", 0), ("a", 0)][..],
         &[("a", 30_000), ("b", 8159)],
@@ -333,7 +337,7 @@ fn loss_detection_uses_keys_and_bytes() {
     let before = contents(&[(1000, 100), (1000, 100)]);
     for (after, expected, why) in [
         (&[(1000, 100), (50, 5)][..], true, "one shard is lost"),
-        (&[(9000, 900), (0, 0)], true, "the other one has grown meanwhile"),
+        (&[(9000, 900), (0, 0)], true, "one shard is lost and the other has grown"),
         (&[(0, 0), (0, 0), (0, 0)], true, "flushed and scaled"),
         (&[(700, 100), (700, 100), (600, 100)], false, "scaled"),
         (&[(300, 30), (300, 30)], false, "many keys have expired"),
@@ -341,7 +345,10 @@ fn loss_detection_uses_keys_and_bytes() {
     ] {
         assert_eq!(contents(after).has_lost_keys_of(&before), expected, "{why}");
     }
-    assert!(!contents(&[(0, 0)]).has_lost_keys_of(&contents(&[(5, 100)])), "a few queues have run empty");
+    assert!(
+        !contents(&[(0, 0)]).has_lost_keys_of(&contents(&[(5, 100)])),
+        "emptying a few keys should not count as a loss"
+    );
 }
 
 /// Returns two clusters with the same name in one directory. The second is restored from the first.

@@ -43,7 +43,7 @@ fn loads(
     loads.into_values().collect()
 }
 
-#[allow(clippy::unnecessary_wraps, reason = "it is used like `zone`")]
+#[allow(clippy::unnecessary_wraps, reason = "must have the same signature as `zone`")]
 fn worker(location: &Location<'static>) -> Option<&'static str> {
     Some(location.worker)
 }
@@ -109,11 +109,11 @@ fn converges_with_fewest_failovers() {
             let (shard, to) = even_out(&choices, &current, BOTH)
                 .into_iter()
                 .find(|(s, i)| current[s] != *i)
-                .expect("one is left");
+                .expect("a failover should remain");
             current.insert(shard, to);
             assert_eq!(cost(&choices, &even_out(&choices, &current, BOTH), &current).2, left, "seed {seed}");
         }
-        assert_eq!(even_out(&choices, &current, BOTH), current, "seed {seed}: quiet");
+        assert_eq!(even_out(&choices, &current, BOTH), current, "seed {seed}: no failover should remain");
     }
 }
 

@@ -296,7 +296,7 @@ impl History {
                 next += 1;
             }
         }
-        assert_eq!(next, leg.route.end(), "the segments lack a part of {leg:?}");
+        assert_eq!(next, leg.route.end(), "the segments should cover all of {leg:?}");
         counters.retain(|slot, _| leg.slots.contains(*slot));
         counters
     }
@@ -398,7 +398,7 @@ fn confirmed_writes_survive_power_failure() {
         let current: Counters = history.shards.iter().flat_map(|shard| state_of(&shard.stream)).collect();
         assert!(
             history.pod.recorder.is_whole(),
-            "seed {seed}: the journal does not recover: {:?}",
+            "seed {seed}: the journal did not recover: {:?}",
             history.pod.recorder.stale_primaries()
         );
         assert_eq!(history.refill(), Some((current, true)), "seed {seed}");

@@ -61,7 +61,7 @@ impl Cluster {
         self.window
             .record(Some(self.owners.iter().map(|(s, slots)| (*s, self.reading(*s, slots))).collect()));
         self.snapshot.valkey.load.latest = self.window.load();
-        assert!((0..50).any(|_| self.pass()), "the round does not end");
+        assert!((0..50).any(|_| self.pass()), "the round should finish within 50 passes");
     }
 
     fn reading(&self, shard: Shard, slots: &Slots) -> Reading {
@@ -99,7 +99,10 @@ impl Cluster {
         let now = self.snapshot.now;
         for slot in m.slots.iter().map(usize::from) {
             let before = self.moved_at[slot].replace(now);
-            assert!(before.is_none_or(|at| now.since(at) >= PAUSE_MS), "slot {slot} moves again");
+            assert!(
+                before.is_none_or(|at| now.since(at) >= PAUSE_MS),
+                "slot {slot} moved again during the cooldown"
+            );
             self.counters[slot] = 0;
         }
         self.owners = layout_after(&self.owners, &[m]);
@@ -133,7 +136,11 @@ fn sustained_load_triggers_one_round() {
     let tenants = cluster.tenants_in(1, &mut rng);
     for minute in 1..=6 {
         cluster.minute(&noisy(&tenants, &mut rng));
-        assert_eq!(cluster.rounds, usize::from(minute == 6), "six readings yield five samples");
+        assert_eq!(
+            cluster.rounds,
+            usize::from(minute == 6),
+            "a round should start after six readings (five samples)"
+        );
     }
     cluster.status_writes = 0;
     for _ in 0..90 {

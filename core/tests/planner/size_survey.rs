@@ -24,8 +24,11 @@ fn negligible_data_is_not_measured() {
     };
     assert!(!is_needed("all nodes data=1000000 limit=0"));
     assert!(!is_needed("all nodes data=1000000 limit=100000000"));
-    assert!(is_needed("all nodes data=1000000 limit=10000000"), "maxmemory is tight");
-    assert!(is_needed("all nodes data=10000000 limit=0"), "the shards' data adds up");
+    assert!(is_needed("all nodes data=1000000 limit=10000000"), "a low maxmemory should require measuring");
+    assert!(
+        is_needed("all nodes data=10000000 limit=0"),
+        "the shards' combined size should require measuring"
+    );
 }
 
 #[test]

@@ -41,7 +41,7 @@ fn assert_balanced(owners: &BTreeMap<Shard, Slots>, desired: u16) -> BTreeMap<Sh
     let size = |i: usize| total / desired + u16::from(i < remainder);
     let unmoved: u16 = initial_sizes.iter().enumerate().map(|(i, n)| (*n).min(size(i))).sum();
     assert_eq!(moves.iter().map(|m| m.slots.len()).sum::<u16>(), total - unmoved);
-    assert!(balancing_moves(&out, desired).is_empty(), "replanning moves nothing");
+    assert!(balancing_moves(&out, desired).is_empty(), "replanning should move no slots");
     out
 }
 

@@ -344,10 +344,10 @@ fn every_spec_field_has_effect() {
     assert_eq!(
         fields.iter().filter(|f| is_tested_elsewhere(f)).count(),
         TESTED_ELSEWHERE.len(),
-        "the list names fields"
+        "every TESTED_ELSEWHERE entry should name an existing field"
     );
     fields.retain(|f| !refused.contains(&format!("spec.{}", f.path)) && !is_tested_elsewhere(f));
-    assert!(fields.len() > 30, "the schema was walked: {} fields", fields.len());
+    assert!(fields.len() > 30, "found only {} fields in the schema", fields.len());
     let mut ineffective = Vec::new();
     for field in &fields {
         let values = values(field);
@@ -362,10 +362,10 @@ fn every_spec_field_has_effect() {
                 results.iter().filter_map(|t| t.as_ref().err()).collect::<Vec<_>>()
             ));
         } else if valid.iter().all(|t| *t == valid[0]) {
-            ineffective.push(format!("{} changes nothing: {values:?}", field.path));
+            ineffective.push(format!("{} has no effect: {values:?}", field.path));
         }
     }
-    println!("{} fields of the spec were changed", fields.len());
+    println!("tested {} spec fields", fields.len());
     assert!(
         ineffective.is_empty(),
         "{} of {} fields:\n{}",

@@ -47,8 +47,8 @@ fn stays_ready_during_first_backup() {
 fn each_request_triggers_one_backup() {
     let mut c = backed_up();
     assert_eq!(c.after(&["backup request=a"]), [START]);
-    assert_eq!(c.after(&["backup request=b"]), NOTHING, "one at a time");
-    assert_eq!(c.after(&[SUCCEEDED]), [STOP, START], "the first may lack writes before the second request");
+    assert_eq!(c.after(&["backup request=b"]), NOTHING, "only one backup should run at a time");
+    assert_eq!(c.after(&[SUCCEEDED]), [STOP, START], "the second request should get its own backup");
     assert_eq!(c.status.backup.as_ref().unwrap().request.as_deref(), Some("a"));
     assert_eq!(c.after(&[SUCCEEDED]), [STOP]);
     c.wait(1_000_000);
@@ -60,7 +60,7 @@ fn schedule_coalesces_missed_backups() {
     let mut c = backed_up();
     assert_eq!(c.after(&["backup schedule=@hourly"]), NOTHING);
     c.wait(3599 - c.snapshot.now.0 / 1000);
-    assert_eq!((c.pass().len(), c.pass().len()), (0, 1), "on the hour");
+    assert_eq!((c.pass().len(), c.pass().len()), (0, 1), "the backup should start on the hour");
     assert_eq!(c.after(&[SUCCEEDED]), [STOP]);
     c.wait(5 * 3600);
     assert_eq!(c.after(&[]), [START]);
@@ -83,9 +83,9 @@ fn failed_backup_retries_with_backoff() {
     assert_eq!(c.after(&[FAILED]), [STOP]);
     assert_eq!(c.condition("BackupReady"), "False BackupFailed: it says why");
     assert!(c.is_ready() && c.status.backup.as_ref().unwrap().recent.len() == 1);
-    assert_eq!(c.after(&[]), [START], "after 10 s");
+    assert_eq!(c.after(&[]), [START], "the first retry should start after 10 s");
     assert_eq!([c.after(&[FAILED]), c.after(&[]), c.after(&[])].concat(), [STOP]);
-    assert_eq!(c.after(&[]), [START], "after 20 s");
+    assert_eq!(c.after(&[]), [START], "the second retry should start after 20 s");
     assert_eq!(c.condition("BackupReady"), "False BackupFailed: it says why");
     assert_eq!(c.after(&[SUCCEEDED]), [STOP]);
     assert!(c.condition("BackupReady").starts_with("True") && c.count_events("BackupFailed") == 2);
@@ -165,7 +165,7 @@ fn backup_briefly_yields_quota_to_member() {
     assert_eq!(c.after(&[]), [STOP]);
     assert_eq!(c.after(&[]), NOTHING);
     c.wait(60);
-    assert_eq!(c.after(&[]), [START], "freeing its quota did not help");
+    assert_eq!(c.after(&[]), [START], "backups should resume if yielding the quota did not help");
 }
 
 fn task_of(c: &Passes) -> &Task {
@@ -231,7 +231,7 @@ fn reports_held_backup_until_released() {
     assert!(c.condition("BackupWarning").ends_with("it says why") && c.is_ready());
     assert_eq!(c.after(&["backup release=other"]), NOTHING);
     assert_eq!(c.after(&["backup release=good"]), [START]);
-    assert_eq!(c.after(&[FAILED]), [STOP], "it is retried like any backup");
+    assert_eq!(c.after(&[FAILED]), [STOP], "the retry should wait for the usual backoff");
     assert_eq!([c.after(&[]), c.after(&[SUCCEEDED])].concat(), [START, STOP]);
     assert_eq!(c.condition("BackupHeld"), "");
 }
@@ -271,7 +271,7 @@ fn verification_waits_and_is_recorded_separately() {
         ["verify backup other", STOP]
     );
     c.wait(1000);
-    assert_eq!(c.after(&[]), NOTHING, "it is not retried");
+    assert_eq!(c.after(&[]), NOTHING, "a failed verification should not be retried");
     assert_eq!(c.status.last_verification.as_ref().unwrap().result, VerificationResult::Failed);
 }
 

@@ -139,7 +139,7 @@ fn stays_ready_throughout_rebalancing() {
 
     c.restart_operator();
     c.change(&["load unknown 0", "sizes unknown 0"]);
-    assert!(c.pass().is_empty() && c.is_ready(), "waits for the slot sizes");
+    assert!(c.pass().is_empty() && c.is_ready(), "rebalancing should wait for the slot sizes");
     c.change(&["sizes unknown 30000"]);
     assert_eq!(c.pass().len(), 2);
     assert!(c.is_ready() && c.status.balance.as_ref() == Some(&planned));
@@ -206,9 +206,9 @@ fn scaling_records_layout_without_balancing_events() {
 #[test]
 fn load_noise_does_not_update_status() {
     let cases: [(&str, &[&[&str]]); 6] = [
-        ("figures", &[&[HOT_SLOTS], &["load weights 100=3500000 200=2600000"]]),
-        ("the tolerance", &[&[HOT_SLOTS], &["load calm 4"]]),
-        ("the floor", &[&[HOT_SLOTS], &["load weights 0-16383=500 100,200,300=1500000"]]),
+        ("changing measurements", &[&[HOT_SLOTS], &["load weights 100=3500000 200=2600000"]]),
+        ("near the tolerance", &[&[HOT_SLOTS], &["load calm 4"]]),
+        ("near the minimum load", &[&[HOT_SLOTS], &["load weights 0-16383=500 100,200,300=1500000"]]),
         (
             "two hot slots",
             &[&["load weights 7=50000000 8=49000000", "load keys 7,8=200000"], &["load weights 8=51000000"]],
@@ -281,7 +281,7 @@ fn disabling_balance_clears_status() {
     c.after(&[HOT_KEY]);
     assert_unbalanced(&c, "HotSlot", "slot 100 ");
     c.change(&["balance off"]);
-    assert!(!c.pass().is_empty(), "slots are spread evenly again");
+    assert!(!c.pass().is_empty(), "slots should be spread evenly again");
     assert!(c.status.balance.is_some() && c.condition("Unbalanced").is_empty());
     c.after(&[
         "node 0-0 primary=0-5460",

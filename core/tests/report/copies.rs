@@ -50,13 +50,13 @@ fn only_consecutive_sync_failures_degrade() {
         report_for(s, Some(&healthy())).status.reason
     };
     assert_ne!(reason_after(&mut s, 1, 0), "SyncFails");
-    assert_ne!(reason_after(&mut s, 2, 0), "SyncFails", "no sync was tried in between");
+    assert_ne!(reason_after(&mut s, 2, 0), "SyncFails", "a request without a new fork should not count");
     assert_eq!(reason_after(&mut s, 3, 1), "SyncFails");
     link(&mut s, true);
     pass(&mut s, 60_000);
     assert_eq!(reason_after(&mut s, 3, 2), "ClusterHealthy");
     link(&mut s, false);
-    assert_ne!(reason_after(&mut s, 4, 2), "SyncFails", "a minute in sync resets the count");
+    assert_ne!(reason_after(&mut s, 4, 2), "SyncFails", "a minute in sync should reset the count");
 }
 
 #[test]
@@ -114,7 +114,7 @@ fn former_primary_is_stale_after_unplanned_failover() {
         pass(s, 1000);
     };
     label_as_deposed(&mut handed_over);
-    assert!(!marks_as_stale(&handed_over), "observed history overrides the label");
+    assert!(!marks_as_stale(&handed_over), "observed history should override the label");
     let mut after_restart = after.clone();
     label_as_deposed(&mut after_restart);
     assert!(marks_as_stale(&after_restart));
@@ -165,12 +165,12 @@ fn probes_forgotten_node_when_worker_returns() {
     pass(&mut s, 86_400_000);
     let probed_addresses =
         |s: &Snapshot| returned_nodes(&ClusterView::new(s)).map(|(_, ip)| ip).collect::<Vec<_>>();
-    assert!(probed_addresses(&s).is_empty(), "its worker is still unreachable");
+    assert!(probed_addresses(&s).is_empty(), "a node on an unreachable worker should not be probed");
     Arc::make_mut(&mut s.kubernetes.workers).get_mut(&worker).unwrap().unreachable_since = None;
     assert_eq!(probed_addresses(&s), [ip(0, 1)]);
     s.valkey.podless_nodes.insert(id(0, 1), Observed::Unreachable(ProbeFailure::Refused));
     pass(&mut s, 1000);
-    assert!(probed_addresses(&s).is_empty(), "the node has exited");
+    assert!(probed_addresses(&s).is_empty(), "an exited node should not be probed");
 }
 
 #[test]

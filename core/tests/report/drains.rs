@@ -41,7 +41,11 @@ fn budgets_protect_last_copy() {
 fn blocked_drain_reports_remedy() {
     let drained = ["cluster 1x0 healthy", "pod 0-0 worker=w1", "worker w1 cordoned"];
     let draining_with = |extra_lines: &[&str]| world(&[&drained, extra_lines].concat());
-    assert_eq!(drain_notice(&draining_with(&[]), &Outcome::Done), None, "the replacement is on its way");
+    assert_eq!(
+        drain_notice(&draining_with(&[]), &Outcome::Done),
+        None,
+        "a drain should not be blocked while its replacement starts"
+    );
     for (extra_lines, creation, remedy) in [
         (&["worker w2 cordoned", "worker w3 cordoned"][..], Outcome::Done, "add or uncordon a worker"),
         (&["spec paused=true"], Outcome::Done, "resume reconciliation"),

@@ -74,7 +74,7 @@ fn exposed_cluster_restarts_with_default_user_locked() {
         };
         is_default_user_open(&effective_spec(s.desired.spec.clone(), &live))
     };
-    assert!(starts_open(&s), "it was never exposed");
+    assert!(starts_open(&s), "the default user should stay open if the cluster was never exposed");
     s.recorded = recorded_state(&status(&[TLS, "external closed SNI used"], None));
     assert!(!starts_open(&s));
 }

@@ -24,6 +24,6 @@ fn healthy_status_retains_last_loss() {
     let later = report_for(&formed(1), Some(&first)).status;
     assert_eq!((later.reason.as_str(), &later.last_loss), ("ClusterHealthy", &first.last_loss));
     assert_eq!(later.last_loss.as_ref().unwrap().reason, "ShardLost");
-    assert_eq!(slots(&after_loss("100-199", 5, &later)), "0-199", "shards that die together");
+    assert_eq!(slots(&after_loss("100-199", 5, &later)), "0-199", "simultaneous losses should be merged");
     assert_eq!(slots(&after_loss("100-199", 3600, &later)), "100-199");
 }

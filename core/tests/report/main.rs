@@ -4,14 +4,14 @@
     clippy::expect_used,
     clippy::indexing_slicing,
     clippy::panic,
-    reason = "a test fails by a panic"
+    reason = "tests fail by panicking"
 )]
 #![allow(
     clippy::similar_names,
     clippy::struct_excessive_bools,
     clippy::many_single_char_names,
     clippy::too_many_lines,
-    reason = "clusters of tests have many flags and short names"
+    reason = "test clusters have many flags and short names"
 )]
 
 mod addresses;

@@ -40,13 +40,13 @@ fn briefly_busy_primary_is_not_lost() {
         (ProbeFailure::TooManyClients, "TooManyClients"),
     ] {
         let status = report(&unresponsive(why, 60_000)).status;
-        assert_eq!(status.reason, reason, "a node that answers is not lost");
+        assert_eq!(status.reason, reason, "a primary that is known to be alive should not count as lost");
         assert!(!format!("{status:?}").contains("taint"), "{status:?}");
     }
     assert_eq!(
         report(&unresponsive(ProbeFailure::Refused, 0)).status.reason,
         "PrimaryLost",
-        "its process has ended"
+        "a primary that refuses connections should count as lost"
     );
     let mut suspected = unresponsive(ProbeFailure::Timeout, 2_000);
     for shard in [0, 2] {
@@ -54,7 +54,11 @@ fn briefly_busy_primary_is_not_lost() {
             n.peers.lines_mut().get_mut(&id(1, 0)).unwrap().suspected = true;
         });
     }
-    assert_eq!(report(&suspected).status.reason, "PrimaryLost", "most slot owners suspect it too");
+    assert_eq!(
+        report(&suspected).status.reason,
+        "PrimaryLost",
+        "a primary that a majority suspects should count as lost"
+    );
 }
 
 #[test]
@@ -89,7 +93,7 @@ fn crashing_exporters_do_not_empty_service() {
     for pod in s.kubernetes.pods.values_mut() {
         pod.unready = true;
     }
-    assert!(s.has_lost_all_ready_members(), "Kubernetes counts none as ready: the Service lists them all");
+    assert!(s.has_lost_all_ready_members(), "the Service should list all Pods when none is Ready");
     s.kubernetes.pods.get_mut(&pod_name(0, 0)).unwrap().unready = false;
     assert!(!s.has_lost_all_ready_members());
 }
@@ -127,7 +131,7 @@ fn reports_known_bugs_around_upgrade() {
     assert_eq!(recorded_state(&first.status).known_faults, ["valkey:9.1.2/stream-upgrade", "8.1.1/publish"]);
     assert!(
         !report_for(&s, Some(&first.status)).events.iter().any(|e| e.reason == "KnownFault"),
-        "reported only once"
+        "the bug should be reported only once"
     );
 
     for (shard, index) in member_positions(1) {
@@ -143,7 +147,7 @@ fn reports_known_bugs_around_upgrade() {
     change(&mut s, 0, 0, |n| n.version = Version::new(8, 1, 1));
     s.kubernetes.pods.get_mut(&pod_name(0, 0)).unwrap().revision = Revision::new("before");
     assert!(fault(&report_for(&s, None)).unwrap().message.contains("crashes"));
-    assert_eq!(fault(&report_for(&formed(1), Some(&first.status))), None, "9.1.4 has none");
+    assert_eq!(fault(&report_for(&formed(1), Some(&first.status))), None, "9.1.4 should have no known bugs");
 }
 
 #[test]
@@ -157,7 +161,7 @@ fn reports_conflicting_function_library() {
     let report = report_for(&s, Some(&healthy()));
     let condition = report.status.conditions.iter().find(|c| c.type_ == "FunctionsDiffer").unwrap();
     assert!(condition.message.contains("Function library lib"), "{}", condition.message);
-    assert_eq!(report.status.state, healthy().state, "all clients are still served");
+    assert_eq!(report.status.state, healthy().state, "the conflict should not affect the state");
 }
 
 /// Replica 2-1 was recreated with an older image, after clients wrote data that the older version
@@ -182,7 +186,7 @@ fn reports_blocked_downgrade() {
     observe_at(&mut s, 0);
     let reports_downgrade = |s: &Snapshot| report_for(s, None).status.message.contains("newer version");
     observe_at(&mut s, 20_000);
-    assert!(!reports_downgrade(&s), "a full sync takes a while");
+    assert!(!reports_downgrade(&s), "a full sync should get a grace period");
     // A restarted full sync does not count as success.
     change(&mut s, 2, 1, |n| {
         n.role = Role::Replica {
@@ -194,7 +198,7 @@ fn reports_blocked_downgrade() {
     golden("20-no-way-back", &report_for(&s, None));
     change(&mut s, 2, 1, |n| n.version = Version::new(9, 1, 1));
     observe_at(&mut s, 20_002);
-    assert!(!reports_downgrade(&s), "same minor version");
+    assert!(!reports_downgrade(&s), "an older patch version should not be reported");
 }
 
 /// A slow node is reported, and the cluster stays Ready, because the node still serves.
@@ -207,7 +211,11 @@ fn slow_node_keeps_cluster_ready() {
     let ready = report.status.conditions.iter().find(|c| c.type_ == "Ready").unwrap();
     assert_eq!(ready.status, "True");
     s.history.slow = [pod_uid(7, 0)].into();
-    assert_eq!(report_for(&s, Some(&healthy())).status, healthy(), "the slow Pod is gone");
+    assert_eq!(
+        report_for(&s, Some(&healthy())).status,
+        healthy(),
+        "a deleted Pod should not be reported as slow"
+    );
 }
 
 /// Returns a cluster with a lost primary, a known fault and a password warning.

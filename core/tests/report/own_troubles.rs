@@ -72,7 +72,7 @@ fn reverted_change_backs_off_and_warns() {
             attempts += 1;
         }
     }
-    assert_eq!(attempts, 11, "in a minute");
+    assert_eq!(attempts, 11, "the backoff should limit the attempts per minute");
     let report = report_for(&s, None);
     assert!(
         report.events.iter().any(|event| event.warning && event.note.contains("(hz) keeps being undone"))
@@ -90,7 +90,11 @@ fn slow_optional_move_does_not_degrade() {
     let mut s = parse_world(&["cluster 3x1 healthy", "worker w4 open", "pod 0-2 pending", moving]).unwrap();
     assert_eq!(condition(&report_for(&s, None).status, "Degraded"), None);
     change_world(&mut s, &["dead 0-1 Refused"]).unwrap();
-    assert_eq!(report_for(&s, None).status.reason, "SlowStart", "now the Pod is needed");
+    assert_eq!(
+        report_for(&s, None).status.reason,
+        "SlowStart",
+        "the Pod should be reported once its shard needs it"
+    );
 }
 
 /// Returns a 96Mi cluster whose primary was resized to 512Mi.

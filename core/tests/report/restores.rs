@@ -19,7 +19,10 @@ const FAILOVER: [&str; 3] = ["pod 1-0 absent", "node 1-1 primary=5461-10921 epoc
 /// Returns a new cluster with this `spec.restore`, whose restore Pod has just started.
 fn loading(restore: &str) -> Passes {
     let mut c = Passes::new(&["cluster 3x1 fresh", restore, "backup"]);
-    assert!(c.status.restore.is_some() && !c.status.formed, "recorded before formation");
+    assert!(
+        c.status.restore.is_some() && !c.status.formed,
+        "the restore should be recorded before formation"
+    );
     assert_eq!(c.after(&[]), NOTHING);
     assert!(c.status.formed);
     assert_closed(&c);
@@ -143,7 +146,10 @@ fn removing_restore_opens_cluster_with_warning() {
     assert!(c.status.last_restore.as_ref().unwrap().warning.is_some());
     assert_eq!(c.count_events("RestoreIncomplete"), 1);
     c.after(&["restore backup"]);
-    assert!(c.condition("RestoreIgnored").starts_with("True"), "the field does not continue the restore");
+    assert!(
+        c.condition("RestoreIgnored").starts_with("True"),
+        "adding spec.restore again should not resume the restore"
+    );
 }
 
 #[test]
@@ -294,7 +300,11 @@ fn applies_requested_layout_before_retrying() {
     assert_eq!(c.condition("Degraded"), "");
     let layout = &c.status.restore.as_ref().unwrap().layout;
     let slots: Vec<&str> = layout.iter().map(|entry| entry.slots.as_str()).collect();
-    assert_eq!(slots, ["0-99", "100-10921", "10922-16383"], "each shard keeps most of its slots");
+    assert_eq!(
+        slots,
+        ["0-99", "100-10921", "10922-16383"],
+        "each shard should keep as many of its slots as possible"
+    );
     assert_eq!(c.after(&["node 0-0 primary=0-99", "node 1-0 primary=100-10921", "known"]), [START]);
     assert_eq!(c.after(&[SUCCEEDED]), [STOP]);
     assert_eq!((c.status.restore.is_none(), c.nodes_open_to("default").as_str()), (true, ALL));

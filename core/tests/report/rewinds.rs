@@ -179,7 +179,10 @@ fn stale_record_never_supersedes_newer() {
     c.pass();
     let (refused, loading) = (c.status.rewind.unwrap(), loading().status.rewind.unwrap());
     assert!(loading.supersedes(Some(&closing)) && !closing.supersedes(Some(&loading)));
-    assert!(loading.supersedes(Some(&refused)) && refused.supersedes(Some(&loading)), "the first write wins");
+    assert!(
+        loading.supersedes(Some(&refused)) && refused.supersedes(Some(&loading)),
+        "either record should be accepted, so that the first write wins"
+    );
 }
 
 #[test]
@@ -193,9 +196,13 @@ fn windows_reflect_storage_contents() {
     journal(&mut c).earlier_windows = vec![span(100, 200)];
     assert_eq!(reported_windows(&mut c), [span(100, 200), span(800, 1000)]);
     c.change(&["journal refused"]);
-    assert_eq!(reported_windows(&mut c), [span(100, 200), span(800, 1000)], "a revoked key deletes nothing");
+    assert_eq!(
+        reported_windows(&mut c),
+        [span(100, 200), span(800, 1000)],
+        "revoked credentials should not remove any window"
+    );
     c.change(&["journal gap"]);
-    assert_eq!(reported_windows(&mut c), [], "the base backup was deleted");
+    assert_eq!(reported_windows(&mut c), [], "no window should remain without a base backup");
 }
 
 #[test]

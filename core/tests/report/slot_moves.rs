@@ -19,7 +19,7 @@ fn reports_scale_out_progress() {
     assert_eq!(report_for(&later, Some(&halfway.status)).status.operation, halfway.status.operation);
     assert!(
         report_for(&world(IN, &[], 12_000), Some(&halfway.status)).status.operation.is_none(),
-        "all slots moved"
+        "the operation should end once all slots have moved"
     );
 }
 

@@ -40,7 +40,11 @@ fn reports_image_pull_failure() {
         pod.problem.as_mut().unwrap().reason = "ImagePullBackOff".into();
     }
     let next = report_for(&s, Some(&first.status));
-    assert_eq!((next.status, next.events), (first.status, vec![]), "the kubelet alternates reasons");
+    assert_eq!(
+        (next.status, next.events),
+        (first.status, vec![]),
+        "the kubelet's alternating reasons should not change the status"
+    );
 }
 
 #[test]
@@ -61,7 +65,11 @@ fn reports_pending_pods_after_ten_seconds() {
     let first = report_for(&s, None);
     golden("04-not-started", &first);
     s.now = Moment(START + 60_000);
-    assert_eq!(report_for(&s, Some(&first.status)).status, first.status, "no durations in messages");
+    assert_eq!(
+        report_for(&s, Some(&first.status)).status,
+        first.status,
+        "messages should not contain durations"
+    );
 }
 
 #[test]
@@ -98,7 +106,7 @@ fn stable_cluster_keeps_same_status() {
     assert_eq!(next.events, vec![]);
     let read_back: ValkeyClusterStatus =
         serde_json::from_value(serde_json::to_value(&first).unwrap()).unwrap();
-    assert_eq!(read_back, first, "what the API server gives back is what was written");
+    assert_eq!(read_back, first, "the status should survive a JSON round trip");
 }
 
 #[test]
@@ -159,13 +167,17 @@ fn reports_paused_cluster() {
     let mut idle = formed(1);
     idle.desired.paused = true;
     let status = report_for(&idle, Some(&healthy())).status;
-    assert_eq!(status.state.unwrap().to_string(), "Ready", "nothing is missing");
+    assert_eq!(
+        status.state.unwrap().to_string(),
+        "Ready",
+        "a healthy cluster should stay Ready while paused"
+    );
     assert_eq!((status.reason.as_str(), status.operation), ("Paused", None));
     lose(&mut idle, 1, 0);
     let status = report_for(&idle, Some(&healthy())).status;
     assert_eq!(status.reason, "PrimaryLost");
     assert!(status.message.ends_with("; Reconciliation is paused (spec.paused is true)"));
-    assert_eq!(status.operation.unwrap().progress, "Paused", "a repair is pending");
+    assert_eq!(status.operation.unwrap().progress, "Paused", "the pending repair should show as paused");
 }
 
 /// A problem with one user's password does not affect the other users' clients.
@@ -214,7 +226,7 @@ fn events_reference_affected_pods() {
     let failover = report.events.iter().find(|e| e.reason == "FailoverCompleted").unwrap();
     assert_eq!(failover.pod, Some((pod_name(1, 1), pod_uid(1, 1))));
     let created = report.events.iter().find(|e| e.reason == "PodCreated").unwrap();
-    assert_eq!(created.pod, None, "the Pod does not exist yet");
+    assert_eq!(created.pod, None, "the event should not reference a Pod that does not exist yet");
     let many = report_for(&plan_world::parse_world(&["cluster 100x1 new"]).unwrap(), None);
     let created = many.events.iter().find(|e| e.reason == "PodCreated").unwrap();
     assert!(created.note.len() <= 1024 && created.note.ends_with(" more"), "{}", created.note);
@@ -258,7 +270,11 @@ fn reports_all_rejected_settings() {
     assert_eq!(first.status.reason, "SettingRefused");
     let ready = first.status.conditions.iter().find(|c| c.type_ == "Ready").unwrap();
     assert_eq!(ready.status, "True");
-    assert_eq!(report_for(&s, Some(&first.status)).status, first.status, "nothing changes from pass to pass");
+    assert_eq!(
+        report_for(&s, Some(&first.status)).status,
+        first.status,
+        "the status should be stable across passes"
+    );
 }
 
 /// The message shows the limit rather than the usage, which changes constantly.
@@ -274,11 +290,19 @@ fn reports_full_memory() {
     let before = s.clone();
     record_snapshot(&mut s.history, &before);
     fill(&mut s, 42_000_000, false);
-    assert_eq!(report_for(&s, Some(&first.status)).status, first.status, "buffers come and go");
+    assert_eq!(
+        report_for(&s, Some(&first.status)).status,
+        first.status,
+        "a small drop in usage should not change the status"
+    );
     fill(&mut s, 30_000_000, false);
     assert_eq!(report_for(&s, Some(&first.status)).status, healthy());
     fill(&mut s, 43_700_000, true);
-    assert_eq!(report_for(&s, Some(&first.status)).status, healthy(), "it evicts keys");
+    assert_eq!(
+        report_for(&s, Some(&first.status)).status,
+        healthy(),
+        "a node that evicts keys should not count as full"
+    );
 }
 
 #[test]
@@ -301,7 +325,7 @@ fn reports_quota_rejection() {
     later.now = s.now.plus_ms(100);
     attempts.record_failure(&step, later.now, error);
     let next = report(&later, &plan(&later, &attempts), &[], Some(&first.status));
-    assert_eq!(next.status, first.status, "seconds until the next try are not reported");
+    assert_eq!(next.status, first.status, "the status should not include the retry delay");
 }
 
 #[test]
@@ -313,7 +337,7 @@ fn no_node_responds() {
     }
     let report = report_for(&s, Some(&healthy()));
     golden("15-silent", &report);
-    assert_eq!(report.status.topology.len(), 3, "the topology is retained");
+    assert_eq!(report.status.topology.len(), 3, "the topology should be retained");
 }
 
 /// A running but unresponsive replica is reported after ten seconds, with a distinct reason for each
@@ -338,7 +362,7 @@ fn each_probe_failure_has_distinct_reason() {
             degraded.filter(|c| c.reason == reason && c.message.contains("valkey-c-1-1"))
         };
         s.now = s.now.plus_ms(10_000);
-        assert!(degraded_condition(&s).is_none(), "{reason}: may be transient");
+        assert!(degraded_condition(&s).is_none(), "{reason} should not be reported during the grace period");
         s.now = s.now.plus_ms(1);
         let first = degraded_condition(&s).unwrap_or_else(|| panic!("{reason} is not reported"));
         assert!(first.message.contains(expected), "{first:?}");
@@ -346,7 +370,7 @@ fn each_probe_failure_has_distinct_reason() {
         assert_eq!(
             degraded_condition(&s).map(|c| c.message),
             Some(first.message),
-            "no durations in messages"
+            "messages should not contain durations"
         );
     }
 }
@@ -365,17 +389,17 @@ fn reports_clusterdown_node() {
     let reported = |s: &Snapshot| report_for(s, Some(&healthy())).status.message.contains("CLUSTERDOWN");
     observe_at(&mut s, 0);
     observe_at(&mut s, 10_000);
-    assert!(!reported(&s), "may be transient");
+    assert!(!reported(&s), "CLUSTERDOWN should not be reported during the grace period");
     observe_at(&mut s, 10_001);
     golden("21-clusterdown", &report_for(&s, Some(&healthy())));
     let mut leaderless = s.clone();
     lose(&mut leaderless, 0, 0);
-    assert!(!reported(&leaderless), "a lost primary explains it");
+    assert!(!reported(&leaderless), "a lost primary should suppress the CLUSTERDOWN report");
     change(&mut s, 1, 1, |n| n.state_ok = true);
     observe_at(&mut s, 10_002);
     change(&mut s, 1, 1, |n| n.state_ok = false);
     observe_at(&mut s, 20_000);
-    assert!(!reported(&s), "it recovered in between");
+    assert!(!reported(&s), "a recovery should restart the grace period");
 }
 
 #[test]
@@ -400,7 +424,7 @@ fn formed_flag_never_resets() {
         report(&s, &Plan::default(), &[StepResult { proposal: latch, outcome: Outcome::Done }], None).status;
     assert!(latched.formed);
     assert!(report_for(&s, Some(&latched)).status.formed);
-    assert!(latched.topology.is_empty(), "not complete yet");
+    assert!(latched.topology.is_empty(), "the topology should be empty until formation completes");
 }
 
 #[test]
@@ -414,7 +438,7 @@ fn counters_only_grow() {
         previous = report_for(&s, Some(&previous)).status;
         let Some(operation) = &previous.operation else { continue };
         let now = (operation.done, operation.total);
-        assert!(now.0 >= last.0 && now.1 >= last.1, "{last:?} then {now:?}");
+        assert!(now.0 >= last.0 && now.1 >= last.1, "progress went backwards from {last:?} to {now:?}");
         last = now;
     }
 }
@@ -428,7 +452,11 @@ fn reports_invalid_spec() {
     let status = invalid_spec_status(&cr, sentence, Moment(START + 5000));
     assert_eq!(status.formed, cr.status.as_ref().unwrap().formed);
     cr.status = Some(status.clone());
-    assert_eq!(invalid_spec_status(&cr, sentence, Moment(START + 9000)), status, "idempotent");
+    assert_eq!(
+        invalid_spec_status(&cr, sentence, Moment(START + 9000)),
+        status,
+        "repeating the report should not change the status"
+    );
     let gauges = valkey_cluster_core::report::types::Gauges::default();
     golden("16-refused", &Report { status, events: vec![], gauges, ..report_for(&formed(1), None) });
 }
@@ -468,7 +496,7 @@ fn reports_verdict_per_declared_dead_node() {
     let verdict_reasons = ["NodeVouchedFor", "VouchRefused"];
     assert!(
         again.events.iter().all(|e| !verdict_reasons.contains(&e.reason.as_str())),
-        "it is reported once"
+        "each verdict should be reported only once"
     );
 }
 
@@ -485,14 +513,22 @@ fn rejected_user_always_emits_event() {
     assert_eq!(nothing, [""; 0]);
     let no_password = "UserRefused: app has no password";
     let (first, refused) = reported(&["user app missing"], Some(&baseline));
-    assert_eq!(first, [no_password], "not duplicated by the Degraded event");
-    assert_eq!(reported(&["user app missing"], Some(&refused)).0, [""; 0], "not repeated");
+    assert_eq!(first, [no_password], "the Degraded event should not duplicate the warning");
+    assert_eq!(
+        reported(&["user app missing"], Some(&refused)).0,
+        [""; 0],
+        "the warning should not be repeated"
+    );
     let (after_loss, lost) = reported(&["user app missing", "dead 1-0 Refused"], Some(&baseline));
     assert_eq!(after_loss.len(), 2, "{after_loss:?}");
     assert!(after_loss[0].starts_with("PrimaryLost: ") && after_loss[1] == no_password, "{after_loss:?}");
     let both = reported(&["user app missing", "user eve missing", "dead 1-0 Refused"], Some(&lost)).0;
-    assert_eq!(both, ["UserRefused: app has no password; eve has no password"], "the message changed");
+    assert_eq!(
+        both,
+        ["UserRefused: app has no password; eve has no password"],
+        "a changed message should emit a new event"
+    );
     let slow = reported(&["user app", "node 1-0 lacks=app"], Some(&baseline)).0;
-    assert_eq!(slow, [""; 0], "pending users are not a problem");
+    assert_eq!(slow, [""; 0], "pending users should not cause a warning");
     assert_eq!(reported(&["user app"], Some(&refused)).0, [""; 0]);
 }

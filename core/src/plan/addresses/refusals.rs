@@ -8,8 +8,8 @@ use crate::model::{NodeReport, NodeStep, Plan, Proposal, Reason, Stage};
 use crate::plan::analysis::addresses::connections::is_being_demoted;
 use crate::view::ClusterView;
 
-/// How long a demoted node must go without rejecting a client, in milliseconds. This exceeds the 10 s sync period of
-/// GKE's kube-proxy, so that idle clients are covered too.
+/// How long a demoted node must go without rejecting a client, in milliseconds. This exceeds the 10 s
+/// sync period of GKE's kube-proxy, so that idle clients are covered too.
 const QUIET_MS: i64 = 12_000;
 
 pub(crate) fn admit_refused_clients(v: &ClusterView<'_>) -> Plan {

@@ -1,4 +1,5 @@
-//! Evaluates a cluster's load and computes the slot layout for a balancing round or a new shard count.
+//! Evaluates a cluster's load and computes the slot layout for a new shard count or a balancing round
+//! (one batch of slot moves that evens out the load).
 
 use std::collections::BTreeMap;
 

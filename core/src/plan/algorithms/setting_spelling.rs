@@ -82,6 +82,10 @@ mod tests {
             let corrected = corrected_spelling(value, reported, error, Some(1_000_000_000));
             assert_eq!(corrected.as_deref(), expected, "{value}");
         }
-        assert_eq!(corrected_spelling("60%", "0", memory, None), None, "a percentage needs a limit");
+        assert_eq!(
+            corrected_spelling("60%", "0", memory, None),
+            None,
+            "a percentage should require a memory limit"
+        );
     }
 }

@@ -1,5 +1,8 @@
-//! Which nodes need a fence, how many replicas it requires, and whether a lost primary's fence will
-//! trip.
+//! Determines which nodes need a fence, how many replicas it requires, and whether a lost primary's
+//! fence will trip.
+//!
+//! A fence prevents split brain. It trips when a primary loses contact with the operator, and the
+//! primary then rejects writes unless it can reach enough replicas.
 
 use super::failure_domains::FailureDomains;
 use super::missing_primaries::{

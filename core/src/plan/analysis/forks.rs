@@ -1,4 +1,5 @@
-//! A primary's forks: how much memory they may use, and what delays the next full sync.
+//! A primary's forks: how much memory they may use, and what delays the next full sync. A fork guard
+//! throttles writes during a fork to keep the node within its memory limit.
 
 use crate::model::full_sync::{GuardState, SyncAttempts};
 use crate::model::memory_budget::MemoryBudget;

@@ -12,7 +12,8 @@ pub(crate) fn is_rotation_requested(s: &Snapshot, last_rotation: &str) -> bool {
     !s.requests.password_rotation.is_empty() && s.requests.password_rotation != last_rotation
 }
 
-/// Whether this user's missing Secret may be created: it never existed, or new passwords were requested since.
+/// Whether this user's missing Secret may be created: it never existed, or new passwords were requested
+/// since.
 pub(crate) fn may_create(s: &Snapshot, user: &str) -> bool {
     let recorded = secret_of(s, user).and_then(|name| s.recorded.generated_secrets.get(name));
     recorded.is_none_or(|last_rotation| is_rotation_requested(s, last_rotation))

@@ -1,4 +1,5 @@
-//! Determines from the recorded in-sync sets which replicas may be promoted.
+//! Determines which replicas may be promoted. Each shard's eligible members, its in-sync set, are
+//! recorded in `status.inSync`.
 
 use super::closed_shards::admits_restore;
 use super::journal::journal_report;

@@ -1,4 +1,5 @@
-//! The journal state that other decisions depend on. None of them waits for a broken journal.
+//! Queries about the journal, the continuous backup's log of writes. No other work waits for a broken
+//! journal.
 
 use crate::model::acl::is_on;
 use crate::model::transfer::journal::{JournalReport, REPLAY_SINCE};

@@ -1,4 +1,4 @@
-//! The cluster's measured load and the limits on rebalancing it.
+//! The cluster's measured load, and the thresholds for starting a round of load-based slot moves.
 
 use crate::model::Shard;
 use crate::model::balance::{LoadFacts, Measure, covers_all_slots_once};

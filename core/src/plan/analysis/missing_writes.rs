@@ -1,4 +1,5 @@
-//! Decides what happens to a shard whose best copy lacks writes: a refill from the journal, or the user's choice.
+//! Decides how to recover a shard whose best copy is missing writes: reload it from the continuous
+//! backup (a refill), or let the user choose.
 
 use super::closed_shards::{admits_restore, closed_shards};
 use super::in_sync::{is_unaccounted_for, missing_branch};
@@ -131,8 +132,8 @@ fn has_all_confirmed_writes(s: &Snapshot, set: &InSyncSet, replica: &NodeReport)
     report.confirmed.branch_of(&ancestry).is_some_and(|branch| !branch.is_missing_from(&ancestry))
 }
 
-/// Whether Valkey has elected a replica from outside the set. If the previous primary responds, its writes are
-/// compared exactly instead.
+/// Whether Valkey has elected a replica from outside the set. If the previous primary responds, its
+/// writes are compared exactly instead.
 fn was_elected_out_of_sync(v: &ClusterView<'_>, set: &InSyncSet, primary: &NodeReport) -> bool {
     let podless = v.snapshot.valkey.podless_nodes.get(&set.primary);
     let can_be_compared =
@@ -151,8 +152,8 @@ fn is_closed_on_nodes(v: &ClusterView<'_>, shard: Shard) -> bool {
     users.closed.contains(&shard) && nodes.all(|node| has_closed_acl(&users, node))
 }
 
-/// Whether the node has the ACL rules of a closed shard. They also lock out the journal, which must not record a
-/// shard that is not loaded yet.
+/// Whether the node has the ACL rules of a closed shard. They also lock out the journal, which must not
+/// record a shard that is not loaded yet.
 pub(crate) fn has_closed_acl(users: &UserRules<'_, '_>, node: &NodeReport) -> bool {
     admits_restore(node) == Some(true) && !admits_journal(node) && users.has_all_users(node)
 }

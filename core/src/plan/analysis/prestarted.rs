@@ -1,4 +1,5 @@
-//! Prestarted Pods: which one a rolling update uses next, and when they must free their resources.
+//! Prestarted Pods are replacements created ahead of their turn in a rolling update. This module
+//! decides which one joins next, and when they must free their resources.
 //!
 //! They hold no data and exist only to save time, so they are deleted whenever anything else happens. The
 //! rolling update then creates its replacements one at a time.

@@ -55,8 +55,8 @@ pub(crate) fn has_desired_layout(v: &ClusterView<'_>) -> bool {
         && !v.all_members().any(|m| needs_purge(v, m))
 }
 
-/// Whether the spec requires a new Pod for this member's data. A change that can be made in place never deletes
-/// keys, even if Kubernetes then refuses the resize.
+/// Whether the spec requires a new Pod for this member's data. A change that can be made in place never
+/// deletes keys, even if Kubernetes then refuses the resize.
 fn needs_purge(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     m.is_staying()
         && m.pod.phase == Phase::Running

@@ -1,4 +1,5 @@
-//! The preconditions for each phase of a rewind.
+//! The preconditions for each phase of a rewind, which restores a running cluster to an earlier point
+//! in time.
 
 use std::collections::BTreeMap;
 
@@ -79,8 +80,8 @@ pub(crate) fn required_check(s: &Snapshot) -> Option<(Work, Fingerprint)> {
     Some((work, inputs))
 }
 
-/// Whether backups must wait, because their retention could delete what the rewind needs. A backup that the journal
-/// depends on comes first, and the check is repeated afterwards.
+/// Whether backups must wait, because their retention could delete what the rewind needs. A backup that
+/// the journal depends on comes first, and the check is repeated afterwards.
 pub(crate) fn blocks_backups(s: &Snapshot) -> bool {
     let has_gap = journal_report(s).is_some_and(|report| !report.is_whole && report.wants_backup.is_some());
     let needs_backup = has_gap || s.rewind_without_backup().is_some() || is_changing_storage(s);

@@ -111,8 +111,8 @@ pub(crate) fn lacks_replicas<'a>(v: &ClusterView<'a>, primary: &MissingPrimary<'
     with_pods.count() + podless.count() + count_forgotten(v, shard) < usize::from(fence_of(v, primary))
 }
 
-/// Counts the shard's former members that may still run on a lost worker. They replicate again as soon as they reach
-/// a primary, although their Pods are deleted and no node lists them.
+/// Counts the shard's former members that may still run on a lost worker. They replicate again as soon
+/// as they reach a primary, although their Pods are deleted and no node lists them.
 fn count_forgotten(v: &ClusterView<'_>, shard: Shard) -> usize {
     let history = &v.snapshot.history;
     let forgotten = history.departed.iter().filter(|(id, node)| {

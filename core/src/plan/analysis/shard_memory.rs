@@ -25,15 +25,15 @@ pub(crate) fn caps_maxmemory(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     member.link().is_some() && limits.is_some_and(|(own_limit, primary_limit)| own_limit < primary_limit)
 }
 
-/// Returns the largest replication backlog for the shard, in bytes. It counts towards `maxmemory`, so it must also
-/// suit the smallest member.
+/// Returns the largest replication backlog for the shard, in bytes. It counts towards `maxmemory`, so
+/// it must also suit the smallest member.
 pub(crate) fn largest_backlog(v: &ClusterView<'_>, shard: Shard) -> u64 {
     let config = &v.snapshot.desired.config;
     smallest_limit(v, shard).map_or(u64::MAX, |limit| MemoryBudget::new(limit, config).backlog)
 }
 
-/// Returns the `maxmemory` for a member with this memory limit, in bytes. Replicas follow the same rule, because they
-/// can be promoted at any time.
+/// Returns the `maxmemory` for a member with this memory limit, in bytes. Replicas follow the same
+/// rule, because they can be promoted at any time.
 pub(crate) fn default_maxmemory(v: &ClusterView<'_>, member: &Member<'_>, limit: u64) -> u64 {
     let shard = member.pod.shard;
     // Lowering `maxmemory` below the data size would evict keys or block writes.

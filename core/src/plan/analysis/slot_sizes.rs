@@ -17,10 +17,11 @@ const BYTES_PER_MIGRATION: u64 = 256 << 20;
 /// source for 30 to 45 µs per MB of data, so at this size the fork takes as long as the deletion.
 const DATA_SIZE_DIVISOR: u64 = 20;
 
-/// The maximum number of keys per [`KEY_LIMIT_UNIT_BYTES`] in a migration, because deletion also has a per-key cost.
+/// The maximum number of keys per [`KEY_LIMIT_UNIT_BYTES`] in a migration, because deletion also has a
+/// per-key cost.
 const KEY_LIMIT: u64 = 100_000;
 
-/// See [`KEY_LIMIT`]; in bytes.
+/// The amount of data that [`KEY_LIMIT`] applies to, in bytes.
 const KEY_LIMIT_UNIT_BYTES: u64 = 128 << 20;
 
 /// How long moves wait for slot sizes to be measured, in milliseconds. After that, they proceed if the worst

@@ -11,8 +11,8 @@ use crate::model::valkey_config::REPLICATION_TIMEOUT_S;
 use crate::model::{MigrationState, NodeId, NodeReport, Worker};
 use crate::view::ClusterView;
 
-/// Milliseconds to wait when a replica is lost together with its primary. That replica may acknowledge
-/// writes, which a brief partition must not lose.
+/// How long to delay a takeover when a replica is lost together with its primary, in milliseconds. That
+/// replica may still acknowledge writes, and a brief partition must not lose them.
 const LOST_REPLICA_GRACE_MS: i64 = 3_000;
 
 /// How long the target's replicas may still be missing keys after a slot migration, in milliseconds.

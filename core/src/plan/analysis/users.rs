@@ -88,8 +88,8 @@ impl<'v, 'a> UserRules<'v, 'a> {
             .is_some_and(|node_users| !self.rules.keys().any(|user| needs_update(node_users, user)))
     }
 
-    /// Whether each client user on the node has the rules from the spec. A user that was added manually, or that is
-    /// left unchanged, may still have access to keys.
+    /// Whether each client user on the node has the rules from the spec. A user that was added
+    /// manually, or that is left unchanged, may still have access to keys.
     pub(crate) fn has_only_desired_users(&self, node: &NodeReport) -> bool {
         let Some(node_users) = &node.users else { return false };
         node_users.keys().filter(|user| !user.starts_with('_')).all(|user| {

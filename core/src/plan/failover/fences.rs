@@ -1,5 +1,8 @@
-//! Fencing in `Fast` mode: arms a fence on every primary that a replica could replace during a network
-//! partition, and resets a tripped fence once its node may accept writes again.
+//! Split-brain protection in `Fast` mode. A fence trips when its node loses contact with the operator,
+//! and the node then rejects writes unless it can reach its replicas.
+//!
+//! This rule arms a fence on every primary that a replica could replace during a network partition, and
+//! resets a tripped fence once its node may accept writes again.
 //!
 //! A node may accept writes if all copies of its shard are seen following the primary, if it belongs to a
 //! majority that cannot be replaced, or if this process has just renewed the Lease. Only the last case

@@ -1,4 +1,4 @@
-//! With `Safe`, keeps the winner of one of Valkey's own elections from accepting writes too early.
+//! In `Safe` failover mode, keeps a replica that Valkey elects from accepting writes too early.
 //!
 //! An isolated primary and the majority each wait for the node timeout, counted from their own last
 //! ping. The election can therefore end a fraction of a second before the primary stops. To cover that

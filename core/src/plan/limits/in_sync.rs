@@ -1,4 +1,5 @@
-//! Steps that depend on a shard's in-sync set wait until a pending change of that set is recorded.
+//! Postpones steps that depend on a shard's in-sync set (the members that may be promoted) until a
+//! pending change to that set is recorded.
 
 use super::review::Review;
 use crate::model::in_sync::{InSyncSet, Recovery};
@@ -14,7 +15,8 @@ pub(super) fn record_first(_: &ClusterView<'_>, review: &mut Review<'_>) {
         }
     }
     review.postpone_if(|proposal| match &proposal.step {
-        // The new primary could be missing from the set, or a departing replica could still be needed for writes.
+        // The new primary could be missing from the set, or a departing replica could still be needed
+        // for writes.
         Step::Node(
             NodeStep::HandOver { on, .. } | NodeStep::Retire { on } | NodeStep::AllowTermination { on, .. },
         ) => pending.contains_key(&on.shard),

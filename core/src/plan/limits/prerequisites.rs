@@ -16,7 +16,8 @@ pub(super) fn wait_for_failed_prerequisites(_: &ClusterView<'_>, review: &mut Re
 
 #[derive(Default)]
 struct FailedPrerequisites {
-    /// The failed steps of the first lane, such as writing the Secret that all Pods mount.
+    /// The failed steps in the execution lane that runs first, such as writing the Secret that all Pods
+    /// mount.
     first_lane: Vec<Step>,
     /// The settings, by Pod, whose original value could not be saved.
     unsaved_settings: BTreeSet<(PodUid, String)>,

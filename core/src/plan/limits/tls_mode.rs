@@ -1,5 +1,5 @@
-//! Nodes cannot talk to each other while they switch between plain text and TLS, so the steps
-//! that rely on that wait.
+//! Postpones steps that need node-to-node traffic while the nodes switch between plain text and TLS,
+//! because they cannot communicate during the switch.
 
 use super::review::Review;
 use crate::model::{NodeStep, Proposal, Reason, Step};

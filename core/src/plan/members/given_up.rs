@@ -1,5 +1,6 @@
-//! Deletes the Pods of a shard that is given up under the spec's policy, so that new members are created and
-//! the old ones terminate if their worker comes back.
+//! Deletes the Pods of a shard that has been unreachable for
+//! `spec.failoverPolicy.giveUpShardAfterSeconds`, so that new members are created and the old ones
+//! terminate if their worker comes back.
 
 use crate::model::step::DeletionPrecondition;
 use crate::model::{ApiStep, Plan, Proposal, Reason};

@@ -1,4 +1,5 @@
-//! Shuts down podless nodes that are not needed.
+//! Shuts down unneeded podless nodes: Valkey processes that are still running after their Pod was
+//! deleted.
 //!
 //! Pods on a lost worker are force-deleted. If the worker comes back, its kubelet gives their servers the
 //! full grace period, and their preStop hooks wait to be released, which requires a Pod object.

@@ -119,7 +119,8 @@ fn primary_should_go_first(v: &ClusterView<'_>, shard: Shard, primary: &Member<'
     replica_keeps_spread(v, shard, primary) || should_redirect_early(v, primary)
 }
 
-/// Whether removing the next replica would leave all synced copies on one worker, and removing the primary would not.
+/// Whether removing the next replica would leave all synced copies on one worker, and removing the
+/// primary would not.
 fn replica_keeps_spread(v: &ClusterView<'_>, shard: Shard, primary: &Member<'_>) -> bool {
     let Some(primary_node) = primary.node() else { return false };
     let Some(replica) = next_replica_to_remove(v, shard, primary_node) else { return false };

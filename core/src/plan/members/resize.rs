@@ -1,4 +1,5 @@
-//! Resizes Pods in place: a shard's replicas first, then its primary. The rule for settings then raises `maxmemory`.
+//! Resizes Pods in place: a shard's replicas first, then its primary. The rule for settings then raises
+//! `maxmemory`.
 //!
 //! A resize disrupts nothing, so all shards proceed at once. A Pod whose resize fails counts as outdated.
 

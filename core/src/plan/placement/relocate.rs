@@ -203,8 +203,8 @@ fn has_settled(v: &ClusterView<'_>, worker: &WorkerName) -> bool {
     ready_since.is_none_or(|since| v.snapshot.now.since(since) >= PAUSE_MS)
 }
 
-/// Returns the improvement from moving one of the shard's copies from `current_worker` to `to`. `occupancy` must
-/// exclude that copy.
+/// Returns the improvement from moving one of the shard's copies from `current_worker` to `to`.
+/// `occupancy` must exclude that copy.
 fn spread_improvement(
     v: &ClusterView<'_>,
     occupancy: &Occupancy<'_>,

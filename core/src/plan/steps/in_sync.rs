@@ -1,4 +1,5 @@
-//! Builds an update to a shard's recorded in-sync set, along with the node settings that enforce it.
+//! Builds an update to a shard's in-sync set (the members that may be promoted), along with the node
+//! settings that enforce it.
 
 use std::collections::BTreeMap;
 

@@ -131,8 +131,8 @@ fn reason_to_keep_listed<'a>(v: &ClusterView<'a>, id: &'a NodeId) -> Option<Stri
     v.replicas_of(id).first().map(|m| format!("{} still replicates from it", m.pod.name))
 }
 
-/// Whether only new nodes respond, which have not learned who owns some slots. They would pass a `CLUSTER FORGET` on to
-/// the unreachable nodes that do know.
+/// Whether only new nodes respond, which have not learned who owns some slots. They would pass a
+/// `CLUSTER FORGET` on to the unreachable nodes that do know.
 fn has_unknown_owners(v: &ClusterView<'_>) -> bool {
     v.snapshot.recorded.formation_complete
         && v.responding_owners().next().is_none()

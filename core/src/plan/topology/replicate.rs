@@ -71,8 +71,9 @@ const VOTERS_TIMEOUT_MS: i64 = 15_000;
 
 /// Whether a new node has yet to learn the slots of a responding primary.
 ///
-/// Valkey derives the election quorum from the slot owners that the candidate knows. After a network partition, such a
-/// replica could win with half of the votes and give its side a second majority. With a quorum of two, it cannot.
+/// Valkey derives the election quorum from the slot owners that the candidate knows. After a network
+/// partition, such a replica could win with half of the votes and give its side a second majority. With
+/// a quorum of two, it cannot.
 fn awaits_voters(v: &ClusterView<'_>, m: &Member<'_>, node: &NodeReport) -> bool {
     if !v.snapshot.recorded.formation_complete || election_quorum(v) <= 2 {
         return false;

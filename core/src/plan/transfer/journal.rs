@@ -1,4 +1,4 @@
-//! The journal: keeps one Pod running to record the replication streams.
+//! Keeps one journal Pod running, which records the replication streams for continuous backup.
 //!
 //! Replacement works the same way no matter who deleted the Pod. The old Pod keeps recording while it
 //! terminates, the new one starts under the alternate name, and the old one exits once it sees its successor
@@ -43,8 +43,8 @@ pub(crate) fn ensure_journal(v: &ClusterView<'_>) -> Plan {
 }
 
 /// Whether the Pod may still confirm writes that it encrypts with outdated keys. Updating the
-/// primaries' journal terms normally prevents that during the Pod's grace period, but a primary that
-/// the operator cannot reach, for example at `maxclients`, keeps the old terms.
+/// primaries' confirmation policy normally prevents that during the Pod's grace period, but a primary
+/// that the operator cannot reach, for example at `maxclients`, keeps the old policy.
 fn may_confirm_with_old_keys(v: &ClusterView<'_>, pod: &TransferPod) -> bool {
     let s = v.snapshot;
     let Some((task, settings)) = pod.task.as_ref().zip(journal_settings(s)) else { return false };
