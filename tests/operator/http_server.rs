@@ -71,10 +71,10 @@ async fn disconnects_stalled_client() {
 async fn idle_server_stops_immediately() {
     let server = server().await;
     // Graceful shutdown must not wait for an idle keep-alive connection.
-    let mut kept = TcpStream::connect(server.address).await.unwrap();
-    kept.write_all(b"GET /livez HTTP/1.1\r\nhost: test\r\n\r\n").await.unwrap();
-    let mut some = [0_u8; 64];
-    assert!(kept.read(&mut some).await.unwrap() > 0);
+    let mut idle_connection = TcpStream::connect(server.address).await.unwrap();
+    idle_connection.write_all(b"GET /livez HTTP/1.1\r\nhost: test\r\n\r\n").await.unwrap();
+    let mut buffer = [0_u8; 64];
+    assert!(idle_connection.read(&mut buffer).await.unwrap() > 0);
 
     let began = Instant::now();
     server.stop.cancel();

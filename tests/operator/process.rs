@@ -63,7 +63,7 @@ fn kubeconfig_for(name: &str, address: &str) -> PathBuf {
     path
 }
 
-fn ended(operator: &mut Operator, within: Duration) -> ExitStatus {
+fn wait_for_exit(operator: &mut Operator, within: Duration) -> ExitStatus {
     wait_for("process exit", within, || operator.0.try_wait().unwrap())
 }
 
@@ -133,7 +133,7 @@ fn stays_live_but_unready_without_api_server() {
 
     let pid = operator.0.id().to_string();
     assert!(Command::new("sh").args(["-c", "kill -TERM \"$1\"", "sh", &pid]).status().unwrap().success());
-    let status = ended(&mut operator, Duration::from_secs(10));
+    let status = wait_for_exit(&mut operator, Duration::from_secs(10));
     std::fs::remove_file(config).unwrap();
     let text = read_stderr(&mut operator);
     assert_eq!(status.code(), Some(0), "{text}");
@@ -146,13 +146,13 @@ fn stays_live_but_unready_without_api_server() {
 #[test]
 fn raises_open_file_limit() {
     let limited = "ulimit -S -n 64 && ulimit -H -n 512 && exec \"$0\" --listen 127.0.0.1:0";
-    let ended = Command::new("/bin/sh")
+    let output = Command::new("/bin/sh")
         .args(["-c", limited, env!("CARGO_BIN_EXE_valkey-cluster-operator")])
         .env_clear()
         .env("KUBECONFIG", "/nowhere")
         .output()
         .unwrap();
-    let log = String::from_utf8_lossy(&ended.stderr);
+    let log = String::from_utf8_lossy(&output.stderr);
     assert!(log.lines().any(|line| line.contains("open files") && line.contains("\"limit\":512")), "{log}");
 }
 

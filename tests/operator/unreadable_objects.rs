@@ -66,9 +66,9 @@ fn resource_writes(server: &ApiServer) -> Vec<String> {
 #[tokio::test(start_paused = true)]
 async fn healthy_clusters_are_unaffected() {
     let server = ApiServer::default();
-    for at in 0..20 {
-        server.put(&cluster("ns", &format!("c{at:02}")));
-        server.put(&worker(&format!("w{at}")));
+    for index in 0..20 {
+        server.put(&cluster("ns", &format!("c{index:02}")));
+        server.put(&worker(&format!("w{index}")));
     }
     put_cluster(&server, "odd", &unreadable_spec());
     put_unreadable::<Pod>(&server, "ns", &json!({"spec": {"containers": "none"}}));
@@ -87,9 +87,9 @@ async fn healthy_clusters_are_unaffected() {
     let _controlled = run_controller(&ctx, reconcile);
     sleep(Duration::from_secs(5)).await;
     let pods = pods(&server);
-    for at in 0..20 {
-        let of = format!("valkey-c{at:02}-");
-        assert_eq!(pods.iter().filter(|name| name.starts_with(&of)).count(), 3, "{of}: {pods:?}");
+    for index in 0..20 {
+        let prefix = format!("valkey-c{index:02}-");
+        assert_eq!(pods.iter().filter(|name| name.starts_with(&prefix)).count(), 3, "{prefix}: {pods:?}");
     }
     assert_eq!(status(&server, "odd")["reason"], "InvalidSpec");
     assert!(!pods.iter().any(|name| name.starts_with("valkey-odd")), "{pods:?}");
@@ -210,17 +210,17 @@ async fn deleting_unreadable_cluster_releases_pods() {
     let ctx = start_watches(&server, &Namespaces::All).await;
     let _controlled = run_controller(&ctx, reconcile);
     tokio::spawn(cleanup::run(Arc::clone(&ctx), CancellationToken::new()));
-    let passwords = || {
+    let secret_reads = || {
         let calls = server.calls();
         calls.iter().filter(|c| c.resource == "secrets" && c.verb == "get").count()
     };
     sleep(Duration::from_secs(5)).await;
-    assert_eq!(passwords(), 0, "the cluster is left untouched");
+    assert_eq!(secret_reads(), 0, "the cluster is left untouched");
 
     let api = Api::<PartialObjectMeta<ValkeyCluster>>::namespaced(server.client("ns"), "ns");
     api.delete("a", &DeleteParams::foreground()).await.unwrap();
     let api = Api::<PartialObjectMeta<Pod>>::namespaced(server.client("ns"), "ns");
     api.delete("valkey-a-0-0", &DeleteParams::default()).await.unwrap();
     sleep(Duration::from_secs(1)).await;
-    assert!(passwords() > 0, "releasing the Pod requires the operator's password");
+    assert!(secret_reads() > 0, "releasing the Pod requires the operator's password");
 }

@@ -2,7 +2,7 @@
 
 use k8s_openapi::api::core::v1::Service;
 use serde_json::json;
-use simulation::sim::run::script::Who;
+use simulation::sim::run::script::TargetPod;
 use valkey_cluster_operator::util::mutex::lock;
 
 use crate::world::{NAMESPACE, World};
@@ -10,7 +10,7 @@ use crate::world::{NAMESPACE, World};
 /// Kills the primary, and waits until its replica has taken over and has a replica of its own.
 async fn crash_and_recover(world: &mut World) {
     let ((primary, _), (replica, _)) =
-        (world.member(Who::Primary(0)).await, world.member(Who::Replica(0)).await);
+        (world.member(TargetPod::Primary(0)).await, world.member(TargetPod::Replica(0)).await);
     world.machines.kill(&[primary].into());
     let is_repaired = async |world: &World| {
         let nodes = world.nodes().await;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use serde_json::json;
-use simulation::sim::run::script::Who;
+use simulation::sim::run::script::TargetPod;
 use testkit::suite::is_full_suite;
 use testkit::valkey::binaries_by_version;
 use valkey_cluster_operator::api::config_keys::{Owner, owner};
@@ -34,8 +34,8 @@ const IGNORED: [&str; 4] = [DATABASES, GUARD_MARK, SYNC_DELAY, SYNC_LOAD];
 /// Settings whose non-default values need kernel support.
 const HOST_DEPENDENT: [&str; 3] = ["mptcp", "repl-mptcp", "socket-mark-id"];
 
-async fn connect(world: &mut World, who: Who) -> Box<dyn Connection> {
-    FredConnector.connect(world.member(who).await.1, &ConnectOptions::default()).await.unwrap()
+async fn connect(world: &mut World, target_pod: TargetPod) -> Box<dyn Connection> {
+    FredConnector.connect(world.member(target_pod).await.1, &ConnectOptions::default()).await.unwrap()
 }
 
 async fn accepted_settings(node: &dyn Connection) -> Settings {
@@ -91,22 +91,22 @@ async fn apply_and_check(world: &mut World, config: &Settings) {
 
     let steps =
         |world: &World| ["Configure", "KeepServing", "SetUser", "Note"].map(|step| world.steps_done(step));
-    let (before, poked) = (steps(world), Instant::now());
-    world.user.patch(json!({"metadata": {"annotations": {"poked": format!("{poked:?}")}}})).await;
-    world.settle(poked).await;
+    let (before, triggered_at) = (steps(world), Instant::now());
+    world.user.patch(json!({"metadata": {"annotations": {"poked": format!("{triggered_at:?}")}}})).await;
+    world.settle(triggered_at).await;
     assert_eq!(steps(world), before, "{}", world.plan_log());
     let status = world.status();
     assert!(["ClusterHealthy", "SettingRefused"].contains(&status.reason.as_str()), "{}", status.message);
 
     let reported = serde_json::to_string(&status.conditions).unwrap();
-    for who in [Who::Primary(0), Who::Replica(0)] {
-        let shown = accepted_settings(connect(world, who).await.as_ref()).await;
+    for target_pod in [TargetPod::Primary(0), TargetPod::Replica(0)] {
+        let actual = accepted_settings(connect(world, target_pod).await.as_ref()).await;
         for (key, value) in config.iter().filter(|(key, _)| !IGNORED.contains(&key.as_str())) {
             let is_reported = reported.contains(&format!(" {} ", canonical_name(key).unwrap_or(key)));
             assert!(
-                is_same_value(key, &shown[key], value) || is_reported,
+                is_same_value(key, &actual[key], value) || is_reported,
                 "{key} is {}, not {value}: {reported}",
-                shown[key]
+                actual[key]
             );
         }
     }
@@ -123,7 +123,7 @@ async fn every_setting_settles_or_is_reported() {
         world.restart_operator();
         world.settle(Instant::now()).await;
         world.set_operators(0);
-        let all = other_values(connect(&mut world, Who::Primary(0)).await.as_ref()).await;
+        let all = other_values(connect(&mut world, TargetPod::Primary(0)).await.as_ref()).await;
         let (aliases, main): (Settings, Settings) =
             all.into_iter().partition(|(key, _)| canonical_name(key).is_some());
         println!("Valkey {version}: {} settings and {} aliases", main.len(), aliases.len());

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use kube::ResourceExt;
-use simulation::sim::run::script::{Action, Who};
+use simulation::sim::run::script::{Action, TargetPod};
 use testkit::valkey::binaries_by_version;
 use valkey_cluster_operator::model::{NodeId, Version};
 use valkey_cluster_operator::valkey::{ConnectOptions, Connector, FredConnector, Reply};
@@ -108,8 +108,8 @@ struct Node {
 }
 
 impl Node {
-    async fn find(world: &mut World, who: Who) -> Self {
-        let uid = world.find(&who).await.unwrap().uid().unwrap();
+    async fn find(world: &mut World, target_pod: TargetPod) -> Self {
+        let uid = world.find(&target_pod).await.unwrap().uid().unwrap();
         let (_, addr) = world.machines.running().into_iter().find(|(running, _)| *running == uid).unwrap();
         Self { id: world.nodes().await[&uid].id.clone(), uid, addr }
     }
@@ -141,8 +141,8 @@ async fn shards_with_keys(world: &mut World) -> [Shard; 3] {
 
 async fn find_shard(world: &mut World, shard: u16) -> Shard {
     Shard {
-        primary: Node::find(world, Who::Primary(shard)).await,
-        replica: Node::find(world, Who::Replica(shard)).await,
+        primary: Node::find(world, TargetPod::Primary(shard)).await,
+        replica: Node::find(world, TargetPod::Replica(shard)).await,
     }
 }
 

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use kube::ResourceExt;
 use ledger::cluster_check::{ClusterCheck, Expected};
 use ledger::resp::Access;
-use simulation::sim::run::script::Who;
+use simulation::sim::run::script::TargetPod;
 use testkit::suite::{is_full_suite, time_slack};
 use testkit::valkey::binaries_by_version;
 use valkey_cluster_operator::model::Version;
@@ -71,7 +71,7 @@ async fn unformed_cluster(version: Version) -> World {
 
 /// Kills a replica, force-deletes its Pod and waits for the replacement.
 async fn kill_and_replace_replica(world: &mut World) {
-    let replica = world.find(&Who::Replica(0)).await.unwrap();
+    let replica = world.find(&TargetPod::Replica(0)).await.unwrap();
     let lost = Instant::now();
     world.machines.kill(&BTreeSet::from([replica.uid().unwrap()]));
     world.user.delete(&replica, true).await;

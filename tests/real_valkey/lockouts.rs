@@ -6,7 +6,7 @@ use std::time::{Duration, Instant, SystemTime};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use serde_json::json;
-use simulation::sim::run::script::Who;
+use simulation::sim::run::script::TargetPod;
 use valkey_cluster_operator::resources::labels::{CLUSTER_UID, secret_name};
 use valkey_cluster_operator::valkey::{ConnectOptions, Connector, FredConnector};
 
@@ -111,7 +111,7 @@ async fn manages_node_at_maxclients() {
     let mut world = World::one_shard(None, json!({})).await;
     world.restart_operator();
     world.settle(Instant::now()).await;
-    let (_, primary) = world.member(Who::Primary(0)).await;
+    let (_, primary) = world.member(TargetPod::Primary(0)).await;
     let admin = FredConnector.connect(primary, &ConnectOptions::default()).await.unwrap();
     let setting = async |key: &str| {
         admin.call(&["CONFIG", "GET", key]).await.unwrap().text_fields().unwrap()[key].clone()

@@ -17,9 +17,9 @@ const NODES: usize = 6;
 /// How long CPU usage is measured.
 const MEASUREMENT_TIME: Duration = Duration::from_secs(10);
 /// Maximum bytes of memory per connection.
-const MEMORY: u64 = 256 * 1024;
+const MAX_BYTES_PER_CONNECTION: u64 = 256 * 1024;
 /// Maximum fraction of a core for all connections, in an unoptimised build.
-const CPU: f64 = 0.5;
+const MAX_CPU_SHARE: f64 = 0.5;
 /// Environment variable that selects a subprocess's role: serving the mock nodes, or opening the
 /// connections and measuring itself. Separate processes keep other tests out of the measurement.
 const ROLE_ENV: &str = "MONITOR_CONNECTIONS_PART";
@@ -77,18 +77,18 @@ async fn measure() {
     let (used, from) = (memory().saturating_sub(before), cpu_time());
     sleep(MEASUREMENT_TIME).await;
     let share = (cpu_time() - from) / MEASUREMENT_TIME.as_secs_f64();
-    let each = used / (CLUSTERS * NODES) as u64;
+    let per_connection = used / (CLUSTERS * NODES) as u64;
     println!(
         "{} links: {} MiB of memory ({} KiB each), {:.1} % of a core",
         CLUSTERS * NODES,
         used >> 20,
-        each >> 10,
+        per_connection >> 10,
         share * 100.0
     );
     assert_eq!(links.counts().up, CLUSTERS * NODES, "links were lost meanwhile");
     assert!(receiver.try_recv().is_err(), "a stable connection emits no events");
-    assert!(each < MEMORY, "{each} bytes per connection");
-    assert!(share < CPU, "{share} of a core");
+    assert!(per_connection < MAX_BYTES_PER_CONNECTION, "{per_connection} bytes per connection");
+    assert!(share < MAX_CPU_SHARE, "{share} of a core");
 }
 
 /// Replies to all commands that a monitor connection sends.
@@ -97,11 +97,11 @@ async fn serve_mock_nodes() {
     println!("listening on {}", listener.local_addr().unwrap());
     loop {
         let (stream, _) = listener.accept().await.unwrap();
-        tokio::spawn(answer(stream));
+        tokio::spawn(serve_connection(stream));
     }
 }
 
-async fn answer(stream: TcpStream) {
+async fn serve_connection(stream: TcpStream) {
     let (read, mut write) = stream.into_split();
     let mut read = BufReader::new(read);
     loop {

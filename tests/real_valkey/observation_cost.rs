@@ -89,39 +89,39 @@ impl Cluster {
     }
 
     /// Returns a node's `CLUSTER NODES` reply.
-    fn list(&self, own: u16) -> String {
+    fn list(&self, own_index: u16) -> String {
         let mut out = String::with_capacity(self.lines.len() * 130);
         for (node, line) in self.lines.iter().enumerate() {
             let (before, after) = line.split_once('|').unwrap();
             out.push_str(before);
-            out.push_str(if node == usize::from(own) { "myself," } else { "" });
+            out.push_str(if node == usize::from(own_index) { "myself," } else { "" });
             out.push_str(after);
         }
         out
     }
 
     /// Returns `CLUSTER INFO` for a cluster of this size, in the format of Valkey 9.1.2.
-    fn info(&self, own: u16) -> String {
+    fn info(&self, own_index: u16) -> String {
         let numbers = |line: &str| match line.split_once(':') {
             Some(("cluster_known_nodes", _)) => format!("cluster_known_nodes:{}", self.nodes()),
             Some(("cluster_size", _)) => format!("cluster_size:{}", self.shards),
             Some(("cluster_current_epoch", _)) => format!("cluster_current_epoch:{}", self.shards),
-            Some(("cluster_my_epoch", _)) => format!("cluster_my_epoch:{}", own / COPIES + 1),
+            Some(("cluster_my_epoch", _)) => format!("cluster_my_epoch:{}", own_index / COPIES + 1),
             _ => line.to_owned(),
         };
         self.recorded[0].lines().map(numbers).collect::<Vec<_>>().join("\r\n")
     }
 
     /// Returns `INFO` with these sections.
-    fn sections(&self, own: u16, requested: &[&str]) -> String {
-        let primary = own.is_multiple_of(COPIES);
+    fn sections(&self, own_index: u16, requested: &[&str]) -> String {
+        let primary = own_index.is_multiple_of(COPIES);
         let text = &self.recorded[if primary { 1 } else { 2 }];
         let text = if primary {
             let copy = |n: u16| {
                 format!(
                     "slave{}:ip={},port=6379,state=online,offset=4257,lag=1,type=replica",
                     n - 1,
-                    ip(own + n)
+                    ip(own_index + n)
                 )
             };
             let copies: Vec<String> = (1..COPIES).map(copy).collect();
@@ -129,7 +129,7 @@ impl Cluster {
                 .map(|l| if l.starts_with("slave0:") { copies.join("\r\n") } else { l.to_owned() })
                 .collect::<Vec<_>>()
         } else {
-            let host = format!("master_host:{}", ip(own - own % COPIES));
+            let host = format!("master_host:{}", ip(own_index - own_index % COPIES));
             text.lines()
                 .map(|l| if l.starts_with("master_host:") { host.clone() } else { l.to_owned() })
                 .collect()
@@ -151,19 +151,19 @@ impl Cluster {
     }
 
     /// Returns `CLUSTER SLOT-STATS` with the default statistics for each slot.
-    fn stats(&self, own: u16) -> String {
-        let slots = Slots::share(own / COPIES, self.shards);
-        let one = |slot: u16| format!("*2\r\n:{slot}\r\n%1\r\n$9\r\nkey-count\r\n:0\r\n");
-        let all: String = slots.ranges().iter().flat_map(|r| r.first..=r.last).map(one).collect();
+    fn stats(&self, own_index: u16) -> String {
+        let slots = Slots::share(own_index / COPIES, self.shards);
+        let slot_entry = |slot: u16| format!("*2\r\n:{slot}\r\n%1\r\n$9\r\nkey-count\r\n:0\r\n");
+        let all: String = slots.ranges().iter().flat_map(|r| r.first..=r.last).map(slot_entry).collect();
         format!("*{}\r\n{all}", slots.len())
     }
 
-    fn answer(&self, own: u16, command: &str) -> String {
+    fn answer(&self, own_index: u16, command: &str) -> String {
         match command {
-            "CLUSTER NODES" => bulk(&self.list(own)),
-            "CLUSTER INFO" => bulk(&self.info(own)),
-            "CLUSTER MYID" => bulk(&id(own)),
-            "CLUSTER SLOT-STATS SLOTSRANGE 0 16383" => self.stats(own),
+            "CLUSTER NODES" => bulk(&self.list(own_index)),
+            "CLUSTER INFO" => bulk(&self.info(own_index)),
+            "CLUSTER MYID" => bulk(&id(own_index)),
+            "CLUSTER SLOT-STATS SLOTSRANGE 0 16383" => self.stats(own_index),
             "ACL GETUSER _replication" => {
                 "%3\r\n+flags\r\n*1\r\n+on\r\n+passwords\r\n*0\r\n+commands\r\n+-@all +cluster|syncslots\r\n"
                     .to_owned()
@@ -175,7 +175,7 @@ impl Cluster {
             }
             greeting if greeting.starts_with("CLIENT") => ":7\r\n".to_owned(),
             info if info.starts_with("INFO ") => {
-                bulk(&self.sections(own, &info.split(' ').skip(1).collect::<Vec<_>>()))
+                bulk(&self.sections(own_index, &info.split(' ').skip(1).collect::<Vec<_>>()))
             }
             greeting if greeting.starts_with("INFO") => bulk("# Server\r\nvalkey_version:9.1.2\r\n"),
             settings if settings.starts_with("CONFIG GET") => {
@@ -225,7 +225,7 @@ struct Observer {
 }
 
 impl Observer {
-    fn of(cluster: &Cluster, port: u16) -> Self {
+    fn new(cluster: &Cluster, port: u16) -> Self {
         let probe = |node: u16| {
             let addr = SocketAddr::new(IpAddr::V4(ip(node)), port);
             Probe { uid: PodUid::new(format!("u{node:04}")), addr, silent: false }
@@ -293,9 +293,9 @@ async fn observation_reads_under_five_megabytes() {
             tokio::spawn(Arc::clone(&server).serve(stream));
         }
     });
-    let mut observer = Observer::of(&cluster, port);
-    let (.., whole) = measured(&cluster, &mut observer, "the first").await;
-    assert!(whole.iter().all(|n| !n.peers.is_inferred()));
+    let mut observer = Observer::new(&cluster, port);
+    let (.., full_reports) = measured(&cluster, &mut observer, "the first").await;
+    assert!(full_reports.iter().all(|n| !n.peers.is_inferred()));
     let mut fastest = Duration::MAX;
     for data in 1..=3 {
         cluster.data.store(data, Ordering::Relaxed);
@@ -305,8 +305,8 @@ async fn observation_reads_under_five_megabytes() {
         assert!(read < 5_000_000, "{read} bytes");
         assert!(sampled.iter().filter(|n| n.peers.is_inferred()).count() + 4 >= sampled.len());
         // Inferred reports must match the full reports.
-        let mut some = sampled.iter().zip(&whole).step_by(50);
-        assert!(some.all(|(b, w)| b.role == w.role && b.peers.iter().eq(w.peers.iter())));
+        let mut pairs = sampled.iter().zip(&full_reports).step_by(50);
+        assert!(pairs.all(|(b, w)| b.role == w.role && b.peers.iter().eq(w.peers.iter())));
         fastest = fastest.min(took);
     }
     assert!(fastest < Duration::from_secs(10), "took {fastest:?}, over ten times the target");

@@ -97,8 +97,9 @@ fn pure_layers_have_no_side_effects() {
             seen += 1;
             let text = fs::read_to_string(&path).unwrap();
             for (number, line) in code(&text) {
-                let of = FORBIDDEN.iter().filter(|(word, _)| mentions(line, word));
-                offences.extend(of.map(|(word, why)| format!("{}:{number}: {word} ({why})", path.display())));
+                let found = FORBIDDEN.iter().filter(|(word, _)| mentions(line, word));
+                offences
+                    .extend(found.map(|(word, why)| format!("{}:{number}: {word} ({why})", path.display())));
             }
         }
     }

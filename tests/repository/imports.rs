@@ -46,7 +46,7 @@ impl Code {
             if tokens[at] == "use" && tokens.get(at + 1).is_some_and(|next| next != "<") {
                 let public = at > 0 && (tokens[at - 1] == "pub" || tokens[at - 1] == ")");
                 let mut found = Vec::new();
-                at = tree(&tokens, at + 1, &[], &mut found);
+                at = parse_use_tree(&tokens, at + 1, &[], &mut found);
                 imports.extend(found.into_iter().map(|path| (path, public)));
             } else if is_name(&tokens[at]) {
                 let mut path = vec![tokens[at].clone()];
@@ -67,7 +67,7 @@ impl Code {
 }
 
 /// Parses a `use` tree into `found`, and returns the index of the next token.
-fn tree(tokens: &[String], mut at: usize, before: &[String], found: &mut Vec<Segments>) -> usize {
+fn parse_use_tree(tokens: &[String], mut at: usize, before: &[String], found: &mut Vec<Segments>) -> usize {
     let mut path = before.to_vec();
     while let Some(token) = tokens.get(at) {
         match token.as_str() {
@@ -75,7 +75,7 @@ fn tree(tokens: &[String], mut at: usize, before: &[String], found: &mut Vec<Seg
             "{" => {
                 at += 1;
                 while tokens.get(at).is_some_and(|t| t != "}") {
-                    at = tree(tokens, at, &path, found);
+                    at = parse_use_tree(tokens, at, &path, found);
                     at += usize::from(tokens.get(at).is_some_and(|t| t == ","));
                 }
                 return at + 1;

@@ -17,14 +17,14 @@ use simulation::sim::state::start::Start;
 use simulation::sim::state::trace::Trace;
 use valkey_cluster_operator::model::Version;
 
-use crate::number;
+use crate::env_number;
 
 const WORLDS: [(u16, u16); 4] = [(2, 1), (3, 1), (1, 2), (2, 0)];
 
 #[test]
 fn recovers_from_any_single_fault() {
-    let depth = number("FAULTS").unwrap_or(1);
-    let max_states = number("STATES").unwrap_or(usize::MAX);
+    let depth = env_number("FAULTS").unwrap_or(1);
+    let max_states = env_number("STATES").unwrap_or(usize::MAX);
     let only = std::env::var("WORLD").ok();
     let selection = |(s, r): &&(u16, u16)| only.as_ref().is_none_or(|w| *w == format!("{s}x{r}"));
     std::thread::scope(|scope| {
@@ -36,14 +36,14 @@ fn recovers_from_any_single_fault() {
 
 #[test]
 fn fault_pairs_preserve_invariants() {
-    let mut pairs = shuffled_pairs(number("SEED").unwrap_or(0));
+    let mut pairs = shuffled_pairs(env_number("SEED").unwrap_or(0));
     if let Ok(selection) = std::env::var("PAIR") {
         pairs.retain(|pair| selection.split(',').any(|text| pair.to_string().contains(text)));
         assert!(!pairs.is_empty(), "no pair matches {selection:?}");
     }
     let total = pairs.len();
     if std::env::var("PAIRS").as_deref() != Ok("all") {
-        pairs.truncate(number("PAIRS").unwrap_or(150));
+        pairs.truncate(env_number("PAIRS").unwrap_or(150));
     }
     let trace = if std::env::var_os("LOG").is_some() { Trace::on() } else { Trace::default() };
     let (mut runner, mut out, mut failures) = (PairRunner::default(), std::io::stdout(), 0);
@@ -70,9 +70,9 @@ fn search_world(shards: u16, replicas: u16, depth: usize, max_states: usize) {
         seed: 1,
         reuse_addresses: true,
         pod_addresses: false,
-        brief: false,
+        sampled_observations: false,
         zones: 0,
-        strict: false,
+        strict_workers: false,
         strict_zones: false,
         load: None,
     };

@@ -9,7 +9,7 @@ use simulation::sim::run::random::random_script;
 use simulation::sim::run::random_recoveries::{self, script_with_recovery};
 use simulation::sim::run::random_rounds::{FIRST_SEED, LARGE_SKEW_PERCENT, script_with_rounds};
 use simulation::sim::run::run_script_with;
-use simulation::sim::run::script::{Action, Script, When, Who};
+use simulation::sim::run::script::{Action, Script, TargetPod, When};
 use simulation::sim::state::load::Load;
 use simulation::sim::state::trace::Trace;
 use valkey_cluster_operator::model::valkey_config::{BUFFER_LIMITS, CLIENT_MEMORY, COMPRESSION};
@@ -69,7 +69,7 @@ fn frozen_guard_without_fail_safe_causes_oom() {
 #[test]
 fn unbounded_replica_buffer_causes_oom() {
     assert_found(Protection(BUFFER_LIMITS), "OOMKilled: replica buffers", |load, script| {
-        let stalls = has(script, |a| matches!(a, Action::Script(Who::Replica(_), 5..)));
+        let stalls = has(script, |a| matches!(a, Action::BlockWithScript(TargetPod::Replica(_), 5..)));
         load.limit_mib == 128 && load.writes > 0 && stalls
     });
 }
@@ -77,16 +77,17 @@ fn unbounded_replica_buffer_causes_oom() {
 #[test]
 fn unbounded_client_buffers_cause_oom() {
     assert_found(Protection(CLIENT_MEMORY), "OOMKilled: client buffers", |_, script| {
-        has(script, |a| matches!(a, Action::Subscribers(..)))
+        has(script, |a| matches!(a, Action::StallSubscribers(..)))
     });
 }
 
 #[test]
 fn unreplaced_stale_replica_causes_silent_loss() {
     assert_found(Mutant::Rule("stale copies"), "no loss is reported", |_, script| match script.faults() {
-        [(When::At(burst), Action::Burst(_)), (When::At(kill), Action::Kill(Who::Primary(_)))] => {
-            !script.gentle && kill - burst > 40
-        }
+        [
+            (When::At(burst), Action::OverflowBacklog(_)),
+            (When::At(kill), Action::Kill(TargetPod::Primary(_))),
+        ] => !script.survivable_only && kill - burst > 40,
         _ => false,
     });
 }
@@ -118,7 +119,7 @@ fn drain_without_budgets_loses_only_copy() {
 #[test]
 fn unreplaced_former_primary_diverges() {
     assert_found(Protection(DEPOSED), "the copies differ", |load, script| {
-        let blocks = has(script, |a| matches!(a, Action::Script(Who::Primary(_), 9..)));
+        let blocks = has(script, |a| matches!(a, Action::BlockWithScript(TargetPod::Primary(_), 9..)));
         load.writes == 0 && script.start.shards > 2 && blocks
     });
 }

@@ -8,11 +8,11 @@ use simulation::sim::run::run_script;
 use simulation::sim::run::script::Script;
 use simulation::sim::state::trace::Trace;
 
-use crate::number;
+use crate::env_number;
 
 /// The default is modest, because simulated gossip grows at least quadratically with the nodes.
 fn shards() -> u16 {
-    number("SHARDS").unwrap_or(12)
+    env_number("SHARDS").unwrap_or(12)
 }
 
 /// Forms a cluster with one worker node per shard in three zones, and then runs the events.

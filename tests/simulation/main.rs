@@ -25,7 +25,7 @@ mod scripts;
 mod spec_changes;
 
 /// Returns the number in an environment variable, if it is set.
-fn number<T: std::str::FromStr>(name: &str) -> Option<T> {
+fn env_number<T: std::str::FromStr>(name: &str) -> Option<T> {
     let parse = |v: String| v.parse().unwrap_or_else(|_| panic!("{name} is a number, not {v:?}"));
     std::env::var(name).ok().map(parse)
 }

@@ -8,7 +8,7 @@
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
-use simulation::sim::operator::mutant::{ADMISSIONS, GUARDS, Mutant};
+use simulation::sim::operator::mutant::{GUARDS, LIMITS, Mutant};
 use simulation::sim::run::random::random_script;
 use simulation::sim::run::run_script_with;
 use simulation::sim::run::script::Script;
@@ -48,8 +48,8 @@ impl PlanCase {
 
 fn plan_cases() -> Vec<PlanCase> {
     let read = |case: &str| {
-        let question = case.split_once("----\n").map_or(case, |(question, _)| question);
-        let lines = question.lines().skip(1).map(|l| l.split('#').next().unwrap_or_default().trim());
+        let input = case.split_once("----\n").map_or(case, |(input, _)| input);
+        let lines = input.lines().skip(1).map(|l| l.split('#').next().unwrap_or_default().trim());
         let world = plan_world::parse_world(&lines.filter(|l| !l.is_empty()).collect::<Vec<_>>()).unwrap();
         PlanCase { plan: plan(&world, &FailureBackoff::default()), world }
     };
@@ -67,9 +67,9 @@ fn scripts() -> Vec<(String, Script)> {
 
 /// Returns the first scripted run that fails.
 fn failing_script(mutant: Mutant, scripts: &[(String, Script)]) -> Option<String> {
-    let bad =
+    let fails =
         |(_, script): &(String, Script)| run_script_with(script, Trace::default(), mutant).failure.is_some();
-    find_first(scripts, bad).map(|(name, _)| name.clone())
+    find_first(scripts, fails).map(|(name, _)| name.clone())
 }
 
 /// Returns the first random run that fails.
@@ -100,9 +100,7 @@ fn find_first<T: Sync>(items: &[T], matches: impl Fn(&T) -> bool + Sync) -> Opti
 
 fn mutants() -> impl Iterator<Item = Mutant> {
     let rules = rule_names().map(Mutant::Rule);
-    rules
-        .chain(ADMISSIONS.iter().copied().map(Mutant::Admission))
-        .chain(GUARDS.iter().copied().map(Mutant::Guard))
+    rules.chain(LIMITS.iter().copied().map(Mutant::Limit)).chain(GUARDS.iter().copied().map(Mutant::Guard))
 }
 
 #[test]
@@ -130,15 +128,15 @@ fn every_mutant_is_noticed() {
     println!(
         "| left out | plan cases that differ | scripted run that ends badly | random run that ends badly |\n|---|---|---|---|"
     );
-    let mut wrong = Vec::new();
+    let mut undetected = Vec::new();
     let only = std::env::var("MUTANT").unwrap_or_default();
     for mutant in mutants().filter(|m| m.to_string().contains(&only)) {
         // Try the cheapest kind of test first, and stop once the mutant is detected.
         let cases = plan_cases.iter().filter(|case| case.detects(mutant)).count();
         let run = if cases == 0 { failing_script(mutant, &scripts) } else { None };
         let seed = if cases == 0 && run.is_none() { failing_seed(mutant, runs) } else { None };
-        let noticed = cases > 0 || run.is_some() || seed.is_some();
-        let none = || if noticed { String::new() } else { format!("none of {runs}") };
+        let detected = cases > 0 || run.is_some() || seed.is_some();
+        let none = || if detected { String::new() } else { format!("none of {runs}") };
         println!(
             "| {mutant} | {} | {} | {} |",
             if cases > 0 { cases.to_string() } else { String::new() },
@@ -146,10 +144,10 @@ fn every_mutant_is_noticed() {
             seed.map_or_else(none, |seed| seed.to_string())
         );
         match SURVIVORS.iter().find(|(name, _)| mutant.to_string().starts_with(name)) {
-            Some((_, why)) if !noticed => println!("no test notices: {why}"),
-            None if !noticed => wrong.push(mutant.to_string()),
+            Some((_, why)) if !detected => println!("no test notices: {why}"),
+            None if !detected => undetected.push(mutant.to_string()),
             Some(_) | None => {}
         }
     }
-    assert!(wrong.is_empty(), "no test notices that these are left out: {wrong:?}");
+    assert!(undetected.is_empty(), "no test notices that these are left out: {undetected:?}");
 }

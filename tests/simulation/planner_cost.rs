@@ -85,11 +85,11 @@ type World = fn(u16, u16) -> Snapshot;
 /// Returns the test clusters, each with its planning time limit at 500 shards. The `joining` limit is
 /// higher because new members must meet every node, which puts 180,000 names in one plan.
 fn worlds() -> [(&'static str, World, Duration); 4] {
-    let (usual, names) = (Duration::from_millis(200), Duration::from_secs(1));
+    let (default_limit, joining_limit) = (Duration::from_millis(200), Duration::from_secs(1));
     [
-        ("settled", large_cluster::settled, usual),
-        ("upgrading", large_cluster::upgrading, usual),
-        ("half dead", large_cluster::half_dead, usual),
-        ("joining", large_cluster::joining, names),
+        ("settled", large_cluster::settled, default_limit),
+        ("upgrading", large_cluster::upgrading, default_limit),
+        ("half dead", large_cluster::half_dead, default_limit),
+        ("joining", large_cluster::joining, joining_limit),
     ]
 }

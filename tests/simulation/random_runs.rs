@@ -20,7 +20,7 @@
 use std::io::Write as _;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use simulation::sim::operator::mutant::{ADMISSIONS, Mutant};
+use simulation::sim::operator::mutant::{LIMITS, Mutant};
 use simulation::sim::run::random::{random_script, shrink_script};
 use simulation::sim::run::random_overlaps::{self, script_with_overlaps};
 use simulation::sim::run::random_recoveries::{self, script_with_recovery};
@@ -30,7 +30,7 @@ use simulation::sim::run::tally::Tally;
 use simulation::sim::run::{run_script, run_script_with};
 use simulation::sim::state::trace::Trace;
 
-use crate::number;
+use crate::env_number;
 
 /// Number of regular runs per load-balancing run, which takes much longer.
 const RUNS_PER_ROUND: u64 = 50;
@@ -41,7 +41,7 @@ const RUNS_PER_RECOVERY: u64 = 100;
 /// Number of regular runs per run with overlapping faults.
 const RUNS_PER_OVERLAP: u64 = 25;
 
-fn script_of(seed: u64) -> Script {
+fn script_for_seed(seed: u64) -> Script {
     match seed {
         ..FIRST_SEED => random_script(seed),
         FIRST_SEED..random_recoveries::FIRST_SEED => script_with_rounds(seed),
@@ -52,13 +52,13 @@ fn script_of(seed: u64) -> Script {
 
 #[test]
 fn all_runs_converge() {
-    if let Some(seed) = number("REPLAY") {
+    if let Some(seed) = env_number("REPLAY") {
         replay(seed);
         return;
     }
-    let (first, runs) = (number("FIRST").unwrap_or(0), number("RUNS").unwrap_or(300));
+    let (first, runs) = (env_number("FIRST").unwrap_or(0), env_number("RUNS").unwrap_or(300));
     let all = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    let threads: usize = number("THREADS").unwrap_or(all).max(1);
+    let threads: usize = env_number("THREADS").unwrap_or(all).max(1);
     let only_loaded = std::env::var_os("LOADED").is_some();
     let family = |base: u64, every: u64| {
         let usual = (first..first + runs).filter(move |seed| *seed < FIRST_SEED && seed % every == 0);
@@ -68,10 +68,10 @@ fn all_runs_converge() {
         .chain(family(random_recoveries::FIRST_SEED, RUNS_PER_RECOVERY))
         .chain(family(random_overlaps::FIRST_SEED, RUNS_PER_OVERLAP))
         .chain(first..first + runs);
-    let chosen = seeds.filter(|seed| !only_loaded || script_of(*seed).start.load.is_some());
+    let chosen = seeds.filter(|seed| !only_loaded || script_for_seed(*seed).start.load.is_some());
     let event = std::env::var("WITH").ok();
-    let chosen =
-        chosen.filter(|seed| event.as_ref().is_none_or(|text| script_of(*seed).to_string().contains(text)));
+    let chosen = chosen
+        .filter(|seed| event.as_ref().is_none_or(|text| script_for_seed(*seed).to_string().contains(text)));
     let lanes: Vec<ThreadResults> = std::thread::scope(|scope| {
         let seeds = |lane| chosen.clone().skip(lane).step_by(threads);
         let lanes: Vec<_> = (0..threads).map(|lane| scope.spawn(move || run_seeds(seeds(lane)))).collect();
@@ -88,8 +88,8 @@ fn all_runs_converge() {
     for (seed, why) in &failures {
         println!("run {seed}: {why}");
     }
-    for (seed, _) in failures.iter().take(number("REDUCED").unwrap_or(5)) {
-        println!("run {seed}, reduced:\n{}", shrink_script(&script_of(*seed)));
+    for (seed, _) in failures.iter().take(env_number("REDUCED").unwrap_or(5)) {
+        println!("run {seed}, reduced:\n{}", shrink_script(&script_for_seed(*seed)));
     }
     let mut seeds: Vec<u64> = failures.iter().map(|(s, _)| *s).collect();
     seeds.sort_unstable();
@@ -116,7 +116,7 @@ fn run_seeds(seeds: impl Iterator<Item = u64>) -> ThreadResults {
     let (mut lane, mut out) = (ThreadResults::default(), std::io::stdout());
     let mutant = omitted_limit();
     for seed in seeds {
-        let end = run_script_with(&script_of(seed), Trace::default(), mutant);
+        let end = run_script_with(&script_for_seed(seed), Trace::default(), mutant);
         lane.tally.add(&end.world.tally);
         if std::env::var_os("ENDS").is_some() {
             writeln!(out, "END {seed} {}", end.summary()).unwrap();
@@ -135,22 +135,22 @@ fn run_seeds(seeds: impl Iterator<Item = u64>) -> ThreadResults {
 
 /// Returns the mutant that disables the limit named by `WITHOUT`, if it is set.
 fn omitted_limit() -> Mutant {
-    let Ok(wanted) = std::env::var("WITHOUT") else { return Mutant::None };
-    let limit = ADMISSIONS.iter().find(|name| **name == wanted);
-    Mutant::Admission(limit.unwrap_or_else(|| panic!("set WITHOUT to one of {ADMISSIONS:?}")))
+    let Ok(requested) = std::env::var("WITHOUT") else { return Mutant::None };
+    let limit = LIMITS.iter().find(|name| **name == requested);
+    Mutant::Limit(limit.unwrap_or_else(|| panic!("set WITHOUT to one of {LIMITS:?}")))
 }
 
 fn replay(seed: u64) {
-    let whole = script_of(seed);
+    let full_script = script_for_seed(seed);
     // Minimizing is slow for a run that never converges.
     let skip_minimization = std::env::var_os("WHOLE").is_some();
-    let small = if !skip_minimization && run_script(&whole, Trace::default()).failure.is_some() {
-        shrink_script(&whole)
+    let script = if !skip_minimization && run_script(&full_script, Trace::default()).failure.is_some() {
+        shrink_script(&full_script)
     } else {
-        whole
+        full_script
     };
-    let end = run_script(&small, Trace::on());
-    println!("{small}\n{}", end.world.trace.text);
+    let end = run_script(&script, Trace::on());
+    println!("{script}\n{}", end.world.trace.text);
     if let Some(why) = end.failure {
         panic!("run {seed}: {why}");
     }

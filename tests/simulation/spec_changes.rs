@@ -20,7 +20,7 @@ use simulation::sim::world::World;
 use valkey_cluster_operator::api::{self, ValkeyCluster, ValkeyClusterSpec};
 use valkey_cluster_operator::model::{Desired, Shard, Version, WorkerName};
 
-use crate::number;
+use crate::env_number;
 
 const WORKERS: usize = 4;
 
@@ -66,9 +66,9 @@ fn world(spec: &ValkeyClusterSpec, seed: u64, trace: Trace) -> World {
         seed,
         reuse_addresses: true,
         pod_addresses: false,
-        brief: false,
+        sampled_observations: false,
         zones: 0,
-        strict: false,
+        strict_workers: false,
         strict_zones: false,
         load: None,
     };
@@ -79,7 +79,7 @@ fn world(spec: &ValkeyClusterSpec, seed: u64, trace: Trace) -> World {
 
 /// The parts of the final state that must be equal, regardless of names and addresses.
 #[derive(PartialEq, Debug)]
-struct Shape {
+struct FinalState {
     /// Per shard: (Pod count, primary count, count of Pods labelled as primary, Pod revisions).
     shards: Vec<(usize, usize, usize, BTreeSet<String>)>,
     /// The shards' slot counts, sorted.
@@ -89,41 +89,43 @@ struct Shape {
     /// Whether all Pods are Ready.
     ready: bool,
     /// Whether each shard's copies are on separate workers.
-    apart: bool,
+    on_separate_workers: bool,
 }
 
-fn shape(w: &World) -> Shape {
-    let own = ["cluster-announce-human-nodename", "cluster-announce-client-ipv4"];
+fn final_state(w: &World) -> FinalState {
+    let per_node_settings = ["cluster-announce-human-nodename", "cluster-announce-client-ipv4"];
     let pods = || w.kube.pods.values();
     let shards: BTreeSet<Shard> = pods().map(|o| o.pod.shard).collect();
-    let of = |shard: Shard| pods().filter(move |o| o.pod.shard == shard);
-    let leads = |o: &&kubernetes::PodObject| w.process(&o.pod.name).is_some_and(Node::leads);
+    let shard_pods = |shard: Shard| pods().filter(move |o| o.pod.shard == shard);
+    let owns_slots = |o: &&kubernetes::PodObject| w.process(&o.pod.name).is_some_and(Node::owns_slots);
     let summary = |shard: Shard| {
-        let revisions = of(shard).map(|o| o.pod.revision.to_string()).collect();
+        let revisions = shard_pods(shard).map(|o| o.pod.revision.to_string()).collect();
         (
-            of(shard).count(),
-            of(shard).filter(leads).count(),
-            of(shard).filter(|o| o.pod.is_labelled_primary()).count(),
+            shard_pods(shard).count(),
+            shard_pods(shard).filter(owns_slots).count(),
+            shard_pods(shard).filter(|o| o.pod.is_labelled_primary()).count(),
             revisions,
         )
     };
-    let owned = |shard: Shard| of(shard).filter_map(|o| w.process(&o.pod.name)).map(|n| n.slots.len()).sum();
+    let owned =
+        |shard: Shard| shard_pods(shard).filter_map(|o| w.process(&o.pod.name)).map(|n| n.slots.len()).sum();
     let mut slots: Vec<u16> = shards.iter().map(|s| owned(*s)).collect();
     slots.sort_unstable();
     let settings = w.valkey.nodes.values().map(|n| {
         n.config
             .iter()
-            .filter(|(k, _)| !own.contains(&k.as_str()))
+            .filter(|(k, _)| !per_node_settings.contains(&k.as_str()))
             .map(|(k, v)| (k.clone(), v.clone()))
             .collect()
     });
-    let workers =
-        |shard: Shard| of(shard).filter_map(|o| o.pod.worker.clone()).collect::<BTreeSet<WorkerName>>();
-    Shape {
+    let workers = |shard: Shard| {
+        shard_pods(shard).filter_map(|o| o.pod.worker.clone()).collect::<BTreeSet<WorkerName>>()
+    };
+    FinalState {
         slots,
         settings: settings.collect(),
         ready: pods().all(|o| o.pod.gate == Some(true)),
-        apart: shards.iter().all(|s| workers(*s).len() == of(*s).count()),
+        on_separate_workers: shards.iter().all(|s| workers(*s).len() == shard_pods(*s).count()),
         shards: shards.into_iter().map(summary).collect(),
     }
 }
@@ -140,13 +142,15 @@ fn walk(seed: u64, trace: Trace) -> (World, Result<(), String>) {
         }
         let line = format!("spec {} x {}, {}, {:?}", next.shards, next.replicas, next.image, next.config);
         walked.note(&line);
-        walked.tally.one("spec changed at a random moment");
+        walked.tally.increment("spec changed at a random moment");
         walked.resource.desired = desired(next, i64::try_from(i).unwrap() + 1);
     }
     let mut fresh = world(specs.last().unwrap(), seed, Trace::default());
-    let result = walked.rest().and_then(|()| fresh.rest().map_err(|why| format!("the fresh one: {why}")));
+    let result = walked
+        .run_until_settled()
+        .and_then(|()| fresh.run_until_settled().map_err(|why| format!("the fresh one: {why}")));
     let result = result.and_then(|()| {
-        let (actual, expected) = (shape(&walked), shape(&fresh));
+        let (actual, expected) = (final_state(&walked), final_state(&fresh));
         if actual == expected { Ok(()) } else { Err(format!("walked: {actual:#?}\nfresh: {expected:#?}")) }
     });
     (walked, result)
@@ -154,13 +158,13 @@ fn walk(seed: u64, trace: Trace) -> (World, Result<(), String>) {
 
 #[test]
 fn changed_cluster_matches_new_cluster() {
-    if let Some(seed) = number("WALK") {
+    if let Some(seed) = env_number("WALK") {
         let (world, result) = walk(seed, Trace::on());
         println!("{}", world.trace.text);
         result.unwrap_or_else(|why| panic!("walk {seed}: {why}"));
         return;
     }
-    let walks = number("WALKS").unwrap_or(40);
+    let walks = env_number("WALKS").unwrap_or(40);
     let (mut tally, mut failures) = (Tally::default(), Vec::new());
     for seed in 0..walks {
         let (world, result) = walk(seed, Trace::default());
@@ -191,7 +195,7 @@ fn resized(sizes: &[i32], copies: (i32, i32), image: &str, trace: Trace) -> (Wor
         ..ValkeyClusterSpec::default()
     };
     let mut w = world(&spec(sizes[0], copies.0), 1, trace);
-    let mut result = w.rest();
+    let mut result = w.run_until_settled();
     for (generation, shards) in (2..).zip(&sizes[1..]) {
         w.resource.desired = desired(&spec(*shards, copies.1), generation);
         let last = usize::try_from(generation).is_ok_and(|n| n == sizes.len());
@@ -199,7 +203,7 @@ fn resized(sizes: &[i32], copies: (i32, i32), image: &str, trace: Trace) -> (Wor
             w.step();
         }
         if last {
-            result = result.and_then(|()| w.rest());
+            result = result.and_then(|()| w.run_until_settled());
         }
     }
     (w, result)
@@ -208,7 +212,7 @@ fn resized(sizes: &[i32], copies: (i32, i32), image: &str, trace: Trace) -> (Wor
 /// Whether one of the new shards owns slots.
 fn has_moved(w: &World, before: i32) -> bool {
     let new = w.kube.pods.values().filter(|o| i32::from(o.pod.shard.0) >= before);
-    new.filter_map(|o| w.process(&o.pod.name)).any(Node::leads)
+    new.filter_map(|o| w.process(&o.pod.name)).any(Node::owns_slots)
 }
 
 #[test]
@@ -221,7 +225,7 @@ fn scaling_balances_slots_without_loss() {
                 let case = format!("shards {sizes:?}, replicas {copies:?}, {image}");
                 failures.extend(result.err().map(|why| format!("{case}: {why}")));
                 // No faults were injected, so no lost write is acceptable.
-                assert_eq!(w.clients.excused, 0, "{case}");
+                assert_eq!(w.clients.accepted_losses, 0, "{case}");
                 writes += w.clients.acknowledged_writes;
             }
         }
@@ -248,7 +252,7 @@ fn upgrade_ticks(seed: u64, max_disrupted: i32, operator: Mutant) -> i64 {
     };
     let mut w = world(&spec, seed, Trace::default());
     w.mutant = operator;
-    w.rest().unwrap();
+    w.run_until_settled().unwrap();
     let began = w.now;
     w.resource.desired = desired(&ValkeyClusterSpec { image: "valkey:10".to_owned(), ..spec }, 2);
     let outdated: Vec<_> = w.kube.pods.values().map(|o| o.pod.uid.clone()).collect();
@@ -257,18 +261,20 @@ fn upgrade_ticks(seed: u64, max_disrupted: i32, operator: Mutant) -> i64 {
         w.step();
     }
     let ticks = w.now - began;
-    w.rest().unwrap();
+    w.run_until_settled().unwrap();
     ticks
 }
 
 #[test]
 fn budget_and_prestart_speed_up_upgrade() {
-    let of = |max, operator| (1..=WORLDS).map(|seed| upgrade_ticks(seed, max, operator)).sum::<i64>();
+    let total_ticks =
+        |max, operator| (1..=WORLDS).map(|seed| upgrade_ticks(seed, max, operator)).sum::<i64>();
     let without_prestart = Mutant::Rule("prestart replacements");
-    let (one, three, prestarted) = (of(1, without_prestart), of(3, without_prestart), of(1, Mutant::None));
+    let (serial, parallel, prestarted) =
+        (total_ticks(1, without_prestart), total_ticks(3, without_prestart), total_ticks(1, Mutant::None));
     println!(
-        "6x1 upgraded {WORLDS} times: {one} ticks, {three} three at a time, {prestarted} with prestarts"
+        "6x1 upgraded {WORLDS} times: {serial} ticks, {parallel} three at a time, {prestarted} with prestarts"
     );
-    assert!(one * 10 >= three * 25, "{one} ticks and {three}: less than 2.5 times");
-    assert!(one * 10 >= prestarted * 12, "{one} ticks and {prestarted}: less than 1.2 times");
+    assert!(serial * 10 >= parallel * 25, "{serial} ticks and {parallel}: less than 2.5 times");
+    assert!(serial * 10 >= prestarted * 12, "{serial} ticks and {prestarted}: less than 1.2 times");
 }

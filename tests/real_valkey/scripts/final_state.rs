@@ -25,7 +25,7 @@ struct Member {
 
 impl Member {
     fn is_primary(&self) -> bool {
-        self.node.as_ref().is_some_and(|node| node.leads)
+        self.node.as_ref().is_some_and(|node| node.owns_slots)
     }
 
     fn is_in_sync_with(&self, primary: &Node) -> bool {
@@ -43,7 +43,7 @@ struct Node {
     slots: u16,
     /// The primary's ID, if this node is an in-sync replica.
     synced_with: Option<NodeId>,
-    leads: bool,
+    owns_slots: bool,
     known_peers: BTreeSet<NodeId>,
     settings: BTreeMap<String, String>,
     users: BTreeSet<String>,
@@ -55,8 +55,8 @@ pub(crate) fn settings_of(script: &Script) -> Vec<String> {
         Action::Config(key, _) => Some(key.clone()),
         _ => None,
     });
-    let own = ["cluster-node-timeout", "cluster-replica-no-failover"].map(str::to_owned);
-    let all: BTreeSet<String> = named.chain(own).collect();
+    let operator_settings = ["cluster-node-timeout", "cluster-replica-no-failover"].map(str::to_owned);
+    let all: BTreeSet<String> = named.chain(operator_settings).collect();
     all.into_iter().collect()
 }
 
@@ -71,9 +71,9 @@ pub(crate) fn describe_simulated(script: &Script, world: &World) -> String {
             id: n.id.clone(),
             version: n.version.to_string(),
             slots: n.slots.len(),
-            synced_with: n.of.clone().filter(|of| n.repl.up && n.repl.partner.as_ref() == Some(of)),
-            leads: n.leads(),
-            known_peers: n.view.keys().cloned().collect(),
+            synced_with: n.replica_of.clone().filter(|of| n.repl.up && n.repl.partner.as_ref() == Some(of)),
+            owns_slots: n.owns_slots(),
+            known_peers: n.peers.keys().cloned().collect(),
             settings,
             users: n.users.keys().cloned().collect(),
         })
@@ -99,7 +99,7 @@ pub(crate) fn describe_real(script: &Script, pods: &[Pod], reports: &BTreeMap<St
             Role::Replica { of, link } if link.in_sync() => Some(of.clone()),
             _ => None,
         },
-        leads: !n.slots().is_empty(),
+        owns_slots: !n.slots().is_empty(),
         known_peers: n.peers.keys().cloned().collect(),
         settings: n.config.clone(),
         users: n.users.iter().flat_map(|users| users.keys().cloned()).collect(),
@@ -123,7 +123,7 @@ fn describe(script: &Script, members: &[Member]) -> String {
     let shards: BTreeSet<u16> = members.iter().map(|m| m.shard).collect();
     for shard in shards {
         let all: Vec<&Member> = members.iter().filter(|m| m.shard == shard).collect();
-        out.push_str(&describe_shard(shard, &all, script.start.strict));
+        out.push_str(&describe_shard(shard, &all, script.start.strict_workers));
     }
     let nodes: Vec<&Node> = members.iter().filter_map(|m| m.node.as_ref()).collect();
     // Sort the counts, because which shard gets the leftover slot depends on the order of events.
@@ -143,9 +143,9 @@ fn describe(script: &Script, members: &[Member]) -> String {
             nodes.iter().map(|n| n.settings.get(&key).map_or("?", String::as_str)).collect();
         let _ = writeln!(out, "{key}: {values:?}");
     }
-    let given = |name: &&String| !name.starts_with('_') && *name != "default";
+    let is_spec_user = |name: &&String| !name.starts_with('_') && *name != "default";
     let users: BTreeSet<Vec<&String>> =
-        nodes.iter().map(|n| n.users.iter().filter(given).collect()).collect();
+        nodes.iter().map(|n| n.users.iter().filter(is_spec_user).collect()).collect();
     let _ = writeln!(out, "users: {users:?}");
     let versions: BTreeSet<&String> = nodes.iter().map(|n| &n.version).collect();
     let _ = writeln!(out, "versions: {versions:?}");
@@ -155,9 +155,9 @@ fn describe(script: &Script, members: &[Member]) -> String {
 fn describe_shard(shard: u16, members: &[&Member], strict: bool) -> String {
     let primary = members.iter().find(|m| m.is_primary()).and_then(|m| m.node.as_ref());
     let workers: BTreeSet<&String> = members.iter().map(|m| &m.worker).collect();
-    let apart = if strict { format!(", on {} workers", workers.len()) } else { String::new() };
+    let worker_note = if strict { format!(", on {} workers", workers.len()) } else { String::new() };
     format!(
-        "shard {shard}: {} Pods, {} ready, {} labelled right, {} leads, {} in sync{apart}\n",
+        "shard {shard}: {} Pods, {} ready, {} labelled right, {} leads, {} in sync{worker_note}\n",
         members.len(),
         members.iter().filter(|m| m.ready).count(),
         members.iter().filter(|m| m.is_labelled_correctly()).count(),

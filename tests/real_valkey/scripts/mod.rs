@@ -31,19 +31,21 @@ fn scripts() -> BTreeMap<String, Script> {
 }
 
 /// Returns the runs that `SCRIPTS` selects.
-fn chosen(scripts: &BTreeMap<String, Script>) -> Vec<Run> {
-    let with = |name: &str, version: Option<&str>| (name.to_owned(), version.map(|v| v.parse().unwrap()));
+fn selected_runs(scripts: &BTreeMap<String, Script>) -> Vec<Run> {
+    let run_for = |name: &str, version: Option<&str>| (name.to_owned(), version.map(|v| v.parse().unwrap()));
     match std::env::var("SCRIPTS").as_deref() {
         Ok("all") => {
-            let supported = scripts.keys().filter(|name| EXCLUDED.iter().all(|(not, _)| not != name));
-            let older = OLDER_VERSIONS.iter().map(|(name, version)| with(name, Some(version)));
-            supported.map(|name| with(name, None)).chain(older).collect()
+            let supported =
+                scripts.keys().filter(|name| EXCLUDED.iter().all(|(excluded, _)| excluded != name));
+            let older = OLDER_VERSIONS.iter().map(|(name, version)| run_for(name, Some(version)));
+            supported.map(|name| run_for(name, None)).chain(older).collect()
         }
         Ok(names) => {
-            let one = |name: &str| name.split_once('@').map_or(with(name, None), |(n, v)| with(n, Some(v)));
-            names.split(',').map(one).collect()
+            let parse_run =
+                |name: &str| name.split_once('@').map_or(run_for(name, None), |(n, v)| run_for(n, Some(v)));
+            names.split(',').map(parse_run).collect()
         }
-        Err(_) => DEFAULT_SCRIPTS.iter().map(|(name, version)| with(name, *version)).collect(),
+        Err(_) => DEFAULT_SCRIPTS.iter().map(|(name, version)| run_for(name, *version)).collect(),
     }
 }
 
@@ -53,9 +55,9 @@ fn run_one(run: &Run, scripts: &BTreeMap<String, Script>) -> Result<(), String> 
     script.start.version = version.unwrap_or(script.start.version);
     let what = format!("{name} on {}", script.start.version);
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-    let ended = runtime.block_on(run::run_on_real_servers(&script));
+    let result = runtime.block_on(run::run_on_real_servers(&script));
     runtime.shutdown_background();
-    match ended {
+    match result {
         Ok(took) => {
             println!("{what}: {took}");
             Ok(())
@@ -72,7 +74,7 @@ fn run_one(run: &Run, scripts: &BTreeMap<String, Script>) -> Result<(), String> 
 fn real_servers_match_simulation() {
     let _serial = crate::SERIAL.blocking_lock();
     let scripts = scripts();
-    let runs = Mutex::new(VecDeque::from(chosen(&scripts)));
+    let runs = Mutex::new(VecDeque::from(selected_runs(&scripts)));
     let next = || runs.lock().unwrap().pop_front();
     let began = Instant::now();
     let concurrency = std::env::var("AT_ONCE").map_or(3, |n| n.parse().unwrap());

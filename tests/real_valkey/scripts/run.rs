@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use simulation::sim::run::script::{Script, When};
-use simulation::sim::run::{End, run_script};
+use simulation::sim::run::{RunResult, run_script};
 use simulation::sim::state::trace::Trace;
 use valkey_cluster_operator::util::mutex::lock;
 
@@ -38,10 +38,10 @@ fn summarize_failed_steps(plans: &str) -> String {
 }
 
 /// Applies the script's events and waits for the final state.
-async fn apply_events(world: &mut World, script: &Script, simulated: &End) -> Result<(), String> {
+async fn apply_events(world: &mut World, script: &Script, simulated: &RunResult) -> Result<(), String> {
     let mut before = 0;
     let mut last = Instant::now();
-    for ((when, action), tick) in script.events.iter().zip(&simulated.world.happened) {
+    for ((when, action), tick) in script.events.iter().zip(&simulated.world.event_ticks) {
         let pause = Duration::from_millis(u64::try_from(tick - before).unwrap_or(0) * 100);
         match when {
             When::At(_) | When::Round(_) => world.wait_for_pause(last, pause).await,
@@ -77,16 +77,19 @@ async fn wait_for_final_state(
 
 /// Checks that writes were only lost in slots where the simulation lost them too, and that every slot
 /// purged in the simulation was also purged here.
-async fn check_keys(world: World, simulated: &End) -> Result<(), String> {
+async fn check_keys(world: World, simulated: &RunResult) -> Result<(), String> {
     let clients = &simulated.world.clients;
-    let writes = lock(&world.clients.known).writes;
+    let writes = lock(&world.clients.state).writes;
     let regressed = world.clients.end().await?;
-    let allowed: BTreeSet<u16> = clients.taken.union(&clients.dropped).copied().collect();
+    let allowed: BTreeSet<u16> = clients.slots_with_losses.union(&clients.purged_slots).copied().collect();
     if !regressed.is_subset(&allowed) {
         return Err(format!("writes were lost in slots {regressed:?}, but only {allowed:?} may lose any"));
     }
-    if !clients.dropped.is_subset(&regressed) {
-        return Err(format!("keys were dropped in slots {regressed:?} instead of {:?}", clients.dropped));
+    if !clients.purged_slots.is_subset(&regressed) {
+        return Err(format!(
+            "keys were dropped in slots {regressed:?} instead of {:?}",
+            clients.purged_slots
+        ));
     }
     if writes == 0 && simulated.world.clients.acknowledged_writes > 0 {
         return Err("no client could write".to_owned());

@@ -40,7 +40,7 @@ pub(crate) struct SharedState {
 impl SharedState {
     /// Records a lost write if `value` is below the slot's last confirmed value.
     fn check_value(&mut self, slot: u16, value: i64) {
-        if self.acknowledged.get(&slot).is_some_and(|known| value < *known) {
+        if self.acknowledged.get(&slot).is_some_and(|confirmed| value < *confirmed) {
             self.regressed.insert(slot);
             self.acknowledged.remove(&slot);
         }
@@ -49,36 +49,36 @@ impl SharedState {
 
 /// The clients of a run.
 pub(crate) struct Clients {
-    pub known: Arc<Mutex<SharedState>>,
+    pub state: Arc<Mutex<SharedState>>,
     tasks: JoinSet<()>,
 }
 
 impl Clients {
     pub(crate) fn start() -> Self {
-        let known: Arc<Mutex<SharedState>> = Arc::default();
+        let state: Arc<Mutex<SharedState>> = Arc::default();
         let mut tasks = JoinSet::new();
         for slot in written_slots() {
-            tasks.spawn(write(slot, Arc::clone(&known)));
+            tasks.spawn(write(slot, Arc::clone(&state)));
         }
-        Self { known, tasks }
+        Self { state, tasks }
     }
 
     /// Stops the writes and reads every counter once more. Returns the slots that lost writes at
     /// any time.
     pub(crate) async fn end(mut self) -> Result<BTreeSet<u16>, String> {
         self.tasks.shutdown().await;
-        let slots: Vec<u16> = lock(&self.known).acknowledged.keys().copied().collect();
+        let slots: Vec<u16> = lock(&self.state).acknowledged.keys().copied().collect();
         for slot in slots {
             let value = self.read(slot).await.ok_or_else(|| format!("slot {slot} cannot be read"))?;
-            lock(&self.known).check_value(slot, value);
+            lock(&self.state).check_value(slot, value);
         }
-        Ok(lock(&self.known).regressed.clone())
+        Ok(lock(&self.state).regressed.clone())
     }
 
     async fn read(&self, slot: u16) -> Option<i64> {
         let mut connection = SlotConnection::default();
         for _ in 0..50 {
-            if let Ok(reply) = connection.call(&["GET", key(slot)], &self.known).await {
+            if let Ok(reply) = connection.call(&["GET", key(slot)], &self.state).await {
                 return Some(reply.int().unwrap_or(0));
             }
             tokio::time::sleep(PAUSE).await;
@@ -87,24 +87,24 @@ impl Clients {
     }
 }
 
-async fn write(slot: u16, known: Arc<Mutex<SharedState>>) {
+async fn write(slot: u16, state: Arc<Mutex<SharedState>>) {
     let mut connection = SlotConnection::default();
     loop {
         tokio::time::sleep(PAUSE).await;
-        if !lock(&known).writing {
+        if !lock(&state).writing {
             continue;
         }
-        let Ok(Ok(value)) = connection.call(&["INCR", key(slot)], &known).await.map(|r| r.int()) else {
+        let Ok(Ok(value)) = connection.call(&["INCR", key(slot)], &state).await.map(|r| r.int()) else {
             continue;
         };
         {
-            let mut known = lock(&known);
-            known.writes += 1;
-            known.check_value(slot, value - 1);
+            let mut state = lock(&state);
+            state.writes += 1;
+            state.check_value(slot, value - 1);
         }
-        let alone = lock(&known).without_replicas;
-        if alone || connection.is_replicated().await {
-            lock(&known).acknowledged.insert(slot, value);
+        let has_no_replicas = lock(&state).without_replicas;
+        if has_no_replicas || connection.is_replicated().await {
+            lock(&state).acknowledged.insert(slot, value);
         }
     }
 }
@@ -119,15 +119,15 @@ impl SlotConnection {
     async fn call(
         &mut self,
         argv: &[&str],
-        known: &Mutex<SharedState>,
+        state: &Mutex<SharedState>,
     ) -> Result<valkey_cluster_operator::valkey::Reply, ValkeyError> {
         if self.node.is_none() {
-            let seeds = lock(known).seeds.clone();
+            let seeds = lock(state).seeds.clone();
             if seeds.is_empty() {
                 return Err(ValkeyError::Unreachable);
             }
             let any = rand::random_range(0..seeds.len());
-            self.connect(seeds[any], known).await?;
+            self.connect(seeds[any], state).await?;
         }
         // Follow redirections: the slot may have moved, or may be moving.
         for _ in 0..3 {
@@ -135,11 +135,11 @@ impl SlotConnection {
             match node.call(argv).await {
                 Err(ValkeyError::Server(text)) if text.starts_with("MOVED ") => {
                     self.node = None;
-                    self.connect(redirect_address(&text)?, known).await?;
+                    self.connect(redirect_address(&text)?, state).await?;
                 }
                 Err(ValkeyError::Server(text)) if text.starts_with("ASK ") => {
                     self.node = None;
-                    self.connect(redirect_address(&text)?, known).await?;
+                    self.connect(redirect_address(&text)?, state).await?;
                     if let Some(node) = &self.node {
                         node.call(&["ASKING"]).await?;
                     }
@@ -155,11 +155,11 @@ impl SlotConnection {
     }
 
     /// Tries a plaintext connection first, and falls back to TLS.
-    async fn connect(&mut self, at: SocketAddr, known: &Mutex<SharedState>) -> Result<(), ValkeyError> {
+    async fn connect(&mut self, at: SocketAddr, state: &Mutex<SharedState>) -> Result<(), ValkeyError> {
         let short = Duration::from_millis(500);
         let limits = CommandTimeouts { connect: short, reply: short, long_reply: short };
         let plain = ConnectOptions { limits, ..ConnectOptions::default() };
-        let tls = lock(known).tls.clone();
+        let tls = lock(state).tls.clone();
         self.node = Some(match (FredConnector.connect(at, &plain).await, tls) {
             (Err(_), Some(tls)) => {
                 FredConnector.connect(at, &ConnectOptions { tls: Some(tls), ..plain }).await?

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use kube::ResourceExt;
-use simulation::sim::run::script::{Action, Who};
+use simulation::sim::run::script::{Action, TargetPod};
 use valkey_cluster_operator::model::NodeId;
 use valkey_cluster_operator::observe::kubernetes as read;
 use valkey_cluster_operator::util::mutex::lock;
@@ -16,15 +16,15 @@ impl World {
         self.note(action);
         self.user.edit(action).await;
         match action {
-            Action::Kill(who) => {
-                let pod = self.find(who).await?;
+            Action::Kill(target_pod) => {
+                let pod = self.find(target_pod).await?;
                 self.machines.kill(&pod.uid().into_iter().collect());
             }
             Action::KillShard(_) | Action::KillPrimaries(_) | Action::KillAll => {
                 self.kill_all(action).await?;
             }
-            Action::Delete(who) | Action::ForceDelete(who) => {
-                let pod = self.find(who).await?;
+            Action::Delete(target_pod) | Action::ForceDelete(target_pod) => {
+                let pod = self.find(target_pod).await?;
                 self.user.delete(&pod, matches!(action, Action::ForceDelete(_))).await;
             }
             Action::Cordon(w) => self.set_schedulable(*w, false),
@@ -34,22 +34,22 @@ impl World {
                     machine.capacity = *n;
                 }
             }
-            Action::Cut(w) => self.machines.silence(&worker(*w), false),
+            Action::Partition(w) => self.machines.make_unreachable(&worker(*w), false),
             Action::Heal(w) => self.machines.heal(&worker(*w)),
-            Action::Power(w) => self.machines.silence(&worker(*w), true),
+            Action::PowerOff(w) => self.machines.make_unreachable(&worker(*w), true),
             Action::Boot(w) => self.machines.boot(&worker(*w)),
             Action::Shutdown(w) => self.machines.shut_down(&worker(*w)),
-            Action::Fence(w) => {
+            Action::TaintOutOfService(w) => {
                 if let Some(machine) = self.machines.workers.get_mut(&worker(*w)) {
-                    machine.fenced = true;
+                    machine.out_of_service = true;
                 }
             }
             Action::DeclareDead => self.declare_dead().await,
             Action::Operators(n) => self.set_operators(*n),
-            Action::Crash(n) => lock(&self.faults).crash_after = Some(*n),
-            Action::Refuse(n) => lock(&self.faults).refuse += n,
-            Action::Lose(n) => lock(&self.faults).lose += n,
-            Action::Slow(n) => lock(&self.faults).slow += n,
+            Action::CrashOperator(n) => lock(&self.faults).crash_after = Some(*n),
+            Action::RejectSteps(n) => lock(&self.faults).steps_to_reject += n,
+            Action::LoseResponses(n) => lock(&self.faults).responses_to_lose += n,
+            Action::SlowPasses(n) => lock(&self.faults).slow_passes += n,
             Action::Rotate => self.user.rotate().await,
             Action::Certificate(leaf, authorities) => self.user.set_certificate(leaf, authorities).await,
             Action::Drift => self.user.drift().await,
@@ -59,29 +59,29 @@ impl World {
             | Action::Config(..)
             | Action::Paused(_)
             | Action::Purge(_)
-            | Action::Disrupted(_)
+            | Action::MaxDisruptedShards(_)
             | Action::Quota(None)
             | Action::User(..) => {}
-            Action::Hide(w) => self.hide(*w, true),
-            Action::Show(w) => self.hide(*w, false),
-            Action::Api(back) => {
-                lock(&self.faults).api_unreachable = !back;
+            Action::HideFromOperator(w) => self.hide(*w, true),
+            Action::RevealToOperator(w) => self.hide(*w, false),
+            Action::ApiReachable(is_reachable) => {
+                lock(&self.faults).api_unreachable = !is_reachable;
                 self.api.close_watches();
             }
-            Action::Stale(..)
+            Action::StaleSnapshots(..)
             | Action::StalePods(..)
-            | Action::Stranger
+            | Action::StartForeignNodes
             | Action::Addresses(_)
             | Action::DeleteServices(_)
             | Action::StandaloneClients
-            | Action::LateRoutes(_)
+            | Action::KubeProxyLag(_)
             | Action::HandOver(_)
             | Action::Evict(_)
             | Action::Drain(_)
             | Action::Quota(Some(_))
-            | Action::Script(..)
-            | Action::Subscribers(..)
-            | Action::ByHand(..)
+            | Action::BlockWithScript(..)
+            | Action::StallSubscribers(..)
+            | Action::ManualCommand(..)
             | Action::Balance(_)
             | Action::Demand(_)
             | Action::Fill(_)
@@ -96,8 +96,8 @@ impl World {
             | Action::Memory(_)
             | Action::AddWorker
             | Action::FollowAdvice(_)
-            | Action::OneWayCut(..)
-            | Action::CutTogether(..)
+            | Action::OneWayPartition(..)
+            | Action::PartitionTogether(..)
             | Action::PlaceOperators(..)
             | Action::FreezeOperator(_)
             | Action::Failover(_)
@@ -107,7 +107,7 @@ impl World {
             | Action::StopOperator
             | Action::StartOperator
             | Action::LeaderExits
-            | Action::Burst(_) => {
+            | Action::OverflowBacklog(_) => {
                 return Err(format!("{action}: not supported with real processes"));
             }
         }
@@ -119,7 +119,7 @@ impl World {
         let mut victims = BTreeSet::new();
         if let Action::KillPrimaries(n) = action {
             for shard in 0..*n {
-                victims.extend(self.find(&Who::Primary(shard)).await?.uid());
+                victims.extend(self.find(&TargetPod::Primary(shard)).await?.uid());
             }
         } else {
             let is_target = |shard| !matches!(action, Action::KillShard(s) if *s != shard);
@@ -132,9 +132,9 @@ impl World {
     }
 
     /// Cordons or uncordons a worker.
-    fn set_schedulable(&mut self, w: u16, open: bool) {
+    fn set_schedulable(&mut self, w: u16, is_schedulable: bool) {
         if let Some(machine) = self.machines.workers.get_mut(&worker(w)) {
-            machine.cordoned = !open;
+            machine.cordoned = !is_schedulable;
         }
     }
 

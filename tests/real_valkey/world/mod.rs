@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use simulation::api_server::ApiServer;
-use simulation::sim::run::script::{Action, Script, Who};
+use simulation::sim::run::script::{Action, Script, TargetPod};
 use simulation::sim::state::start::Start;
 use testkit::valkey::binaries_by_version;
 use valkey_cluster_operator::model::{NodeReport, Observed, Phase, PodUid, Version};
@@ -54,7 +54,7 @@ pub(crate) struct World {
     operators: Vec<Operator>,
     pub faults: Arc<Mutex<PendingFaults>>,
     pub api: ApiServer,
-    brief: bool,
+    sampled_observations: bool,
     log: Log,
     /// The settings that [`World::nodes`] reads.
     setting_names: Vec<String>,
@@ -78,7 +78,7 @@ impl World {
             faults: Arc::default(),
             clients: Clients::start(),
             api,
-            brief: start.brief,
+            sampled_observations: start.sampled_observations,
             log: Arc::default(),
             setting_names,
             began: Instant::now(),
@@ -95,7 +95,12 @@ impl World {
     pub(crate) fn set_operators(&mut self, operators: usize) {
         self.operators.truncate(operators);
         while self.operators.len() < operators {
-            self.operators.push(Operator::start(&self.api, &self.faults, self.brief, &self.log));
+            self.operators.push(Operator::start(
+                &self.api,
+                &self.faults,
+                self.sampled_observations,
+                &self.log,
+            ));
         }
     }
 
@@ -105,18 +110,18 @@ impl World {
         lock(&self.faults).hidden = self.machines.hidden();
         for operator in &mut self.operators {
             if operator.is_dead() {
-                *operator = Operator::start(&self.api, &self.faults, self.brief, &self.log);
+                *operator = Operator::start(&self.api, &self.faults, self.sampled_observations, &self.log);
             }
         }
-        if !lock(&self.clients.known).writing {
+        if !lock(&self.clients.state).writing {
             let ready = self.pods().iter().filter_map(read::observed_pod).any(|p| p.gate == Some(true));
-            lock(&self.clients.known).writing = ready;
+            lock(&self.clients.state).writing = ready;
         }
         {
-            let mut known = lock(&self.clients.known);
-            known.tls = self.user.issued.client();
-            known.seeds = self.machines.running().into_iter().map(|(_, at)| at).collect();
-            known.without_replicas = self.user.replicas == 0;
+            let mut state = lock(&self.clients.state);
+            state.tls = self.user.issued.client();
+            state.seeds = self.machines.running().into_iter().map(|(_, at)| at).collect();
+            state.without_replicas = self.user.replicas == 0;
         }
         tokio::time::sleep(TICK_INTERVAL).await;
     }
@@ -196,29 +201,29 @@ impl World {
     }
 
     /// Returns the Pod that an event refers to.
-    pub(crate) async fn find(&mut self, who: &Who) -> Result<Pod, String> {
+    pub(crate) async fn find(&mut self, target_pod: &TargetPod) -> Result<Pod, String> {
         let began = Instant::now();
         loop {
             let nodes = self.nodes().await;
-            let leads = |p: &Pod| p.uid().and_then(|uid| nodes.get(&uid)).map(|n| !n.slots().is_empty());
+            let owns_slots = |p: &Pod| p.uid().and_then(|uid| nodes.get(&uid)).map(|n| !n.slots().is_empty());
             let is_target = |p: &&Pod| {
                 let Some(pod) = read::observed_pod(p) else { return false };
-                match who {
-                    Who::Primary(s) => pod.shard.0 == *s && leads(p) == Some(true),
+                match target_pod {
+                    TargetPod::Primary(s) => pod.shard.0 == *s && owns_slots(p) == Some(true),
                     // The replica may have been elected sooner than in the simulation. The event then
                     // targets the former primary.
-                    Who::Replica(s) => {
+                    TargetPod::Replica(s) => {
                         let silent = pod.phase == Phase::Running && began.elapsed() > FIND_POD_TIMEOUT / 4;
-                        pod.shard.0 == *s && leads(p).map_or(silent, |leads| !leads)
+                        pod.shard.0 == *s && owns_slots(p).map_or(silent, |owns_slots| !owns_slots)
                     }
-                    Who::Pod(s, i) => pod.shard.0 == *s && pod.index == *i,
+                    TargetPod::Pod(s, i) => pod.shard.0 == *s && pod.index == *i,
                 }
             };
             if let Some(pod) = self.pods().iter().find(is_target) {
                 return Ok(pod.clone());
             }
             if began.elapsed() > FIND_POD_TIMEOUT {
-                return Err(format!("there is no {who}"));
+                return Err(format!("there is no {target_pod}"));
             }
             self.tick().await;
         }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use kube::ResourceExt;
 use serde_json::{Value, json};
 use simulation::pod_server::with_host_paths;
-use simulation::sim::run::script::{Script, Who};
+use simulation::sim::run::script::{Script, TargetPod};
 use simulation::sim::state::start::Start;
 use testkit::valkey::{binaries_by_version, server_dir};
 use valkey_cluster_operator::api::{ValkeyCluster, ValkeyClusterStatus};
@@ -59,8 +59,8 @@ impl World {
     }
 
     /// Returns the UID and the address of a member's Pod.
-    pub(crate) async fn member(&mut self, who: Who) -> (String, SocketAddr) {
-        let uid = self.find(&who).await.unwrap().uid().unwrap();
+    pub(crate) async fn member(&mut self, target_pod: TargetPod) -> (String, SocketAddr) {
+        let uid = self.find(&target_pod).await.unwrap().uid().unwrap();
         self.machines.running().into_iter().find(|(running, _)| *running == uid).unwrap()
     }
 

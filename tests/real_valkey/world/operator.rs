@@ -128,23 +128,23 @@ async fn one_pass(
     cluster: Arc<valkey_cluster_operator::api::ValkeyCluster>,
     ctx: Arc<Ctx>,
     process: Arc<Process>,
-    seen: Arc<Mutex<Pass>>,
+    last_pass: Arc<Mutex<Pass>>,
     log: Log,
 ) -> valkey_cluster_operator::error::Result<kube::runtime::controller::Action> {
     let began = Instant::now();
     let uid = cluster.uid().unwrap_or_default();
-    let ended = Box::pin(reconcile(cluster, Arc::clone(&ctx))).await;
+    let result = Box::pin(reconcile(cluster, Arc::clone(&ctx))).await;
     let plan = ctx.memory.lock_cluster(&uid).await.published.plan.clone();
     let effects = process.pass_ended();
     if process.is_dead() {
-        return ended;
+        return result;
     }
-    let words = ended.as_ref().err().map(|error| format!("failed: {error}\n"));
+    let words = result.as_ref().err().map(|error| format!("failed: {error}\n"));
     let quiet = words.is_none() && effects == 0 && plan.lines().all(is_idle);
     let metrics = ctx.metrics.encode().unwrap_or_default();
     let text = words.unwrap_or(plan) + &failed_steps(&metrics);
     {
-        let mut pass = lock(&seen);
+        let mut pass = lock(&last_pass);
         pass.metrics = metrics;
         pass.began = Some(began);
         pass.idle_since = quiet.then(|| pass.idle_since.unwrap_or(began));
@@ -153,7 +153,7 @@ async fn one_pass(
     if log.last().is_none_or(|(_, last)| *last != text) {
         log.push((began, text));
     }
-    ended
+    result
 }
 
 /// Prefix of the log lines that count failed and stale steps.

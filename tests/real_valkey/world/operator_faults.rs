@@ -21,22 +21,22 @@ use valkey_cluster_operator::valkey::{
 };
 
 /// Delay before each of a slow operator's effects, equal to one simulation tick.
-const SLOW: Duration = Duration::from_millis(100);
+const EFFECT_DELAY: Duration = Duration::from_millis(100);
 /// How long a request to an unreachable node takes to time out.
-const NO_REPLY: Duration = Duration::from_secs(2);
+const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of delayed effects per reconciliation. The simulation delays each step by one tick,
 /// but a key-by-key migration is a single step with thousands of commands.
-const SLOW_EFFECTS: usize = 10;
+const MAX_DELAYED_EFFECTS: usize = 10;
 
 /// Queued faults, which apply to the next operator that acts.
 #[derive(Default)]
 pub(crate) struct PendingFaults {
     /// The operator crashes after this many effects.
     pub crash_after: Option<usize>,
-    pub refuse: usize,
-    pub lose: usize,
+    pub steps_to_reject: usize,
+    pub responses_to_lose: usize,
     /// Number of upcoming reconciliations to slow down, not counting any without effects.
-    pub slow: usize,
+    pub slow_passes: usize,
     /// Whether the API server is unreachable for the operators.
     pub api_unreachable: bool,
     /// Names of the objects that the operators may not read.
@@ -76,11 +76,11 @@ impl Process {
     }
 
     /// Returns a timeout error if the operators cannot reach this address.
-    async fn hidden(&self, ip: IpAddr) -> Result<(), ValkeyError> {
+    async fn check_reachable(&self, ip: IpAddr) -> Result<(), ValkeyError> {
         if !lock(&self.shared).hidden.contains(&ip) {
             return Ok(());
         }
-        tokio::time::sleep(NO_REPLY).await;
+        tokio::time::sleep(UNREACHABLE_TIMEOUT).await;
         Err(ValkeyError::Timeout)
     }
 
@@ -88,8 +88,8 @@ impl Process {
     pub(crate) fn pass_ended(&self) -> usize {
         let effects = self.effects.swap(0, SeqCst);
         if effects > 0 {
-            let mut left = lock(&self.shared);
-            left.slow = left.slow.saturating_sub(1);
+            let mut faults = lock(&self.shared);
+            faults.slow_passes = faults.slow_passes.saturating_sub(1);
         }
         effects
     }
@@ -97,13 +97,13 @@ impl Process {
     /// Returns the next effect's outcome and whether to delay it, or `None` if the operator crashes
     /// first.
     fn next_result(&self) -> Option<(EffectResult, bool)> {
-        let mut left = lock(&self.shared);
+        let mut faults = lock(&self.shared);
         if self.is_dead() {
             return None;
         }
-        match &mut left.crash_after {
+        match &mut faults.crash_after {
             Some(0) => {
-                left.crash_after = None;
+                faults.crash_after = None;
                 self.die();
                 return None;
             }
@@ -112,14 +112,14 @@ impl Process {
         }
         let before = self.effects.fetch_add(1, SeqCst);
         let take = |n: &mut usize| n.checked_sub(1).map(|less| *n = less).is_some();
-        let result = if take(&mut left.refuse) {
+        let result = if take(&mut faults.steps_to_reject) {
             EffectResult::Refused
-        } else if take(&mut left.lose) {
+        } else if take(&mut faults.responses_to_lose) {
             EffectResult::Lost
         } else {
             EffectResult::Succeeds
         };
-        Some((result, left.slow > 0 && before < SLOW_EFFECTS))
+        Some((result, faults.slow_passes > 0 && before < MAX_DELAYED_EFFECTS))
     }
 
     /// Returns the fault for a request to the API server.
@@ -142,7 +142,7 @@ impl Process {
             None => Some(Fault::Silence),
             Some((EffectResult::Refused, _)) => Some(Fault::Refuse(500, "InternalError")),
             Some((EffectResult::Lost, _)) => Some(Fault::BreakAfter),
-            Some((EffectResult::Succeeds, true)) => Some(Fault::Delay(SLOW)),
+            Some((EffectResult::Succeeds, true)) => Some(Fault::Delay(EFFECT_DELAY)),
             Some((EffectResult::Succeeds, false)) => None,
         }
     }
@@ -150,30 +150,30 @@ impl Process {
     /// Applies the faults to a command.
     async fn send_with_faults<T>(
         &self,
-        at: IpAddr,
+        node_ip: IpAddr,
         is_effect: bool,
         send: impl Future<Output = T>,
-        instead: impl FnOnce(ValkeyError) -> T,
+        on_error: impl FnOnce(ValkeyError) -> T,
     ) -> T {
         if self.is_dead() {
             return pending().await;
         }
-        if let Err(silence) = self.hidden(at).await {
-            return instead(silence);
+        if let Err(silence) = self.check_reachable(node_ip).await {
+            return on_error(silence);
         }
         if !is_effect {
             return send.await;
         }
         let Some((result, slow)) = self.next_result() else { return pending().await };
         if slow {
-            tokio::time::sleep(SLOW).await;
+            tokio::time::sleep(EFFECT_DELAY).await;
         }
         match result {
             EffectResult::Succeeds => send.await,
-            EffectResult::Refused => instead(ValkeyError::Server("ERR refused by the script".to_owned())),
+            EffectResult::Refused => on_error(ValkeyError::Server("ERR refused by the script".to_owned())),
             EffectResult::Lost => {
                 send.await;
-                instead(ValkeyError::Timeout)
+                on_error(ValkeyError::Timeout)
             }
         }
     }
@@ -217,10 +217,10 @@ impl Connector for FaultyConnector {
             if self.0.is_dead() {
                 return pending().await;
             }
-            self.0.hidden(addr.ip()).await?;
+            self.0.check_reachable(addr.ip()).await?;
             let node = FredConnector.connect(addr, access).await?;
-            let (at, dir) = (addr.ip(), server_dir(addr));
-            Ok(Box::new(FaultyConnection { node, process: Arc::clone(&self.0), at, dir })
+            let (node_ip, dir) = (addr.ip(), server_dir(addr));
+            Ok(Box::new(FaultyConnection { node, process: Arc::clone(&self.0), node_ip, dir })
                 as Box<dyn Connection>)
         })
     }
@@ -229,7 +229,7 @@ impl Connector for FaultyConnector {
 struct FaultyConnection {
     node: Box<dyn Connection>,
     process: Arc<Process>,
-    at: IpAddr,
+    node_ip: IpAddr,
     /// The host directory that acts as the container's root.
     dir: PathBuf,
 }
@@ -260,8 +260,10 @@ impl Connection for FaultyConnection {
         Box::pin(async move {
             let words: Vec<String> = argv.iter().map(|word| with_host_paths(&self.dir, word)).collect();
             let words: Vec<&str> = words.iter().map(String::as_str).collect();
-            let reply =
-                self.process.send_with_faults(self.at, is_effect(argv), self.node.call(&words), Err).await;
+            let reply = self
+                .process
+                .send_with_faults(self.node_ip, is_effect(argv), self.node.call(&words), Err)
+                .await;
             reply.map(|reply| self.with_container_paths(reply))
         })
     }
@@ -282,8 +284,10 @@ impl Connection for FaultyConnection {
             let words: Vec<Vec<Vec<u8>>> = words.collect();
             let words: Vec<Vec<&[u8]>> =
                 words.iter().map(|argv| argv.iter().map(Vec::as_slice).collect()).collect();
-            let replies =
-                self.process.send_with_faults(self.at, changes, self.node.call_many_bytes(&words), all).await;
+            let replies = self
+                .process
+                .send_with_faults(self.node_ip, changes, self.node.call_many_bytes(&words), all)
+                .await;
             replies.into_iter().map(|r| r.map(|r| self.with_container_paths(r))).collect()
         })
     }

@@ -41,7 +41,7 @@ impl User {
                 // There is no kube-proxy to route Service IPs on the loopback network.
                 "networking": { "addresses": "Pod" },
                 "scheduling": {
-                    "node": { "spread": mode(start.strict) }, "zone": { "spread": mode(start.strict_zones) },
+                    "node": { "spread": mode(start.strict_workers) }, "zone": { "spread": mode(start.strict_zones) },
                 },
             },
         });
@@ -66,7 +66,7 @@ impl User {
                 json!({ "replicas": n })
             }
             Action::Image(name) => json!({ "image": name }),
-            Action::Disrupted(n) => json!({ "maxDisruptedShards": n }),
+            Action::MaxDisruptedShards(n) => json!({ "maxDisruptedShards": n }),
             Action::Config(key, value) => json!({ "config": { key: value } }),
             Action::Paused(yes) => {
                 self.paused = *yes;

@@ -28,7 +28,7 @@ pub fn settled(shards: u16, replicas: u16) -> Snapshot {
     let mut s = empty(shards, replicas);
     for shard in (0..shards).map(Shard) {
         for index in 0..=replicas {
-            member(&mut s, shard, index, "now");
+            add_member(&mut s, shard, index, "now");
         }
     }
     list_all_nodes(&mut s);
@@ -43,7 +43,7 @@ pub fn upgrading(shards: u16, replicas: u16) -> Snapshot {
         pod.revision = Revision::new("before");
     }
     let shard = Shard(shards / 3);
-    member(&mut s, shard, replicas + 1, "now");
+    add_member(&mut s, shard, replicas + 1, "now");
     list_all_nodes(&mut s);
     s
 }
@@ -81,7 +81,7 @@ pub fn joining(shards: u16, replicas: u16) -> Snapshot {
     let mut s = empty(shards, replicas);
     for shard in (0..shards).map(Shard) {
         for index in 0..=replicas - u16::from(shard.0 < NEWCOMERS) {
-            member(&mut s, shard, index, "now");
+            add_member(&mut s, shard, index, "now");
         }
     }
     list_all_nodes(&mut s);
@@ -109,20 +109,20 @@ fn mark_failed(s: &mut Snapshot, ids: &BTreeSet<NodeId>) {
     }
     let mut lines = full_peer_list(s);
     for id in ids {
-        let (shard, index) = place(id);
-        let dead = Peer { failed: true, connected: false, ..line(id) };
+        let (shard, index) = shard_and_index(id);
+        let dead = Peer { failed: true, connected: false, ..peer_entry(id) };
         let dead = match index {
             0 => Peer { slots: Slots::share(shard.0, s.desired.shards), ..dead },
             _ => Peer { replica_of: Some(self::id(shard, 0)), ..dead },
         };
         lines.insert(id.clone(), dead);
     }
-    share(s, &lines, LISTS);
+    share_peer_lists(s, &lines, LISTS);
 }
 
 /// Returns the peer entry of a node without slots.
-fn line(id: &NodeId) -> Peer {
-    let (shard, index) = place(id);
+fn peer_entry(id: &NodeId) -> Peer {
+    let (shard, index) = shard_and_index(id);
     Peer {
         ip: Some(ip(shard, index)),
         replica_of: None,
@@ -175,7 +175,7 @@ fn uid(shard: Shard, index: u16) -> PodUid {
     PodUid::new(format!("{shard}-{index}-5b1f9a3e-7f6d-4c58-9f5e"))
 }
 
-fn place(id: &NodeId) -> (Shard, u16) {
+fn shard_and_index(id: &NodeId) -> (Shard, u16) {
     let n = u32::from_str_radix(&id.as_str()[32..], 16).unwrap();
     (Shard(u16::try_from(n >> 4).unwrap()), u16::try_from(n & 15).unwrap())
 }
@@ -203,7 +203,7 @@ fn pod(shard: Shard, index: u16, revision: &str) -> Pod {
     }
 }
 
-fn member(s: &mut Snapshot, shard: Shard, index: u16, revision: &str) {
+fn add_member(s: &mut Snapshot, shard: Shard, index: u16, revision: &str) {
     let pod = pod(shard, index, revision);
     s.valkey.nodes.insert(pod.uid.clone(), Observed::Reported(report(s, shard, index)));
     s.kubernetes.pods.insert(pod.name.clone(), pod);
@@ -246,18 +246,18 @@ fn full_peer_list(s: &Snapshot) -> BTreeMap<NodeId, Peer> {
             Role::Replica { of, .. } => Some(of.clone()),
             Role::Primary { .. } => None,
         };
-        (n.id.clone(), Peer { slots: n.slots().clone(), replica_of, ..line(&n.id) })
+        (n.id.clone(), Peer { slots: n.slots().clone(), replica_of, ..peer_entry(&n.id) })
     };
     reports.map(listed).collect()
 }
 
 fn list_all_nodes(s: &mut Snapshot) {
     let lines = full_peer_list(s);
-    share(s, &lines, 1);
+    share_peer_lists(s, &lines, 1);
 }
 
 /// Allocates `lists` identical peer lists and shares them among the nodes round-robin.
-fn share(s: &mut Snapshot, lines: &BTreeMap<NodeId, Peer>, lists: usize) {
+fn share_peer_lists(s: &mut Snapshot, lines: &BTreeMap<NodeId, Peer>, lists: usize) {
     let lists: Vec<_> = (0..lists).map(|_| Arc::new(lines.clone())).collect();
     for (i, seen) in s.valkey.nodes.values_mut().enumerate() {
         if let Observed::Reported(node) = seen {

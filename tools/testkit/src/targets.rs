@@ -64,13 +64,13 @@ impl Target {
     /// # Errors
     /// If the seed directory cannot be read.
     pub fn seeds(self, root: &Path) -> io::Result<Vec<PathBuf>> {
-        let (folder, has) = match self.recorded {
-            Some(has) => (root.join("core/src/protocol/testdata"), has),
+        let (folder, substring) = match self.recorded {
+            Some(substring) => (root.join("core/src/protocol/testdata"), substring),
             None => (root.join("fuzz/seeds").join(self.name), ""),
         };
         let mut files: Vec<PathBuf> =
             fs::read_dir(folder)?.map(|e| Ok(e?.path())).collect::<io::Result<_>>()?;
-        files.retain(|path| path.file_name().is_some_and(|name| name.to_string_lossy().contains(has)));
+        files.retain(|path| path.file_name().is_some_and(|name| name.to_string_lossy().contains(substring)));
         files.sort();
         Ok(files)
     }
@@ -158,8 +158,8 @@ fn migrations(text: &str) {
 
 /// Parses `CLUSTER SLOT-STATS`. Each line holds a slot and its statistics.
 fn slot_stats(text: &str) {
-    let one = |line: &str| Reply::List(line.split(' ').map(word).collect());
-    let all = Reply::List(text.lines().map(one).collect());
+    let parse_line = |line: &str| Reply::List(line.split(' ').map(word).collect());
+    let all = Reply::List(text.lines().map(parse_line).collect());
     for reply in [all, Reply::List(text.lines().map(word).collect()), word(text)] {
         let counted = check_parsed(parse_slot_stats(&reply));
         let Some(found) = check_parsed(parse_owned_slots(&reply)) else { continue };
@@ -232,8 +232,8 @@ fn snapshot(text: &str) {
     let skipped = read(bytes.len().max(1), false);
     assert_eq!(read(7, false), skipped);
     // Only reading a value inspects its contents, so it can find corruption that skipping misses.
-    let taken = read(7, true);
-    assert!(taken == skipped || (taken.1.is_err() && skipped.0.starts_with(&taken.0)));
+    let with_values = read(7, true);
+    assert!(with_values == skipped || (with_values.1.is_err() && skipped.0.starts_with(&with_values.0)));
     assert!(skipped.1.err().is_none_or(|message| message.len() < MAX_ERROR_BYTES));
     drop(rdb::convert_payload(&bytes));
 }
@@ -246,9 +246,9 @@ fn writes(text: &str) {
         let name = words.first().map(|name| name.to_ascii_uppercase()).unwrap_or_default();
         for major in [8, 9] {
             match Write::parse(&name, &words, Version::new(major, 1, 0)).effect {
-                Effect::Command(kept) => {
-                    assert!(kept.len() <= words.len(), "a command has grown");
-                    assert_eq!(kept.get(1), words.get(1), "a command has another key");
+                Effect::Command(rewritten) => {
+                    assert!(rewritten.len() <= words.len(), "a command has grown");
+                    assert_eq!(rewritten.get(1), words.get(1), "a command has another key");
                 }
                 Effect::PerKey(all) => {
                     assert!(all.iter().all(|command| command.get(1).is_some_and(|key| words.contains(key))));
@@ -280,18 +280,18 @@ static SCHEMA: LazyLock<Value> = LazyLock::new(|| {
 /// Generates a `ValkeyCluster` from the CRD schema; each byte of the input is one choice.
 fn choices(text: &str) {
     let mut bytes = text.bytes();
-    let made = objects::generate_object(&SCHEMA, &mut |n| usize::from(bytes.next().unwrap_or(0)) % n);
-    assert_readable(&made);
-    spec(&made.object.to_string());
+    let generated = objects::generate_object(&SCHEMA, &mut |n| usize::from(bytes.next().unwrap_or(0)) % n);
+    assert_readable(&generated);
+    spec(&generated.object.to_string());
 }
 
 /// Checks that a schema-valid object can be deserialized. It may only fail where the schema preserves
 /// unknown fields, and the error must then name the field.
-pub fn assert_readable(made: &objects::GeneratedObject) {
-    let Err(error) = serde_json::from_value::<ValkeyCluster>(made.object.clone()) else { return };
+pub fn assert_readable(generated: &objects::GeneratedObject) {
+    let Err(error) = serde_json::from_value::<ValkeyCluster>(generated.object.clone()) else { return };
     let error = error.to_string();
-    assert!(made.has_arbitrary_content, "{error}: {}", made.object);
-    assert!(error.starts_with("spec.") && error.contains(": "), "{error}: {}", made.object);
+    assert!(generated.has_arbitrary_content, "{error}: {}", generated.object);
+    assert!(error.starts_with("spec.") && error.contains(": "), "{error}: {}", generated.object);
 }
 
 /// Parses a `ValkeyCluster` and builds its resources, or checks that the validation error has a

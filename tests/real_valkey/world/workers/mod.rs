@@ -39,11 +39,11 @@ const VOLUME_SYNC_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct Machine {
     zone: Option<String>,
     pub cordoned: bool,
-    pub fenced: bool,
+    pub out_of_service: bool,
     pub capacity: usize,
     /// When the worker became unreachable through a network partition or power loss.
     pub(super) unreachable_since: Option<Instant>,
-    off: bool,
+    powered_off: bool,
     /// Unreachable for the operators only.
     pub hidden: bool,
     pub(super) shutdown: Option<Instant>,
@@ -59,7 +59,7 @@ impl Machine {
     fn accepts_pods(&self) -> bool {
         let is_ready = self.shutdown.is_none()
             && self.unreachable_since.is_none_or(|since| since.elapsed() < HEARTBEAT_TIMEOUT);
-        is_ready && !self.cordoned && !self.fenced
+        is_ready && !self.cordoned && !self.out_of_service
     }
 }
 
@@ -110,15 +110,17 @@ impl Machines {
 
     /// Returns the addresses on workers that the operators cannot reach.
     pub(crate) fn hidden(&self) -> BTreeSet<IpAddr> {
-        let hidden = self.bound_pods.values().filter(|g| self.workers[&g.worker].hidden);
-        hidden.filter_map(|g| g.server.as_ref().map(|s| s.process.ip)).collect()
+        let hidden = self.bound_pods.values().filter(|bound_pod| self.workers[&bound_pod.worker].hidden);
+        hidden.filter_map(|bound_pod| bound_pod.server.as_ref().map(|s| s.process.ip)).collect()
     }
 
     /// Returns the UIDs and addresses of all reachable servers.
     pub(crate) fn running(&self) -> Vec<(String, SocketAddr)> {
-        let reached = |g: &&BoundPod| self.workers[&g.worker].unreachable_since.is_none();
-        let at = |(uid, g): (&String, &BoundPod)| g.server.as_ref().map(|s| (uid.clone(), s.process.addr()));
-        self.bound_pods.iter().filter(|(_, g)| reached(g)).filter_map(at).collect()
+        let reached = |bound_pod: &&BoundPod| self.workers[&bound_pod.worker].unreachable_since.is_none();
+        let at = |(uid, bound_pod): (&String, &BoundPod)| {
+            bound_pod.server.as_ref().map(|s| (uid.clone(), s.process.addr()))
+        };
+        self.bound_pods.iter().filter(|(_, bound_pod)| reached(bound_pod)).filter_map(at).collect()
     }
 
     /// Sends SIGKILL to these Pods' servers simultaneously.
@@ -137,23 +139,26 @@ impl Machines {
 
     /// Makes a worker unreachable by suspending its processes. These tests therefore do not cover
     /// processes that keep running during a network partition.
-    pub(crate) fn silence(&mut self, worker: &str, off: bool) {
+    pub(crate) fn make_unreachable(&mut self, worker: &str, powered_off: bool) {
         let Some(machine) = self.workers.get_mut(worker) else { return };
         machine.unreachable_since = machine.unreachable_since.or(Some(Instant::now()));
-        machine.off |= off;
+        machine.powered_off |= powered_off;
         self.signal(worker, "STOP");
     }
 
     /// Reconnects a worker, unless it has no power.
     pub(crate) fn heal(&mut self, worker: &str) {
-        let Some(machine) = self.workers.get_mut(worker).filter(|m| !m.off) else { return };
+        let Some(machine) = self.workers.get_mut(worker).filter(|m| !m.powered_off) else { return };
         machine.unreachable_since = None;
         self.signal(worker, "CONT");
     }
 
     fn signal(&self, worker: &str, name: &str) {
-        for server in
-            self.bound_pods.values().filter(|g| g.worker == worker).filter_map(|g| g.server.as_ref())
+        for server in self
+            .bound_pods
+            .values()
+            .filter(|bound_pod| bound_pod.worker == worker)
+            .filter_map(|bound_pod| bound_pod.server.as_ref())
         {
             server.process.signal(name);
         }
@@ -163,13 +168,13 @@ impl Machines {
     /// its servers as terminated.
     pub(crate) fn boot(&mut self, worker: &str) {
         let Some(machine) = self.workers.get_mut(worker) else { return };
-        if !machine.off {
+        if !machine.powered_off {
             machine.boots = machine.shutdown.is_some();
             return;
         }
-        (machine.unreachable_since, machine.off, machine.shutdown, machine.boots) =
+        (machine.unreachable_since, machine.powered_off, machine.shutdown, machine.boots) =
             (None, false, None, false);
-        for bound in self.bound_pods.values_mut().filter(|g| g.worker == worker) {
+        for bound in self.bound_pods.values_mut().filter(|bound_pod| bound_pod.worker == worker) {
             if let Some(server) = &mut bound.server {
                 server.process.kill();
                 bound.lost = true;
@@ -189,12 +194,12 @@ impl Machines {
         self.publish_workers();
         let all: Vec<Pod> = self.api.all();
         self.schedule(&all).await;
-        let files = self.volumes_synced_at.elapsed() >= VOLUME_SYNC_INTERVAL;
-        if files {
+        let sync_volumes = self.volumes_synced_at.elapsed() >= VOLUME_SYNC_INTERVAL;
+        if sync_volumes {
             self.volumes_synced_at = Instant::now();
         }
         for pod in &all {
-            self.kubelet(pod, files).await;
+            self.kubelet(pod, sync_volumes).await;
         }
         let known: BTreeSet<String> = all.iter().filter_map(ResourceExt::uid).collect();
         self.kill_orphans(&known);
@@ -202,18 +207,19 @@ impl Machines {
 
     fn shutdowns(&mut self) {
         let runs = |bound_pods: &BTreeMap<String, BoundPod>, name: &str| {
-            bound_pods.values().any(|g| g.worker == name && g.server.is_some())
+            bound_pods.values().any(|bound_pod| bound_pod.worker == name && bound_pod.server.is_some())
         };
-        let over = |(name, machine): &(&String, &Machine)| {
-            let since = machine.shutdown.filter(|_| !machine.off);
+        let has_shut_down = |(name, machine): &(&String, &Machine)| {
+            let since = machine.shutdown.filter(|_| !machine.powered_off);
             since.is_some_and(|since| !runs(&self.bound_pods, name) || since.elapsed() > SHUTDOWN)
         };
-        let down: Vec<String> = self.workers.iter().filter(over).map(|(name, _)| name.clone()).collect();
+        let down: Vec<String> =
+            self.workers.iter().filter(has_shut_down).map(|(name, _)| name.clone()).collect();
         for name in down {
-            self.silence(&name, true);
+            self.make_unreachable(&name, true);
         }
         let up: Vec<String> =
-            self.workers.iter().filter(|(_, m)| m.off && m.boots).map(|(n, _)| n.clone()).collect();
+            self.workers.iter().filter(|(_, m)| m.powered_off && m.boots).map(|(n, _)| n.clone()).collect();
         for name in up {
             self.boot(&name);
         }
@@ -227,7 +233,7 @@ impl Machines {
                 (false, true) => ("False", "node is shutting down"),
                 (false, false) => ("True", "kubelet is posting ready status"),
             };
-            let published = (status, machine.cordoned, machine.fenced);
+            let published = (status, machine.cordoned, machine.out_of_service);
             if machine.published == Some(published) {
                 continue;
             }
@@ -236,8 +242,9 @@ impl Machines {
             machine.published = Some(published);
             let taint = |key: &str, effect: &str| json!({ "key": key, "effect": effect });
             let cordon = machine.cordoned.then(|| taint("node.kubernetes.io/unschedulable", "NoSchedule"));
-            let fence = machine.fenced.then(|| taint("node.kubernetes.io/out-of-service", "NoExecute"));
-            let taints: Vec<Value> = cordon.into_iter().chain(fence).collect();
+            let out_of_service_taint =
+                machine.out_of_service.then(|| taint("node.kubernetes.io/out-of-service", "NoExecute"));
+            let taints: Vec<Value> = cordon.into_iter().chain(out_of_service_taint).collect();
             let mut labels = json!({ "kubernetes.io/hostname": name });
             if let Some(zone) = &machine.zone {
                 labels["topology.kubernetes.io/zone"] = json!(zone);
@@ -261,7 +268,7 @@ impl Machines {
             zone: m.zone.clone(),
             capacity: m.capacity,
         };
-        let open: Vec<Candidate> =
+        let schedulable: Vec<Candidate> =
             self.workers.iter().filter(|(_, m)| m.accepts_pods()).map(candidate).collect();
         let mut all = all.to_vec();
         for i in 0..all.len() {
@@ -269,7 +276,7 @@ impl Machines {
             if !is_unbound(pod) || pod.metadata.deletion_timestamp.is_some() {
                 continue;
             }
-            if let Some(candidate) = scheduler::choose_worker(pod, &open, &all) {
+            if let Some(candidate) = scheduler::choose_worker(pod, &schedulable, &all) {
                 self.patch(pod, json!({ "spec": { "nodeName": candidate.name } }), false).await;
                 // Record the binding, so that it counts when scheduling the remaining Pods.
                 all[i].spec.get_or_insert_default().node_name = Some(candidate.name.clone());

@@ -15,39 +15,43 @@ use crate::sim::world::World;
 
 /// Ticks that a problem must persist before the user acts. Shorter than the time after which a cluster
 /// counts as quiet.
-const READING_TICKS: i64 = 40;
+const USER_REACTION_TICKS: i64 = 40;
 
 /// The factor by which the user raises a value if the advice gives no number. Large enough for every
 /// shortage in the scripts.
-const GENEROUS: u16 = 4;
+const INCREASE_FACTOR: u16 = 4;
 
 impl World {
     /// Applies a remedy for a persistent problem, if the script has enabled `follow advice`. Returns
     /// whether a remedy was applied.
     pub(crate) fn follow_advice(&mut self) -> bool {
-        let Some(advised) = &mut self.advised else { return false };
+        let Some(advice_follower) = &mut self.advice_follower else { return false };
         let mut conditions = self.resource.status.iter().flat_map(|status| &status.conditions);
         let Some(problem) = conditions.find(|c| c.type_ == "Degraded" && c.status == "True") else {
-            advised.shown = None;
+            advice_follower.current_problem = None;
             return false;
         };
-        let before = advised.shown.take().filter(|(reason, _)| *reason == problem.reason);
-        let (reason, since) =
-            advised.shown.insert(before.unwrap_or((problem.reason.clone(), self.now))).clone();
-        if self.now - since < READING_TICKS || advised.remedied.iter().any(|(done, _)| *done == reason) {
+        let before = advice_follower.current_problem.take().filter(|(reason, _)| *reason == problem.reason);
+        let (reason, since) = advice_follower
+            .current_problem
+            .insert(before.unwrap_or((problem.reason.clone(), self.now)))
+            .clone();
+        if self.now - since < USER_REACTION_TICKS
+            || advice_follower.remedied.iter().any(|(done, _)| *done == reason)
+        {
             return false;
         }
-        let choice = advised.choice;
+        let choice = advice_follower.choice;
         // `kubectl valkey status` prints the reason's generic remedy below the message.
         let general = general_remedy(&reason.as_str().into());
         let specific = self.actions_for(&self.resource.suggestions.for_problems());
         let offered = if specific.is_empty() { self.actions_for(general.as_slice()) } else { specific };
         let Some(remedy) = offered.iter().cycle().nth(choice) else { return false };
-        self.happen(remedy, false);
-        self.tally.one(tally::REMEDIES);
+        self.apply_action(remedy, false);
+        self.tally.increment(tally::REMEDIES);
         self.trace.part.remedies.push(format!("{remedy} for {reason}"));
-        if let Some(advised) = &mut self.advised {
-            advised.remedied.push((reason, remedy.to_string()));
+        if let Some(advice_follower) = &mut self.advice_follower {
+            advice_follower.remedied.push((reason, remedy.to_string()));
         }
         true
     }
@@ -71,7 +75,7 @@ impl World {
 
     /// Lists the applied remedies as a suffix for a failure message. Empty if none were applied.
     pub(crate) fn failed_remedies(&self) -> String {
-        let remedied = self.advised.iter().flat_map(|advised| &advised.remedied);
+        let remedied = self.advice_follower.iter().flat_map(|advice_follower| &advice_follower.remedied);
         let words = remedied.map(|(reason, remedy)| format!("; the remedy for {reason} was: {remedy}"));
         words.collect::<Vec<_>>().concat()
     }
@@ -86,7 +90,8 @@ impl World {
         for remedy in remedies.iter().rev() {
             match *remedy {
                 Remedy::RaiseMemoryLimit => {
-                    limit = limit.or(memory_limit(desired).map(|bytes| bytes / MIB * u64::from(GENEROUS)));
+                    limit =
+                        limit.or(memory_limit(desired).map(|bytes| bytes / MIB * u64::from(INCREASE_FACTOR)));
                 }
                 Remedy::RaiseMemoryLimitTo(bytes) => limit = Some(bytes / MIB),
                 Remedy::RaiseShards => shards = shards.or(Some(desired.shards * 2)),

@@ -14,10 +14,10 @@ impl World {
     pub(crate) fn is_settled(&self) -> bool {
         let is_ready = self.resource.status.as_ref().is_some_and(|status| status.reason == "ClusterHealthy");
         is_ready
-            && self.away.is_none()
-            && self.valkey.cut.is_empty()
-            && self.valkey.hidden.is_empty()
-            && self.unfinished(&Plan::default(), false).is_none()
+            && self.api_outage.is_none()
+            && self.valkey.partitioned.is_empty()
+            && self.valkey.hidden_from_operator.is_empty()
+            && self.spec_mismatch(&Plan::default(), false).is_none()
     }
 
     /// Runs a command on a primary. The operator's monitor notices the change within a second.
@@ -30,22 +30,22 @@ impl World {
         match command {
             Command::DeleteSlots => {
                 self.valkey.get_mut(on).slots = owned.minus(&affected);
-                self.watch.given_up = self.watch.given_up.or(&affected);
+                self.checks.manually_unassigned = self.checks.manually_unassigned.or(&affected);
             }
             Command::Reset => {
                 // Valkey refuses to reset a primary that has keys.
                 let dropped = self.valkey.drop_keys(on, now);
-                self.clients.purged(&dropped);
+                self.clients.record_purge(&dropped);
                 let node = self.valkey.get_mut(on);
                 node.slots = Slots::none();
-                node.view.clear();
-                self.watch.given_up = self.watch.given_up.or(&owned);
+                node.peers.clear();
+                self.checks.manually_unassigned = self.checks.manually_unassigned.or(&owned);
             }
             Command::Set(key, value) => drop(self.valkey.config_set(on, key, value)),
             Command::Reshard(to) => {
                 let members = self.kube.pods.values().filter(|o| o.pod.shard == Shard(*to));
                 let target =
-                    members.filter_map(|o| self.process(&o.pod.name)).find(|n| n.leads() && n.id != *on);
+                    members.filter_map(|o| self.process(&o.pod.name)).find(|n| n.owns_slots() && n.id != *on);
                 if let Some(target) = target.map(|node| node.id.clone()) {
                     // `valkey-cli` never times out. It is interrupted at the first slot with keys,
                     // which it leaves half-migrated.
@@ -53,7 +53,7 @@ impl World {
                 }
             }
         }
-        self.watch.invalidated_at = now;
+        self.checks.invalidated_at = now;
         self.wake();
     }
 }

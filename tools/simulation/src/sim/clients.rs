@@ -24,16 +24,16 @@ pub struct Clients {
     pub(crate) acknowledged: BTreeMap<u16, u64>,
     /// Number of acknowledged writes that were lost because the environment destroyed their last
     /// copy.
-    pub excused: u64,
+    pub accepted_losses: u64,
     /// The slots that lost writes to the environment.
-    pub taken: BTreeSet<u16>,
+    pub slots_with_losses: BTreeSet<u16>,
     /// The slots whose keys were purged on request.
-    pub dropped: BTreeSet<u16>,
+    pub purged_slots: BTreeSet<u16>,
     /// Number of acknowledged writes.
     pub acknowledged_writes: u64,
     /// Nodes whose writes are expected to be lost when they exit: given-up nodes, and terminating nodes
     /// that were promoted because no other copy was left.
-    pub(crate) last: BTreeSet<NodeId>,
+    pub(crate) doomed_nodes: BTreeSet<NodeId>,
     /// Whether the clients have started writing.
     pub(crate) writing: bool,
 }
@@ -45,7 +45,7 @@ impl Clients {
     pub(crate) fn write(
         &mut self,
         valkey: &mut Valkey,
-        open: &BTreeSet<&NodeId>,
+        ready_nodes: &BTreeSet<&NodeId>,
         now: i64,
         rng: &mut StdRng,
     ) {
@@ -54,7 +54,7 @@ impl Clients {
         }
         for slot in written_slots() {
             if rng.random_bool(0.5) {
-                self.write_one(valkey, open, slot, now, rng);
+                self.write_one(valkey, ready_nodes, slot, now, rng);
             }
         }
     }
@@ -62,14 +62,14 @@ impl Clients {
     fn write_one(
         &mut self,
         valkey: &mut Valkey,
-        open: &BTreeSet<&NodeId>,
+        ready_nodes: &BTreeSet<&NodeId>,
         slot: u16,
         now: i64,
         rng: &mut StdRng,
     ) {
-        let known = |n: &Node| open.contains(&n.id) || !n.data.is_empty();
-        let ours = |n: &&Node| n.cluster == 0 && valkey.replies(n, None) && known(n);
-        let seeds: Vec<&Node> = valkey.nodes.values().filter(ours).collect();
+        let known = |n: &Node| ready_nodes.contains(&n.id) || !n.data.is_empty();
+        let is_seed = |n: &&Node| n.cluster == 0 && valkey.responds_to(n, None) && known(n);
+        let seeds: Vec<&Node> = valkey.nodes.values().filter(is_seed).collect();
         if seeds.is_empty() {
             return;
         }
@@ -77,16 +77,16 @@ impl Clients {
         let ip = if seed.slots.contains(slot) {
             Some(seed.ip)
         } else {
-            seed.view.values().find(|e| e.slots.contains(slot)).and_then(|e| e.ip)
+            seed.peers.values().find(|e| e.slots.contains(slot)).and_then(|e| e.ip)
         };
-        let Some(owner) = ip.and_then(|ip| valkey.listening(ip, None)).map(|n| n.id.clone()) else { return };
+        let Some(owner) = ip.and_then(|ip| valkey.node_at(ip, None)).map(|n| n.id.clone()) else { return };
         let Some(owner) = serving_node(valkey, &owner, slot) else { return };
         if valkey.is_paused(&valkey.nodes[&owner]) || valkey.nodes[&owner].is_blocked() {
             return;
         }
         let node = valkey.get_mut(&owner);
         let is_open = node.state_ok && !node.is_closed() && !node.lacks_replicas(now);
-        if node.cluster == 0 && node.of.is_none() && owns_or_imports(node, slot) && is_open {
+        if node.cluster == 0 && node.replica_of.is_none() && owns_or_imports(node, slot) && is_open {
             node.record_write();
             let value = node.data.entry(slot).or_insert(0);
             *value += 1;
@@ -94,7 +94,7 @@ impl Clients {
             self.acknowledged_writes += 1;
             // A primary on the minority side loses the write when the majority elects a replica, and
             // takes a while to notice (measured: 2.1–2.6 s).
-            if !valkey.hears_majority(&owner) || self.last.contains(&owner) {
+            if !valkey.reaches_majority(&owner) || self.doomed_nodes.contains(&owner) {
                 return;
             }
             // The other side of a partition has elected a new primary, which this node will replicate
@@ -114,9 +114,10 @@ impl Clients {
             }
             // During a one-way partition, Valkey may elect a replica that missed the write.
             let worker = &valkey.nodes[&owner].worker;
-            let is_unreachable =
-                |n: &Node| !valkey.reach(worker, Some(&n.worker)) || !valkey.reach(&n.worker, Some(worker));
-            if others.iter().any(|n| !valkey.is_absent(n) && !linked(n) && is_unreachable(n)) {
+            let is_unreachable = |n: &Node| {
+                !valkey.can_reach(worker, Some(&n.worker)) || !valkey.can_reach(&n.worker, Some(worker))
+            };
+            if others.iter().any(|n| !valkey.is_out_of_contact(n) && !linked(n) && is_unreachable(n)) {
                 return;
             }
             let known = self.acknowledged.entry(slot).or_insert(0);
@@ -126,41 +127,41 @@ impl Clients {
 
     /// Stops expecting the values that only the `doomed` nodes hold, since their loss is not the
     /// operator's fault.
-    pub(crate) fn excuse(&mut self, valkey: &Valkey, doomed: &BTreeSet<NodeId>) {
+    pub(crate) fn accept_losses(&mut self, valkey: &Valkey, doomed: &BTreeSet<NodeId>) {
         let slots: Vec<u16> = self.acknowledged.keys().copied().collect();
-        self.excuse_in(slots, valkey, doomed);
+        self.accept_losses_in(slots, valkey, doomed);
     }
 
     /// Accepts losses in half-migrated slots when Valkey's automatic failover replaces this primary.
     /// Keys that it had imported but not yet replicated are lost like any other unreplicated write.
-    pub(crate) fn excuse_half_migrated(&mut self, valkey: &Valkey, old: &NodeId) {
+    pub(crate) fn accept_half_migrated_losses(&mut self, valkey: &Valkey, old: &NodeId) {
         let Some(node) = valkey.nodes.get(old) else { return };
         let known = |slot: &u16| self.acknowledged.contains_key(slot);
-        let slots: Vec<u16> = node.open.keys().copied().filter(known).collect();
-        self.excuse_in(slots, valkey, &BTreeSet::from([old.clone()]));
+        let slots: Vec<u16> = node.open_slots.keys().copied().filter(known).collect();
+        self.accept_losses_in(slots, valkey, &BTreeSet::from([old.clone()]));
     }
 
-    fn excuse_in(&mut self, slots: Vec<u16>, valkey: &Valkey, doomed: &BTreeSet<NodeId>) {
+    fn accept_losses_in(&mut self, slots: Vec<u16>, valkey: &Valkey, doomed: &BTreeSet<NodeId>) {
         for slot in slots {
             let best = best_copy(valkey, slot, doomed, true);
             let known = self.acknowledged.get_mut(&slot).expect("just listed");
             if best < *known {
-                self.excused += *known - best;
-                self.taken.insert(slot);
+                self.accepted_losses += *known - best;
+                self.slots_with_losses.insert(slot);
                 *known = best;
             }
         }
     }
 
     /// Stops expecting the keys in these slots, because the spec asked to drop them.
-    pub(crate) fn purged(&mut self, slots: &Slots) {
-        self.dropped.extend(self.acknowledged.keys().filter(|slot| slots.contains(**slot)));
+    pub(crate) fn record_purge(&mut self, slots: &Slots) {
+        self.purged_slots.extend(self.acknowledged.keys().filter(|slot| slots.contains(**slot)));
         self.acknowledged.retain(|slot, _| !slots.contains(*slot));
     }
 
     /// Returns the first slot whose acknowledged value no longer exists on any node, with that value
     /// and the highest surviving value.
-    pub(crate) fn lost(&self, valkey: &Valkey) -> Option<(u16, u64, u64)> {
+    pub(crate) fn lost_write(&self, valkey: &Valkey) -> Option<(u16, u64, u64)> {
         self.acknowledged
             .iter()
             .map(|(slot, known)| (*slot, *known, best_copy(valkey, *slot, &BTreeSet::new(), false)))
@@ -169,10 +170,12 @@ impl Clients {
 
     /// Returns the first slot whose acknowledged value clients cannot read, either from its owner or by
     /// following an `ASK` redirect.
-    pub(crate) fn unreadable(&self, valkey: &Valkey) -> Option<(u16, u64, u64)> {
+    pub(crate) fn unreadable_write(&self, valkey: &Valkey) -> Option<(u16, u64, u64)> {
         let owned = |slot: u16| {
-            let owners =
-                valkey.nodes.values().filter(|n| n.cluster == 0 && n.of.is_none() && n.slots.contains(slot));
+            let owners = valkey
+                .nodes
+                .values()
+                .filter(|n| n.cluster == 0 && n.replica_of.is_none() && n.slots.contains(slot));
             let holders =
                 owners.filter_map(|n| serving_node(valkey, &n.id, slot)).map(|id| &valkey.nodes[&id]);
             holders
@@ -190,11 +193,12 @@ impl Clients {
 
 /// Whether a primary on the other side of a partition owns the slot with a newer epoch.
 fn has_newer_rival(valkey: &Valkey, owner: &NodeId, slot: u16) -> bool {
-    if valkey.cut.is_empty() {
+    if valkey.partitioned.is_empty() {
         return false;
     }
-    let (node, is_partitioned) = (&valkey.nodes[owner], |n: &Node| valkey.cut.contains(&n.worker));
-    let mut rivals = valkey.nodes.values().filter(|n| n.cluster == 0 && n.leads() && n.slots.contains(slot));
+    let (node, is_partitioned) = (&valkey.nodes[owner], |n: &Node| valkey.partitioned.contains(&n.worker));
+    let mut rivals =
+        valkey.nodes.values().filter(|n| n.cluster == 0 && n.owns_slots() && n.slots.contains(slot));
     rivals.any(|n| n.epoch > node.epoch && is_partitioned(n) != is_partitioned(node))
 }
 
@@ -202,7 +206,7 @@ fn has_newer_rival(valkey: &Valkey, owner: &NodeId, slot: u16) -> bool {
 /// requests for a missing key to the target (`ASK`). Returns `None` if that target is gone.
 fn serving_node(valkey: &Valkey, owner: &NodeId, slot: u16) -> Option<NodeId> {
     let node = &valkey.nodes[owner];
-    match node.open.get(&slot) {
+    match node.open_slots.get(&slot) {
         Some((true, other)) if !node.data.contains_key(&slot) => {
             valkey.nodes.contains_key(other).then(|| other.clone())
         }
@@ -212,19 +216,21 @@ fn serving_node(valkey: &Valkey, owner: &NodeId, slot: u16) -> Option<NodeId> {
 
 /// Whether a node owns or is importing the slot.
 fn owns_or_imports(node: &Node, slot: u16) -> bool {
-    node.slots.contains(slot) || node.open.get(&slot).is_some_and(|(outgoing, _)| !outgoing)
+    node.slots.contains(slot) || node.open_slots.get(&slot).is_some_and(|(outgoing, _)| !outgoing)
 }
 
 /// Returns a slot's highest counter value on any node not in `except`. `durable_only` skips replicas that
 /// are about to lose the data, because their primary has migrated the keys away, or because they are
 /// partitioned and do not replicate from the slot's newest owner.
 fn best_copy(valkey: &Valkey, slot: u16, except: &BTreeSet<NodeId>, durable_only: bool) -> u64 {
-    let leading = valkey.nodes.values().filter(|n| n.cluster == 0 && n.leads() && n.slots.contains(slot));
+    let leading =
+        valkey.nodes.values().filter(|n| n.cluster == 0 && n.owns_slots() && n.slots.contains(slot));
     let newest = if durable_only { leading.max_by_key(|n| n.epoch).map(|n| &n.id) } else { None };
     let is_durable = |n: &Node| {
-        let primary = n.of.as_ref().and_then(|of| valkey.nodes.get(of));
+        let primary = n.replica_of.as_ref().and_then(|of| valkey.nodes.get(of));
         primary.is_none_or(|p| p.data.contains_key(&slot))
-            && (!valkey.is_absent(n) || newest.is_none_or(|id| n.id == *id || n.of.as_ref() == Some(id)))
+            && (!valkey.is_out_of_contact(n)
+                || newest.is_none_or(|id| n.id == *id || n.replica_of.as_ref() == Some(id)))
     };
     let holders = valkey.nodes.values().filter(|n| n.cluster == 0 && !except.contains(&n.id));
     let holders = holders.filter(|n| !durable_only || is_durable(n));

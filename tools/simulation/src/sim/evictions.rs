@@ -20,9 +20,9 @@ const RETRY_MS: i64 = 1000;
 const GIVE_UP_MS: i64 = 60_000;
 
 /// Returns each shard's desired `PodDisruptionBudget` for this snapshot.
-pub(crate) fn desired_budgets(facts: &Snapshot) -> BTreeMap<Shard, PodDisruptionBudgetSpec> {
-    let shards = disruption_budgets::protected_shards(facts).into_iter();
-    shards.map(|shard| (shard, disruption_budgets::build_spec(&facts.desired, shard))).collect()
+pub(crate) fn desired_budgets(snapshot: &Snapshot) -> BTreeMap<Shard, PodDisruptionBudgetSpec> {
+    let shards = disruption_budgets::protected_shards(snapshot).into_iter();
+    shards.map(|shard| (shard, disruption_budgets::build_spec(&snapshot.desired, shard))).collect()
 }
 
 impl World {
@@ -38,7 +38,7 @@ impl World {
     }
 
     /// Requests the evictions that are due in this tick.
-    pub(crate) fn evictions(&mut self) {
+    pub(crate) fn run_evictions(&mut self) {
         for object in self.kube.pods.values_mut() {
             let worker = object.pod.worker.as_ref().and_then(|name| self.kube.workers.get(name));
             if !worker.is_some_and(|w| w.worker.draining) {
@@ -88,7 +88,7 @@ impl World {
         let object = self.kube.pods.get_mut(name).expect("it is only marked");
         object.pod.disrupted = true;
         let uid = object.pod.uid.clone();
-        self.watch.evicted.insert(uid, self.now);
+        self.checks.evicted.insert(uid, self.now);
         self.wake();
     }
 }

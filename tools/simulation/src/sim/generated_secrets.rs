@@ -28,13 +28,14 @@ impl World {
     /// violation.
     pub(crate) fn write_user_secret(&mut self, user: &str, change: &SecretChange) -> Result<(), String> {
         let binding = Binding { desired: &self.resource.desired, user, ca: None };
-        let (request, password) = (self.system_secret.asked.to_string(), format!("password-{}", self.now));
+        let (request, password) =
+            (self.system_secret.requested.to_string(), format!("password-{}", self.now));
         let written = binding.changed(self.kube.secrets.generated.get(user), change, &request, &password);
         self.kube.secrets.generated.insert(user.to_owned(), written.ok_or("the Secret has changed")?);
         let SecretChange::FinishRotation(digest) = change else { return Ok(()) };
-        for node in self.valkey.nodes.values().filter(|node| node.cluster == 0 && node.leads()) {
+        for node in self.valkey.nodes.values().filter(|node| node.cluster == 0 && node.owns_slots()) {
             if !node.users.get(user).is_some_and(|line| password_digests(line).any(|known| known == digest)) {
-                self.watch.record_violation(
+                self.checks.record_violation(
                     self.now,
                     format!("{} rejects the published password of {user}", node.id),
                 );

@@ -27,15 +27,15 @@ pub struct PodObject {
     pub pod: Pod,
     pub(crate) image: String,
     /// The worker that its affinity prefers.
-    pub(crate) wanted: Option<WorkerName>,
+    pub(crate) preferred_worker: Option<WorkerName>,
     /// Its scheduling requirements.
     pub(crate) constraints: PlacementConstraints,
     /// Whether it has required anti-affinity to the Pods of its shard that carry the anti-affinity
     /// label.
-    pub(crate) strict: bool,
+    pub(crate) strict_workers: bool,
     /// Whether its topology spread constraint requires its shard's labelled Pods to be spread evenly
     /// across zones.
-    pub(crate) even: bool,
+    pub(crate) strict_zones: bool,
     /// When the kubelet starts the server.
     pub(crate) starts_at: Option<i64>,
     /// When a terminating Pod's server exits.
@@ -79,7 +79,7 @@ pub(crate) struct Shutdown {
 
 /// The outcome of a Pod resize request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ResizeAnswer {
+pub enum ResizeOutcome {
     /// The kubelet applies it.
     Applied,
     /// The kubelet defers it until there is capacity.
@@ -90,7 +90,7 @@ pub enum ResizeAnswer {
     Rejected,
 }
 
-impl ResizeAnswer {
+impl ResizeOutcome {
     pub(crate) const ALL: [Self; 4] = [Self::Applied, Self::Deferred, Self::Infeasible, Self::Rejected];
 }
 
@@ -99,13 +99,13 @@ impl ResizeAnswer {
 pub(crate) struct WorkerObject {
     pub worker: Worker,
     pub capacity: usize,
-    pub resizes: ResizeAnswer,
+    pub resizes: ResizeOutcome,
     /// Whether the worker is powered off.
-    pub off: bool,
+    pub powered_off: bool,
     /// Set once a graceful shutdown has begun.
     pub shutdown: Option<Shutdown>,
     /// When the kubelet became unreachable.
-    pub away_since: Option<i64>,
+    pub offline_since: Option<i64>,
     /// When the worker last became schedulable with ample capacity.
     pub free_since: Option<i64>,
 }
@@ -115,11 +115,11 @@ const AMPLE_CAPACITY: usize = 100;
 
 impl WorkerObject {
     /// Returns the worker as the operator observes it. A worker that is not Ready is unschedulable.
-    pub(crate) fn seen(&self) -> Worker {
-        Worker { schedulable: self.is_open(), ..self.worker.clone() }
+    pub(crate) fn observed(&self) -> Worker {
+        Worker { schedulable: self.is_schedulable(), ..self.worker.clone() }
     }
 
-    pub(crate) fn is_open(&self) -> bool {
+    pub(crate) fn is_schedulable(&self) -> bool {
         self.worker.schedulable && self.worker.unreachable_since.is_none() && self.shutdown.is_none()
     }
 }
@@ -151,7 +151,7 @@ pub struct Kubernetes {
 
 /// A kubelet event that is due in the current tick.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) enum Kubelet {
+pub(crate) enum KubeletEvent {
     /// The Pod's server starts.
     Start(PodName),
     /// The Pod's server crashes.
@@ -171,10 +171,10 @@ impl Kubernetes {
             WorkerObject {
                 worker,
                 capacity,
-                resizes: ResizeAnswer::Applied,
-                off: false,
+                resizes: ResizeOutcome::Applied,
+                powered_off: false,
                 shutdown: None,
-                away_since: None,
+                offline_since: None,
                 free_since: Some(0),
             },
         );
@@ -188,7 +188,7 @@ impl Kubernetes {
     /// Returns an error if another Pod would exceed the quota.
     pub(crate) fn check_quota(&self) -> Result<(), String> {
         match self.quota {
-            Some(most) if self.pods_in_quota() >= most => Err(format!("exceeded quota: pods={most}")),
+            Some(limit) if self.pods_in_quota() >= limit => Err(format!("exceeded quota: pods={limit}")),
             _ => Ok(()),
         }
     }
@@ -212,7 +212,8 @@ impl Kubernetes {
             placement: PodPlacement {
                 requested_worker: new.worker.clone(),
                 pinned: new.constraints.zone.clone(),
-                has_anti_affinity_label: (new.strict || new.even) && !new.constraints.uncounted,
+                has_anti_affinity_label: (new.strict_workers || new.strict_zones)
+                    && !new.constraints.uncounted,
                 replaces: new.constraints.replaces.clone(),
                 prestarted: new.constraints.prestarted,
             },
@@ -222,10 +223,10 @@ impl Kubernetes {
         let object = PodObject {
             pod,
             image: new.image,
-            wanted: new.worker,
+            preferred_worker: new.worker,
             constraints: new.constraints,
-            strict: new.strict,
-            even: new.even,
+            strict_workers: new.strict_workers,
+            strict_zones: new.strict_zones,
             starts_at: None,
             stops_at: None,
             is_pre_stop_done: false,
@@ -268,8 +269,8 @@ impl Kubernetes {
         let off_at = now + ticks(SHUTDOWN_MS);
         let Some(object) = self.workers.get_mut(worker) else { return };
         object.shutdown = Some(Shutdown { off_at, boots: false });
-        let here = self.pods.values_mut().filter(|o| o.pod.worker.as_ref() == Some(worker));
-        for object in here.filter(|o| !matches!(o.pod.phase, Phase::Finished { .. })) {
+        let on_worker = self.pods.values_mut().filter(|o| o.pod.worker.as_ref() == Some(worker));
+        for object in on_worker.filter(|o| !matches!(o.pod.phase, Phase::Finished { .. })) {
             object.pod.disrupted = true;
             if object.pod.phase == Phase::Running {
                 let at = object.stops_at.unwrap_or(off_at);
@@ -287,26 +288,26 @@ impl Kubernetes {
             self.pods.values().any(|o| o.pod.worker.as_ref() == Some(w) && o.process.is_some())
         };
         let due = |o: &&WorkerObject| {
-            !o.off && o.shutdown.is_some_and(|s| s.off_at <= now || !runs(&o.worker.name))
+            !o.powered_off && o.shutdown.is_some_and(|s| s.off_at <= now || !runs(&o.worker.name))
         };
         self.workers.values().filter(due).map(|o| o.worker.name.clone()).collect()
     }
 
     /// Marks a worker unreachable once its kubelet has missed heartbeats for too long.
-    pub(crate) fn heartbeats(&mut self, now: i64, cut: &BTreeSet<WorkerName>) {
+    pub(crate) fn check_heartbeats(&mut self, now: i64, partitioned: &BTreeSet<WorkerName>) {
         for object in self.workers.values_mut() {
-            let away = object.off || cut.contains(&object.worker.name);
-            object.away_since = if away { Some(object.away_since.unwrap_or(now)) } else { None };
+            let offline = object.powered_off || partitioned.contains(&object.worker.name);
+            object.offline_since = if offline { Some(object.offline_since.unwrap_or(now)) } else { None };
             if self.unreachable {
                 continue;
             }
-            let late = object.away_since.is_some_and(|since| now - since >= ticks(GRACE_MS));
+            let late = object.offline_since.is_some_and(|since| now - since >= ticks(GRACE_MS));
             if !late && object.worker.unreachable_since.is_some() {
                 object.worker.ready_since = Some(Moment(now * TICK_MS));
             }
             object.worker.unreachable_since =
                 if late { object.worker.unreachable_since.or(Some(Moment(now * TICK_MS))) } else { None };
-            let free = object.is_open() && !away && object.capacity >= AMPLE_CAPACITY;
+            let free = object.is_schedulable() && !offline && object.capacity >= AMPLE_CAPACITY;
             object.free_since = if free { object.free_since.or(Some(now)) } else { None };
         }
     }
@@ -336,71 +337,75 @@ impl Kubernetes {
     }
 
     /// Runs the scheduler and the kubelets for one tick.
-    pub(crate) fn tick(&mut self, now: i64, rng: &mut StdRng) -> Vec<Kubelet> {
+    pub(crate) fn tick(&mut self, now: i64, rng: &mut StdRng) -> Vec<KubeletEvent> {
         if !self.unreachable {
             self.schedule(now, rng);
         }
         let unreachable = self.unreachable;
         let mut events = Vec::new();
-        let away: BTreeSet<WorkerName> =
-            self.workers.values().filter(|w| w.away_since.is_some()).map(|w| w.worker.name.clone()).collect();
+        let offline: BTreeSet<WorkerName> = self
+            .workers
+            .values()
+            .filter(|w| w.offline_since.is_some())
+            .map(|w| w.worker.name.clone())
+            .collect();
         for (name, object) in &mut self.pods {
             let ended = matches!(object.pod.phase, Phase::Finished { .. });
             // Nothing happens while the kubelet is unreachable, except that finished Pods can be
             // removed.
-            if !ended && object.pod.worker.as_ref().is_some_and(|w| away.contains(w)) {
+            if !ended && object.pod.worker.as_ref().is_some_and(|w| offline.contains(w)) {
                 continue;
             }
             if object.pod.terminating {
                 if object.stops_at.take_if(|at| *at <= now).is_some() {
-                    events.push(Kubelet::Stop(name.clone()));
+                    events.push(KubeletEvent::Stop(name.clone()));
                     object.gone_at = object.gone_at.or(Some(now + rng.random_range(5..=25)));
                 }
                 if !unreachable && object.gone_at.is_some_and(|at| at <= now) {
-                    events.push(Kubelet::Gone(name.clone()));
+                    events.push(KubeletEvent::Gone(name.clone()));
                 }
                 continue;
             }
             if object.pod.disrupted && object.stops_at.take_if(|at| *at <= now).is_some() {
-                events.push(Kubelet::Stop(name.clone()));
+                events.push(KubeletEvent::Stop(name.clone()));
                 continue;
             }
             if object.pod.phase == Phase::Pending && object.starts_at.is_some_and(|at| at <= now) {
                 if object.image.contains("missing") {
                     object.pod.problem = Some(pod_problem("ImagePullBackOff", "Back-off pulling image"));
                 } else {
-                    events.push(Kubelet::Start(name.clone()));
+                    events.push(KubeletEvent::Start(name.clone()));
                 }
             }
             let crashes = object.image.contains("crashing") && object.pod.phase == Phase::Running;
             if crashes && object.started_at.is_some_and(|at| now - at >= ticks(1000)) {
-                events.push(Kubelet::Crash(name.clone()));
+                events.push(KubeletEvent::Crash(name.clone()));
             }
         }
         events
     }
 
     /// Whether the scheduling constraints of this Pod and the existing Pods allow this worker.
-    fn accepted(&self, object: &PodObject, w: &Worker) -> bool {
+    fn satisfies_constraints(&self, object: &PodObject, w: &Worker) -> bool {
         let constraints = &object.constraints;
-        let here = self.pods.values().filter(|o| o.pod.worker.as_ref() == Some(&w.name));
-        let mut copies = here
+        let on_worker = self.pods.values().filter(|o| o.pod.worker.as_ref() == Some(&w.name));
+        let mut copies = on_worker
             .filter(|o| o.pod.shard == object.pod.shard && !matches!(o.pod.phase, Phase::Finished { .. }));
         let repels = |o: &PodObject| {
-            (object.strict && o.pod.placement.has_anti_affinity_label)
-                || (o.strict && object.pod.placement.has_anti_affinity_label)
+            (object.strict_workers && o.pod.placement.has_anti_affinity_label)
+                || (o.strict_workers && object.pod.placement.has_anti_affinity_label)
         };
         w.zone.as_ref().is_none_or(|z| !constraints.excluded_zones.contains(z))
             && constraints.zone.as_ref().is_none_or(|z| w.zone.as_ref() == Some(z))
             && !copies.any(repels)
-            && (!object.even || self.keeps_even(object, w))
+            && (!object.strict_zones || self.satisfies_zone_spread(object, w))
     }
 
     /// Evaluates `maxSkew: 1` across zones, with `DoNotSchedule` and `nodeTaintsPolicy: Honor`. A
     /// worker without a zone is ineligible. Terminating Pods are ignored, as are zones without a
     /// schedulable worker.
-    fn keeps_even(&self, object: &PodObject, w: &Worker) -> bool {
-        let open = self.workers.values().filter(|o| o.is_open());
+    fn satisfies_zone_spread(&self, object: &PodObject, w: &Worker) -> bool {
+        let open = self.workers.values().filter(|o| o.is_schedulable());
         let zones: BTreeSet<&Zone> = open.filter_map(|o| o.worker.zone.as_ref()).collect();
         let zone_of = |o: &PodObject| self.workers.get(o.pod.worker.as_ref()?)?.worker.zone.as_ref();
         let counts = |o: &&PodObject| {
@@ -429,12 +434,13 @@ impl Kubernetes {
             let load =
                 |w: &WorkerName| self.pods.values().filter(|o| o.pod.worker.as_ref() == Some(w)).count();
             let open = self.workers.values().filter(|w| {
-                w.is_open()
+                w.is_schedulable()
                     && load(&w.worker.name) < w.capacity
-                    && self.accepted(&self.pods[&name], &w.worker)
+                    && self.satisfies_constraints(&self.pods[&name], &w.worker)
             });
-            let wanted = self.pods[&name].wanted.clone();
-            let best = open.min_by_key(|w| (Some(&w.worker.name) != wanted.as_ref(), load(&w.worker.name)));
+            let preferred_worker = self.pods[&name].preferred_worker.clone();
+            let best = open
+                .min_by_key(|w| (Some(&w.worker.name) != preferred_worker.as_ref(), load(&w.worker.name)));
             let chosen = best.map(|w| w.worker.name.clone());
             let Some(object) = self.pods.get_mut(&name) else { continue };
             match chosen {
@@ -459,8 +465,8 @@ pub(crate) struct NewPod {
     pub image: String,
     pub worker: Option<WorkerName>,
     pub constraints: PlacementConstraints,
-    pub strict: bool,
-    pub even: bool,
+    pub strict_workers: bool,
+    pub strict_zones: bool,
     pub failures: u16,
     pub applied_metadata: String,
     pub encrypted: bool,

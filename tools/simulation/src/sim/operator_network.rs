@@ -21,33 +21,33 @@ impl World {
     pub(crate) fn set_api_reachable(&mut self, is_reachable: bool) {
         self.kube.unreachable = !is_reachable;
         if is_reachable {
-            self.away = None;
+            self.api_outage = None;
             self.wake();
-        } else if self.away.is_none() {
-            self.away = Some(self.watch_caches());
+        } else if self.api_outage.is_none() {
+            self.api_outage = Some(self.watch_caches());
         }
     }
 
     /// Returns what the watch caches would contain if the API server became unreachable now.
     pub(crate) fn watch_caches(&self) -> WatchCaches {
         let pods = self.kube.pods.iter().map(|(n, o)| (n.clone(), o.pod.clone())).collect();
-        let workers = self.kube.workers.iter().map(|(n, w)| (n.clone(), w.seen())).collect();
+        let workers = self.kube.workers.iter().map(|(n, w)| (n.clone(), w.observed())).collect();
         WatchCaches { since: self.now, pods, workers }
     }
 
     /// Returns the operator process that is currently reconciling.
     pub(crate) fn acting_process(&self) -> &Process {
-        self.processes.get(self.acting).unwrap_or(&self.processes[0])
+        self.processes.get(self.current_operator).unwrap_or(&self.processes[0])
     }
 
     /// Returns the frozen watch caches if the current operator process cannot reach the API server.
-    pub(crate) fn without_api(&self) -> Option<&WatchCaches> {
-        self.acting_process().frozen_caches.as_ref().or(self.away.as_ref())
+    pub(crate) fn outage_caches(&self) -> Option<&WatchCaches> {
+        self.acting_process().frozen_caches.as_ref().or(self.api_outage.as_ref())
     }
 
     /// Whether an API server outage makes this action impossible.
     pub(crate) fn is_blocked_by_api_outage(&self, action: &Action) -> bool {
-        self.away.is_some()
+        self.api_outage.is_some()
             && matches!(
                 action,
                 Action::Shards(_)
@@ -58,13 +58,13 @@ impl World {
                     | Action::Paused(_)
                     | Action::Purge(_)
                     | Action::User(..)
-                    | Action::Disrupted(_)
+                    | Action::MaxDisruptedShards(_)
                     | Action::Delete(_)
                     | Action::Drain(_)
                     | Action::ForceDelete(_)
                     | Action::Cordon(_)
                     | Action::Uncordon(_)
-                    | Action::Fence(_)
+                    | Action::TaintOutOfService(_)
                     | Action::DeclareDead
                     | Action::HandOver(_)
                     | Action::Shutdown(_)
@@ -86,9 +86,9 @@ impl World {
 
     /// Observes the nodes using the frozen watch caches. Returns `None` if the API server is reachable.
     pub(crate) fn observe_without_api(&self, operator: &mut Operator) -> Option<Snapshot> {
-        let away = self.without_api()?;
-        let mut seen = self.snapshot_with(away.pods.clone(), &operator.applied, &mut operator.history);
-        seen.kubernetes.workers = away.workers.clone().into();
+        let caches = self.outage_caches()?;
+        let mut seen = self.snapshot_with(caches.pods.clone(), &operator.applied, &mut operator.history);
+        seen.kubernetes.workers = caches.workers.clone().into();
         Some(seen)
     }
 
@@ -96,11 +96,11 @@ impl World {
     /// monitors. This only covers workers on which the operator has seen a node, since it had no
     /// connection to the others.
     pub(crate) fn unacknowledged(&self, operator: &Operator) -> BTreeSet<PodUid> {
-        let past = &operator.history.observations;
+        let observations = &operator.history.observations;
         let is_lost = |pod: &&Pod| {
             let is_unreachable = |w| self.is_silent_to(self.acting_process(), w);
-            let was_connected = |w| past.worker_of_node.values().any(|known| known == w);
-            past.unreachable_since.contains_key(&pod.uid)
+            let was_connected = |w| observations.worker_of_node.values().any(|known| known == w);
+            observations.unreachable_since.contains_key(&pod.uid)
                 && pod.worker.as_ref().is_some_and(|w| is_unreachable(w) && was_connected(w))
         };
         self.kube.pods.values().map(|o| &o.pod).filter(is_lost).map(|pod| pod.uid.clone()).collect()
@@ -108,7 +108,7 @@ impl World {
 
     /// Returns the process at an address, if the operator can reach it.
     pub(crate) fn reachable_node(&self, ip: IpAddr) -> Option<&Node> {
-        self.valkey.nodes.values().find(|n| n.ip == ip).filter(|n| self.talks_to(self.acting_process(), n))
+        self.valkey.nodes.values().find(|n| n.ip == ip).filter(|n| self.can_query(self.acting_process(), n))
     }
 
     /// Whether the address is on a worker that the operator cannot reach.
@@ -116,7 +116,7 @@ impl World {
         if self.acting_process().frozen_caches.is_some() {
             return self.reachable_node(ip).is_none();
         }
-        let hidden = &self.valkey.hidden;
+        let hidden = &self.valkey.hidden_from_operator;
         let has_ip = |o: &&crate::sim::kubernetes::PodObject| o.pod.ip == Some(ip);
         !hidden.is_empty()
             && (self.valkey.nodes.values().any(|n| n.ip == ip && hidden.contains(&n.worker))

@@ -15,7 +15,7 @@ use crate::sim::world::World;
 
 impl World {
     /// Sends one client command, reconnecting first if necessary.
-    pub(crate) fn run_plain_client(&mut self) {
+    pub(crate) fn run_standalone_client(&mut self) {
         let Some(service) = self.services.all.get(&ServiceTarget::Primary) else {
             (self.services.client.node, self.services.client.route) = (None, None);
             return;
@@ -28,7 +28,7 @@ impl World {
         let id = client.node.take().or_else(|| client.route.clone());
         let Some(node) = id.and_then(|id| self.valkey.nodes.get(&id)) else { return };
         client.node = Some(node.id.clone());
-        if !node.leads() {
+        if !node.owns_slots() {
             *client.rejections.entry(node.id.clone()).or_default() += 1;
         }
     }
@@ -36,8 +36,9 @@ impl World {
     /// Whether the client is still connected to a replica although the Service routes to a primary. A
     /// run cannot finish in this state.
     pub(crate) fn has_stuck_client(&self) -> bool {
-        let leads = |id: &Option<NodeId>| self.valkey.nodes.get(id.as_ref()?).map(Node::leads);
-        leads(&self.services.client.node) == Some(false) && leads(&self.services.client.route) == Some(true)
+        let owns_slots = |id: &Option<NodeId>| self.valkey.nodes.get(id.as_ref()?).map(Node::owns_slots);
+        owns_slots(&self.services.client.node) == Some(false)
+            && owns_slots(&self.services.client.route) == Some(true)
     }
 
     pub(crate) fn close_clients(&mut self, on: &NodeId) {
@@ -46,21 +47,21 @@ impl World {
 
     /// Removes the primary Service's route and locks clients out of the node. Randomly fails
     /// afterwards, to simulate an interrupted failover.
-    pub(crate) fn lock_out_clients(&mut self, from: &NodeId, facts: &Snapshot) -> Result<(), String> {
-        if self.without_api().is_none() {
-            let _ = self.route_service(ServiceTarget::Primary, None, facts);
+    pub(crate) fn lock_out_clients(&mut self, from: &NodeId, snapshot: &Snapshot) -> Result<(), String> {
+        if self.outage_caches().is_none() {
+            let _ = self.route_service(ServiceTarget::Primary, None, snapshot);
         }
         self.valkey.get_mut(from).users.insert(marker_of("default"), "off".to_owned());
         self.close_clients(from);
         if self.rng.random_bool(0.2) { Err("interrupted".to_owned()) } else { Ok(()) }
     }
 
-    pub(crate) fn admit_clients(&mut self, on: &NodeId, facts: &Snapshot) {
-        let is_replica = ClusterView::new(facts).by_id(on).is_some_and(|member| member.link().is_some());
+    pub(crate) fn admit_clients(&mut self, on: &NodeId, snapshot: &Snapshot) {
+        let is_replica = ClusterView::new(snapshot).by_id(on).is_some_and(|member| member.link().is_some());
         let client = &self.services.client;
         let has_late_route = client.route.as_ref() == Some(on) && client.synced_at < self.now;
-        if is_replica && has_late_route && !self.valkey.nodes[on].leads() {
-            self.watch.record_violation(
+        if is_replica && has_late_route && !self.valkey.nodes[on].owns_slots() {
+            self.checks.record_violation(
                 self.now,
                 format!("{on} redirects a standalone client whose route is late"),
             );

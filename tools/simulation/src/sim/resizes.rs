@@ -6,7 +6,7 @@ use valkey_cluster_operator::model::{Phase, Pod, PodRef, Snapshot};
 use valkey_cluster_operator::resources::quantity::parse_whole_units;
 use valkey_cluster_operator::resources::rollout::resize::progress;
 
-use crate::sim::kubernetes::ResizeAnswer;
+use crate::sim::kubernetes::ResizeOutcome;
 use crate::sim::world::World;
 
 /// The interval at which kubelets process resize requests, in ticks.
@@ -17,13 +17,13 @@ impl World {
         &mut self,
         pod: &PodRef,
         from: &Resources,
-        facts: &Snapshot,
+        snapshot: &Snapshot,
     ) -> Result<(), String> {
-        let (to, since) = (Resources::from(&facts.desired.template.resources), self.moment());
-        let worker = self.unchanged_pod(pod, facts)?.worker.clone();
+        let (to, since) = (Resources::from(&snapshot.desired.template.resources), self.moment());
+        let worker = self.unchanged_pod(pod, snapshot)?.worker.clone();
         let is_rejected =
-            worker.is_some_and(|name| self.kube.workers[&name].resizes == ResizeAnswer::Rejected);
-        let resources = &mut self.unchanged_pod(pod, facts)?.resources;
+            worker.is_some_and(|name| self.kube.workers[&name].resizes == ResizeOutcome::Rejected);
+        let resources = &mut self.unchanged_pod(pod, snapshot)?.resources;
         if !matches!(progress(resources, from, &to, since), Resize::Due(_)) {
             return Err("the resize is no longer due".to_owned());
         }
@@ -37,20 +37,20 @@ impl World {
         Ok(())
     }
 
-    pub(crate) fn complete_resize(&mut self, pod: &PodRef, facts: &Snapshot) -> Result<(), String> {
-        let target = Resources::from(&facts.desired.template.resources);
-        let pod = self.unchanged_pod(pod, facts)?;
-        if progress(&pod.resources, &target, &target, facts.now) != Resize::Applied {
+    pub(crate) fn complete_resize(&mut self, pod: &PodRef, snapshot: &Snapshot) -> Result<(), String> {
+        let target = Resources::from(&snapshot.desired.template.resources);
+        let pod = self.unchanged_pod(pod, snapshot)?;
+        if progress(&pod.resources, &target, &target, snapshot.now) != Resize::Applied {
             return Err("the resize is not applied".to_owned());
         }
-        pod.revision = facts.revision_of(pod.shard).clone();
+        pod.revision = snapshot.revision_of(pod.shard).clone();
         (pod.resources.recorded, pod.resources.attempt) = (Some(target), None);
-        self.tally.one("Pod resized in place");
+        self.tally.increment("Pod resized in place");
         Ok(())
     }
 
-    fn unchanged_pod(&mut self, pod: &PodRef, facts: &Snapshot) -> Result<&mut Pod, String> {
-        let observed = &facts.kubernetes.pods[&pod.name];
+    fn unchanged_pod(&mut self, pod: &PodRef, snapshot: &Snapshot) -> Result<&mut Pod, String> {
+        let observed = &snapshot.kubernetes.pods[&pod.name];
         let live = self.kube.pods.get_mut(&pod.name).map(|object| &mut object.pod);
         live.filter(|live| live.uid == observed.uid && live.revision == observed.revision)
             .ok_or_else(|| format!("{} has changed", pod.name))
@@ -68,17 +68,17 @@ impl World {
                 continue;
             }
             let worker = &self.kube.workers[pod.worker.as_ref().expect("a running Pod has a worker")];
-            if worker.away_since.is_some() {
+            if worker.offline_since.is_some() {
                 continue;
             }
-            if worker.resizes != ResizeAnswer::Applied {
-                let is_infeasible = worker.resizes == ResizeAnswer::Infeasible;
+            if worker.resizes != ResizeOutcome::Applied {
+                let is_infeasible = worker.resizes == ResizeOutcome::Infeasible;
                 resources.condition = Some(ResizeCondition { is_infeasible, message: "no room".to_owned() });
                 continue;
             }
             let limit = resources.requested.limits.get("memory").and_then(|text| parse_whole_units(text));
             if limit.unwrap_or(u64::MAX) < pod.memory_limit.unwrap_or(u64::MAX) {
-                self.watch.record_violation(self.now, format!("{} loses memory in place", pod.name));
+                self.checks.record_violation(self.now, format!("{} loses memory in place", pod.name));
             }
             (resources.applied, resources.condition) = (Some(resources.requested.clone()), None);
             pod.memory_limit = limit;

@@ -58,7 +58,8 @@ impl World {
         let is_taken = |ip: &IpAddr| self.services.released_at.get(ip).is_some_and(|at| self.now < *at);
         if let Some(ip) = known.ip.filter(is_taken) {
             if !known.is_awaited {
-                self.watch.record_violation(self.now, format!("{ip} is given up just before it is released"));
+                self.checks
+                    .record_violation(self.now, format!("{ip} is given up just before it is released"));
             }
             return Err("its previous address is not available".to_owned());
         }
@@ -76,25 +77,26 @@ impl World {
         &mut self,
         target: ServiceTarget,
         route: Option<Route>,
-        facts: &Snapshot,
+        snapshot: &Snapshot,
     ) -> Result<(), String> {
-        let seen = facts.kubernetes.services.get(&target).and_then(|state| state.present()?.version.clone());
+        let seen =
+            snapshot.kubernetes.services.get(&target).and_then(|state| state.present()?.version.clone());
         let live = self.services.all.get(&target).filter(|live| Some(live.version.to_string()) == seen);
         let live = live.ok_or("the Service has just changed")?;
         let (former, ip) = (live.selected(self.now), live.ip);
-        let left = self.node_behind(ip).filter(|_| route.as_ref().map(|route| route.to) != former);
+        let previous_node = self.node_behind(ip).filter(|_| route.as_ref().map(|route| route.to) != former);
         let is_needed = |node: &&Node| {
-            node.leads() && address_in(&node.config) == Some(ip) && self.valkey.replies(node, None)
+            node.owns_slots() && address_in(&node.config) == Some(ip) && self.valkey.responds_to(node, None)
         };
         let is_seen =
-            |node: &&Node| ClusterView::new(facts).by_id(&node.id).is_some_and(|m| m.link().is_none());
-        if let Some(primary) = left.filter(is_needed).filter(is_seen) {
+            |node: &&Node| ClusterView::new(snapshot).by_id(&node.id).is_some_and(|m| m.link().is_none());
+        if let Some(primary) = previous_node.filter(is_needed).filter(is_seen) {
             let why = format!("{ip} is led away from {}, which is a primary and announces it", primary.id);
-            self.watch.record_violation(self.now, why);
+            self.checks.record_violation(self.now, why);
         }
         self.services.writes += 1;
         let version = self.services.writes;
-        let publishes_unready = must_publish(facts, target, route.as_ref());
+        let publishes_unready = must_publish(snapshot, target, route.as_ref());
         self.services
             .all
             .insert(target, Service { ip, route, publishes_unready, version, former, changed_at: self.now });
@@ -119,11 +121,12 @@ impl World {
         if desired.access.addresses == Some(Addresses::Pod) {
             return announced.first().map(|ip| format!("a node still announces {ip}"));
         }
-        let usual = desired.shards().flat_map(|shard| (0..=desired.replicas).map(move |i| (shard, i)));
-        let usual = usual.filter_map(|(shard, i)| self.services.all.get(&ServiceTarget::Member(shard, i)));
-        let usual: BTreeSet<IpAddr> = usual.map(|service| service.ip).collect();
-        if announced != usual || announced.len() != members.len() {
-            return Some(format!("{} nodes announce {announced:?} instead of {usual:?}", members.len()));
+        let expected = desired.shards().flat_map(|shard| (0..=desired.replicas).map(move |i| (shard, i)));
+        let expected =
+            expected.filter_map(|(shard, i)| self.services.all.get(&ServiceTarget::Member(shard, i)));
+        let expected: BTreeSet<IpAddr> = expected.map(|service| service.ip).collect();
+        if announced != expected || announced.len() != members.len() {
+            return Some(format!("{} nodes announce {announced:?} instead of {expected:?}", members.len()));
         }
         for (target, service) in &self.services.all {
             let Some(node) = self.node_behind(service.ip) else {
@@ -132,8 +135,8 @@ impl World {
             let is_right = match target {
                 _ if announced.contains(&service.ip) => address_in(&node.config) == Some(service.ip),
                 ServiceTarget::Member(shard, _) if !desired.wants(*shard) => true,
-                ServiceTarget::Member(shard, _) => node.leads() && self.shard_of(node) == Some(*shard),
-                ServiceTarget::Primary | ServiceTarget::AnyMember => node.leads(),
+                ServiceTarget::Member(shard, _) => node.owns_slots() && self.shard_of(node) == Some(*shard),
+                ServiceTarget::Primary | ServiceTarget::AnyMember => node.owns_slots(),
             };
             if !is_right {
                 return Some(format!("{target:?} leads to {}", node.id));

@@ -56,7 +56,7 @@ impl World {
     /// disabled.
     pub(crate) fn spawn(&mut self, cluster: u8, uid: PodUid, worker: WorkerName, ip: IpAddr) -> NodeId {
         let id = self.valkey.fresh_id(&mut self.rng);
-        self.lineages += 1;
+        self.lineage_count += 1;
         let mut config = self.initial_config();
         config.extend(self.mount_initial_certificates(&uid));
         let node = Node {
@@ -67,23 +67,23 @@ impl World {
             ip,
             started: self.now,
             version: self.version,
-            of: None,
+            replica_of: None,
             slots: Slots::none(),
-            open: BTreeMap::new(),
+            open_slots: BTreeMap::new(),
             epoch: 0,
             current_epoch: 0,
             last_vote: 0,
-            view: BTreeMap::new(),
+            peers: BTreeMap::new(),
             banned: BTreeMap::new(),
             state_ok: false,
             minority_at: self.now,
             config,
-            admitted: false,
+            replication_enabled: false,
             users: users_of_acl_file(&self.system_secret.accounts()),
             primary_password: self.system_secret.accounts().replication,
             data: BTreeMap::new(),
             dropped: 0,
-            lineage: self.lineages,
+            lineage: self.lineage_count,
             repl: Replication { down_since: self.now, ..Replication::default() },
             stream: Stream::default(),
             hand_overs: 0,
@@ -149,8 +149,9 @@ impl World {
             let value = file.lines().rev().find_map(|line| line.strip_prefix(key)?.strip_prefix(' '));
             value.expect("the file has each setting about memory").trim_matches('"')
         };
-        let is_old =
-            |key: &str| self.mutant.omits_setting(key) || (load.has_old_pods && !self.resource.whole);
+        let is_old = |key: &str| {
+            self.mutant.omits_setting(key) || (load.has_old_pods && !self.resource.formation_complete)
+        };
         let chosen = EARLIER_SETTINGS.map(|(key, old)| (key, if is_old(key) { old } else { in_file(key) }));
         let policy = if load.is_cache { "allkeys-lru" } else { "noeviction" };
         let others =

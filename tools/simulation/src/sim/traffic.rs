@@ -7,7 +7,7 @@ use valkey_cluster_operator::resources::valkey_conf::memory_limit;
 
 use crate::sim::TICK_MS;
 use crate::sim::state::load::Load;
-use crate::sim::valkey::{Cause, Node};
+use crate::sim::valkey::{ExitCause, Node};
 use crate::sim::world::World;
 
 /// Milliseconds that new keys, or unread messages, would take to fill the whole memory limit.
@@ -19,7 +19,7 @@ const PAGES_BYTES: u64 = 2 * 4096;
 
 impl World {
     /// Runs the load for one tick. Clients start writing once the cluster has formed.
-    pub(crate) fn traffic(&mut self) {
+    pub(crate) fn run_traffic(&mut self) {
         let Some(load) = self.valkey.load else {
             self.valkey.clock_ms = self.moment().0;
             return;
@@ -48,7 +48,7 @@ impl World {
             self.valkey.close_overflowing_links(id, self.now);
             self.kill_if_above_limit(id, load);
         }
-        self.valkey.forks(load, self.now);
+        self.valkey.run_forks(load, self.now);
     }
 
     /// Simulates `ms` milliseconds of client writes to a node, if it is accepting writes.
@@ -57,15 +57,15 @@ impl World {
         if node.state_ok
             && !node.is_blocked()
             && !self.valkey.is_paused(node)
-            && self.resource.whole
-            && node.leads()
+            && self.resource.formation_complete
+            && node.owns_slots()
             && !node.is_closed()
         {
             let writes_until = |ms: i64| load.writes * ms.unsigned_abs() / 1000;
             let writes = writes_until(self.valkey.clock_ms + ms) - writes_until(self.valkey.clock_ms);
             let node = self.valkey.get_mut(id);
-            let capacity = *self.first_capacity.get_or_insert_with(|| node.capacity());
-            node.fill(load, capacity * load.filled_percent / 100 * u64::from(self.first_shards), ms);
+            let capacity = *self.initial_capacity.get_or_insert_with(|| node.capacity());
+            node.fill(load, capacity * load.filled_percent / 100 * u64::from(self.initial_shards), ms);
             node.overwrite(load, writes);
         }
     }
@@ -81,11 +81,11 @@ impl World {
         let limit = || pod_limit().or(memory_limit(&self.resource.desired)).unwrap_or(load.limit());
         if footprint.total() > load.limit() && footprint.total() > limit() {
             let node = &self.valkey.nodes[id];
-            let has_primary = node.of.as_ref().is_some_and(|of| self.valkey.nodes.contains_key(of));
+            let has_primary = node.replica_of.as_ref().is_some_and(|of| self.valkey.nodes.contains_key(of));
             if !has_primary || self.kube.by_uid(&node.uid).is_some() {
-                self.watch.record_violation(self.now, format!("{id} is OOMKilled: {footprint}"));
+                self.checks.record_violation(self.now, format!("{id} is OOMKilled: {footprint}"));
             }
-            self.die(id, Cause::Operator);
+            self.exit_node(id, ExitCause::Operator);
         }
     }
 }
@@ -113,7 +113,8 @@ impl Node {
     /// Buffers the messages of one tick for subscribers that do not read.
     fn publish(&mut self, load: Load, now: i64) {
         let more = load.limit() * TICK_MS.unsigned_abs() / FILL_MS;
-        let unread = if now < self.memory.unread_until { self.memory.unread + more } else { 0 };
-        self.memory.unread = unread.min(self.client_buffer_limit());
+        let unread =
+            if now < self.memory.subscribers_resume_at { self.memory.subscriber_buffers + more } else { 0 };
+        self.memory.subscriber_buffers = unread.min(self.client_buffer_limit());
     }
 }

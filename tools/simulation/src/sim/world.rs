@@ -20,10 +20,10 @@ use valkey_cluster_operator::resources;
 use valkey_cluster_operator::state::sampling::Sampling;
 
 use crate::sim::clients::Clients;
-use crate::sim::kubernetes::{Kubelet, Kubernetes, PodObject};
+use crate::sim::kubernetes::{KubeletEvent, Kubernetes, PodObject};
 use crate::sim::operator::mutant::Mutant;
 use crate::sim::run::tally::Tally;
-use crate::sim::state::advice::{Advised, Suggestions};
+use crate::sim::state::advice::{AdviceFollower, Suggestions};
 use crate::sim::state::checks::CheckState;
 use crate::sim::state::fork_guard::GuardTask;
 use crate::sim::state::operator::Operator;
@@ -34,7 +34,7 @@ use crate::sim::state::services::Services;
 use crate::sim::state::start::Start;
 use crate::sim::state::trace::Trace;
 use crate::sim::state::transfers::TransferWorld;
-use crate::sim::valkey::{Cause, Node, Valkey};
+use crate::sim::valkey::{ExitCause, Node, Valkey};
 use crate::sim::{TICK_MS, ticks};
 
 /// The `ValkeyCluster`: its spec and the relevant parts of its status.
@@ -42,10 +42,10 @@ use crate::sim::{TICK_MS, ticks};
 pub struct Resource {
     /// The spec.
     pub desired: Desired,
-    pub(crate) formed: bool,
-    pub(crate) whole: bool,
+    pub(crate) formation_started: bool,
+    pub(crate) formation_complete: bool,
     /// The shards with slots in `status.topology`.
-    pub(crate) served: BTreeSet<Shard>,
+    pub(crate) shards_with_slots: BTreeSet<Shard>,
     /// The image in `status.lastWorkingSpec`.
     pub(crate) working_image: Option<String>,
     /// The content of `status.shape`.
@@ -75,11 +75,11 @@ pub(crate) struct OperatorFaults {
     /// Like `stale`, but only the Pod cache is stale. Node reports are current.
     pub stale_pods: Option<(usize, usize)>,
     /// Number of steps to reject.
-    pub refuse: usize,
+    pub steps_to_reject: usize,
     /// Number of steps that take effect but whose response is lost.
-    pub lose: usize,
+    pub responses_to_lose: usize,
     /// Number of passes that take a tick for each step.
-    pub slow: usize,
+    pub slow_passes: usize,
     /// Number of `status.balance` changes that the API server rejects.
     pub refuse_layouts: usize,
 }
@@ -103,16 +103,16 @@ pub struct World {
     /// The process state of each entry in `operators`.
     pub(crate) processes: Vec<Process>,
     /// The index of the operator that is reconciling, or that reconciled last.
-    pub(crate) acting: usize,
+    pub(crate) current_operator: usize,
     /// The fork guards, keyed by operator index and Pod UID.
     pub(crate) guards: BTreeMap<(usize, PodUid), GuardTask>,
     /// Set while the API server is unreachable.
-    pub(crate) away: Option<WatchCaches>,
+    pub(crate) api_outage: Option<WatchCaches>,
     pub(crate) operator_faults: OperatorFaults,
     pub(crate) system_secret: SystemSecret,
     /// The version for images whose tag is not a full version.
     pub(crate) version: Version,
-    pub(crate) watch: CheckState,
+    pub(crate) checks: CheckState,
     /// The log.
     pub trace: Trace,
     /// The number of faults and changes so far.
@@ -122,21 +122,21 @@ pub struct World {
     /// The cluster size from which the operator uses sampled observations.
     pub(crate) sampling: Sampling,
     /// The tick at which each script event occurred.
-    pub happened: Vec<i64>,
+    pub event_ticks: Vec<i64>,
     /// The initial number of shards, which determines the load's total data size.
-    pub(crate) first_shards: u16,
-    pub(crate) lineages: u64,
+    pub(crate) initial_shards: u16,
+    pub(crate) lineage_count: u64,
     /// A node's data capacity when the load began, in bytes.
-    pub(crate) first_capacity: Option<u64>,
+    pub(crate) initial_capacity: Option<u64>,
     pub(crate) start: Start,
     pub(crate) transfers: TransferWorld,
     /// Set if a simulated user applies the fixes that the status suggests.
-    pub(crate) advised: Option<Advised>,
+    pub(crate) advice_follower: Option<AdviceFollower>,
 }
 
 fn template(strict: bool, strict_zones: bool) -> Template {
-    let of = |required| if required { SpreadMode::Required } else { SpreadMode::Preferred };
-    let spread = |required| Spread { shard: of(required), ..Spread::default() };
+    let spread_mode = |required| if required { SpreadMode::Required } else { SpreadMode::Preferred };
+    let spread = |required| Spread { shard: spread_mode(required), ..Spread::default() };
     let scheduling = Scheduling { node: spread(strict), zone: spread(strict_zones), ..Scheduling::default() };
     Template { image: "valkey:9".into(), scheduling, ..Template::default() }
 }
@@ -152,7 +152,7 @@ impl World {
         }
         kube.drifted.extend([Object::Secret, Object::ConfigMap, Object::Service, Object::Policy]);
         let mut desired = Desired {
-            template: template(start.strict, start.strict_zones),
+            template: template(start.strict_workers, start.strict_zones),
             ..defaults::desired(start.shards, start.replicas)
         };
         let mut valkey = Valkey::default();
@@ -170,9 +170,9 @@ impl World {
             rng: StdRng::seed_from_u64(start.seed),
             resource: Resource {
                 desired,
-                formed: false,
-                whole: false,
-                served: BTreeSet::new(),
+                formation_started: false,
+                formation_complete: false,
+                shards_with_slots: BTreeSet::new(),
                 shape: None,
                 working_image: None,
                 balance: None,
@@ -189,24 +189,28 @@ impl World {
             clients: Clients::default(),
             operators: vec![Operator::default()],
             processes: vec![Process::default()],
-            acting: 0,
+            current_operator: 0,
             guards: BTreeMap::new(),
-            away: None,
+            api_outage: None,
             operator_faults: OperatorFaults::default(),
             system_secret: SystemSecret::default(),
             version: start.version,
-            watch: CheckState::default(),
+            checks: CheckState::default(),
             trace,
             tally: Tally::default(),
             mutant: Mutant::None,
-            sampling: Sampling { above: if start.brief { 1 } else { usize::MAX }, owners: 1, others: 1 },
-            happened: Vec::new(),
-            first_shards: start.shards,
-            lineages: 0,
-            first_capacity: None,
+            sampling: Sampling {
+                above: if start.sampled_observations { 1 } else { usize::MAX },
+                owners: 1,
+                others: 1,
+            },
+            event_ticks: Vec::new(),
+            initial_shards: start.shards,
+            lineage_count: 0,
+            initial_capacity: None,
             start: start.clone(),
             transfers: TransferWorld::default(),
-            advised: None,
+            advice_follower: None,
         }
     }
 
@@ -215,14 +219,14 @@ impl World {
     }
 
     /// Returns a spec's Pod revision. The last result is cached, because every observation needs it.
-    pub(crate) fn revision(asked: &Desired) -> Revision {
+    pub(crate) fn revision(requested: &Desired) -> Revision {
         thread_local!(static LAST: RefCell<(Desired, Revision)> = {
             let spec = Desired::default();
             RefCell::new((spec.clone(), resources::pod_revision(&spec)))
         });
         LAST.with_borrow_mut(|(spec, revision)| {
-            if spec != asked {
-                spec.clone_from(asked);
+            if spec != requested {
+                spec.clone_from(requested);
                 *revision = resources::pod_revision(spec);
             }
             revision.clone()
@@ -234,8 +238,8 @@ impl World {
         self.now += 1;
         self.valkey.end_scripts(self.now);
         self.choose_between_copies();
-        self.evictions();
-        self.run_plain_client();
+        self.run_evictions();
+        self.run_standalone_client();
         self.run_pre_stop_hooks();
         self.refresh_mounted_certificates();
         self.run_resizes();
@@ -245,12 +249,12 @@ impl World {
                 self.boot(&worker);
             }
         }
-        self.kube.heartbeats(self.now, &(&self.valkey.cut - &self.valkey.rejecting));
-        for ask in self.kube.tick(self.now, &mut self.rng) {
-            match ask {
-                Kubelet::Start(name) => self.start(&name),
-                Kubelet::Crash(name) => self.end(&name),
-                Kubelet::Stop(name) => {
+        self.kube.check_heartbeats(self.now, &(&self.valkey.partitioned - &self.valkey.rejecting));
+        for event in self.kube.tick(self.now, &mut self.rng) {
+            match event {
+                KubeletEvent::Start(name) => self.start(&name),
+                KubeletEvent::Crash(name) => self.stop_server(&name),
+                KubeletEvent::Stop(name) => {
                     if let Some(id) = self.process(&name).map(|n| n.id.clone()) {
                         if self.kube.pods[&name].pod.terminating && !self.kube.pods[&name].is_pre_stop_done {
                             self.valkey.hand_over_from_hook(&id, self.now, &mut self.rng);
@@ -258,66 +262,66 @@ impl World {
                         self.valkey.hand_over(&id, self.now, &mut self.rng);
                     }
                     if !self.kube.pods[&name].is_pre_stop_done {
-                        self.watch.cuts.grace_expired_at = self.now;
+                        self.checks.partitions.grace_expired_at = self.now;
                     }
-                    self.end(&name);
+                    self.stop_server(&name);
                 }
-                Kubelet::Gone(name) => {
-                    self.end(&name);
+                KubeletEvent::Gone(name) => {
+                    self.stop_server(&name);
                     self.kube.pods.remove(&name);
                     self.wake();
                 }
             }
         }
-        let due: Vec<(NodeId, Cause)> = self
+        let due: Vec<(NodeId, ExitCause)> = self
             .valkey
             .nodes
             .values()
             .filter_map(|n| n.dies_at.filter(|(at, _)| *at <= self.now).map(|(_, c)| (n.id.clone(), c)))
             .collect();
         for (id, cause) in due {
-            self.die(&id, cause);
+            self.exit_node(&id, cause);
         }
-        self.valkey.transfers(self.now, &mut self.rng);
+        self.valkey.run_migrations(self.now, &mut self.rng);
         self.record_streams();
         self.run_transfers();
         self.record_streams();
-        self.valkey.replication(self.now, &mut self.rng);
+        self.valkey.run_replication(self.now, &mut self.rng);
         self.valkey.acknowledge(self.now);
         self.run_processes();
-        self.valkey.bus(self.now, &mut self.rng);
-        self.valkey.elections(self.now, &mut self.rng);
-        for old in std::mem::take(&mut self.valkey.left_behind) {
-            self.clients.excuse_half_migrated(&self.valkey, &old);
+        self.valkey.run_cluster_bus(self.now, &mut self.rng);
+        self.valkey.run_elections(self.now, &mut self.rng);
+        for old in std::mem::take(&mut self.valkey.deposed_mid_migration) {
+            self.clients.accept_half_migrated_losses(&self.valkey, &old);
         }
         self.record_streams();
         // Check before the clients write, since a new write could mask a lost write.
         self.check_guarantees();
-        let open = self.kube.pods.values().filter(|o| o.pod.gate == Some(true));
-        let open: BTreeSet<&NodeId> = open.filter_map(|o| o.process.as_ref()).collect();
-        self.clients.writing |= !open.is_empty();
-        self.clients.write(&mut self.valkey, &open, self.now, &mut self.rng);
+        let ready = self.kube.pods.values().filter(|o| o.pod.gate == Some(true));
+        let ready: BTreeSet<&NodeId> = ready.filter_map(|o| o.process.as_ref()).collect();
+        self.clients.writing |= !ready.is_empty();
+        self.clients.write(&mut self.valkey, &ready, self.now, &mut self.rng);
         self.write_to_partitioned_primaries();
         self.record_streams();
-        self.traffic();
+        self.run_traffic();
         self.valkey.serve_demand();
         self.sample_load();
         // Replicate new writes within the same tick, so that a crash loses acknowledged data only if
         // the shard is short of copies.
-        self.valkey.replication(self.now, &mut self.rng);
+        self.valkey.run_replication(self.now, &mut self.rng);
         self.check();
     }
 
     /// Finishes the preStop hook of each terminating Pod whose node has the release marker, or has
     /// neither slots nor peers.
     fn run_pre_stop_hooks(&mut self) {
-        let ends = |n: &Node, uid: &PodUid| {
+        let can_finish = |n: &Node, uid: &PodUid| {
             n.config.get(NODENAME).is_some_and(|v| *v == format!("{RELEASED}{uid}"))
-                || (n.view.is_empty() && n.slots.is_empty())
+                || (n.peers.is_empty() && n.slots.is_empty())
         };
         let held = self.kube.pods.iter().filter(|(_, o)| o.is_leaving() && !o.is_ending());
         let free: Vec<PodName> = held
-            .filter(|(name, o)| self.process(name).is_none_or(|n| ends(n, &o.pod.uid)))
+            .filter(|(name, o)| self.process(name).is_none_or(|n| can_finish(n, &o.pod.uid)))
             .map(|(name, _)| name.clone())
             .collect();
         for name in free {
@@ -333,26 +337,26 @@ impl World {
     }
 
     /// Stops a Pod's server.
-    fn end(&mut self, name: &PodName) {
+    fn stop_server(&mut self, name: &PodName) {
         let Some(object) = self.kube.pods.get(name) else { return };
         if let Some(id) = object.process.clone() {
             let uid = &object.pod.uid;
-            let cause = if self.watch.deleted_by_operator(uid) || self.is_cleanly_evicted(uid) {
-                Cause::Operator
+            let cause = if self.checks.deleted_by_operator(uid) || self.is_cleanly_evicted(uid) {
+                ExitCause::Operator
             } else {
-                Cause::Environment
+                ExitCause::Environment
             };
-            self.die(&id, cause);
+            self.exit_node(&id, cause);
         }
     }
 
     /// Terminates a Valkey process and frees its address. Its Pod remains in the API server.
-    pub(crate) fn die(&mut self, id: &NodeId, cause: Cause) {
+    pub(crate) fn exit_node(&mut self, id: &NodeId, cause: ExitCause) {
         if !self.valkey.nodes.contains_key(id) {
             return;
         }
-        if cause == Cause::Environment {
-            self.excuse_losses_from(id);
+        if cause == ExitCause::Environment {
+            self.accept_losses_from(id);
         }
         let Some(node) = self.valkey.nodes.remove(id) else { return };
         self.record_abandoned_slots(&node);
@@ -369,16 +373,16 @@ impl World {
     /// Powers off a worker. Its processes die without the kubelet reporting it.
     pub(crate) fn power_off(&mut self, worker: &WorkerName) {
         if let Some(object) = self.kube.workers.get_mut(worker) {
-            object.off = true;
+            object.powered_off = true;
         }
-        let here: Vec<NodeId> =
+        let on_worker: Vec<NodeId> =
             self.valkey.nodes.values().filter(|n| n.worker == *worker).map(|n| n.id.clone()).collect();
         // Mark them all as dying first, so that none counts as a surviving copy of another.
-        for id in &here {
-            self.valkey.get_mut(id).dies_at = Some((i64::MAX, Cause::Environment));
+        for id in &on_worker {
+            self.valkey.get_mut(id).dies_at = Some((i64::MAX, ExitCause::Environment));
         }
-        for id in here {
-            self.excuse_losses_from(&id);
+        for id in on_worker {
+            self.accept_losses_from(&id);
             if let Some(node) = self.valkey.nodes.remove(&id) {
                 self.valkey.powered_off_ips.insert(node.ip);
                 self.record_abandoned_slots(&node);
@@ -390,22 +394,22 @@ impl World {
     /// the servers as exited and removes terminating Pods.
     pub(crate) fn boot(&mut self, worker: &WorkerName) {
         let Some(object) = self.kube.workers.get_mut(worker) else { return };
-        if let Some(shutdown) = object.shutdown.as_mut().filter(|_| !object.off) {
+        if let Some(shutdown) = object.shutdown.as_mut().filter(|_| !object.powered_off) {
             shutdown.boots = true;
         }
-        if !object.off {
+        if !object.powered_off {
             return;
         }
-        (object.off, object.shutdown) = (false, None);
+        (object.powered_off, object.shutdown) = (false, None);
         for number in 0..self.processes.len() {
             if self.processes[number].worker.as_ref() == Some(worker) {
                 let ended = std::mem::take(&mut self.operators[number]);
-                self.operators[number] = self.successor(number, ended);
+                self.operators[number] = self.restart_operator(number, ended);
             }
         }
         let (at, now) = (self.moment(), self.now);
-        let here = self.kube.pods.values_mut().filter(|o| o.pod.worker.as_ref() == Some(worker));
-        for object in here.filter(|o| o.pod.phase == Phase::Running) {
+        let on_worker = self.kube.pods.values_mut().filter(|o| o.pod.worker.as_ref() == Some(worker));
+        for object in on_worker.filter(|o| o.pod.phase == Phase::Running) {
             let ran = now - object.started_at.unwrap_or(now);
             object.pod.phase = Phase::Finished { at, ran_ms: ran * TICK_MS };
             object.process = None;
@@ -418,7 +422,7 @@ impl World {
                 object.gone_at = Some(now + 10);
             }
         }
-        let still_off = self.kube.workers.values().any(|o| o.off);
+        let still_off = self.kube.workers.values().any(|o| o.powered_off);
         if !still_off {
             for ip in std::mem::take(&mut self.valkey.powered_off_ips) {
                 self.kube.free(ip);
@@ -429,7 +433,7 @@ impl World {
 
     /// Heals a worker's network partition. Its kubelet then kills the processes whose Pods are gone.
     pub(crate) fn heal(&mut self, worker: &WorkerName) {
-        if !self.valkey.cut.remove(worker) {
+        if !self.valkey.partitioned.remove(worker) {
             return;
         }
         self.valkey.partitioned_together.remove(worker);
@@ -438,22 +442,22 @@ impl World {
         let known: BTreeSet<NodeId> = self.kube.pods.values().filter_map(|o| o.process.clone()).collect();
         let zombies = self.valkey.nodes.values_mut().filter(|n| n.worker == *worker && n.cluster == 0);
         for zombie in zombies.filter(|n| !known.contains(&n.id) && n.dies_at.is_none()) {
-            zombie.dies_at = Some((self.now + self.rng.random_range(10..=30), Cause::Operator));
+            zombie.dies_at = Some((self.now + self.rng.random_range(10..=30), ExitCause::Operator));
         }
     }
 
     /// Records slots whose owner only this process knew.
     fn record_abandoned_slots(&mut self, gone: &Node) {
-        let knows = |n: &Node| n.view.values().fold(n.slots.clone(), |all, e| all.or(&e.slots));
+        let known_slots = |n: &Node| n.peers.values().fold(n.slots.clone(), |all, e| all.or(&e.slots));
         let others = self.valkey.nodes.values().filter(|n| n.cluster == 0);
-        let left = others.fold(knows(gone), |left, n| left.minus(&knows(n)));
-        self.watch.abandoned = self.watch.abandoned.or(&left);
+        let left = others.fold(known_slots(gone), |left, n| left.minus(&known_slots(n)));
+        self.checks.abandoned = self.checks.abandoned.or(&left);
     }
 
     /// Accepts the loss of data that exists only on this node, or on other nodes that are about to
     /// exit.
-    fn excuse_losses_from(&mut self, id: &NodeId) {
-        (self.watch.invalidated_at, self.watch.last_fault_at) = (self.now, self.now);
+    fn accept_losses_from(&mut self, id: &NodeId) {
+        (self.checks.invalidated_at, self.checks.last_fault_at) = (self.now, self.now);
         // A released node is about to exit, because its preStop hook finishes at the next poll.
         let marked = |o: &PodObject| {
             let node = o.process.as_ref().and_then(|p| self.valkey.nodes.get(p));
@@ -468,14 +472,15 @@ impl World {
         doomed.extend(condemned.map(|n| n.id.clone()));
         // A replica that is marked as stale is not elected, even if the other replicas are further
         // behind.
-        let replicas = self.valkey.nodes.values().filter(|n| n.of.as_ref() == Some(id) && !n.data.is_empty());
+        let replicas =
+            self.valkey.nodes.values().filter(|n| n.replica_of.as_ref() == Some(id) && !n.data.is_empty());
         let (marked, electable): (Vec<&Node>, Vec<&Node>) =
-            replicas.partition(|n| n.retiring() && n.stale_since.is_some());
+            replicas.partition(|n| n.is_retiring() && n.stale_since.is_some());
         if electable.iter().any(|n| !doomed.contains(&n.id)) {
             doomed.extend(marked.into_iter().map(|n| n.id.clone()));
         }
         doomed.insert(id.clone());
-        self.clients.excuse(&self.valkey, &doomed);
+        self.clients.accept_losses(&self.valkey, &doomed);
     }
 
     /// Returns a Pod's Valkey process, if it is running.
@@ -484,7 +489,7 @@ impl World {
     }
 
     /// Returns the number of ticks between two passes.
-    pub(crate) fn period(quiet: bool) -> i64 {
+    pub(crate) fn pass_interval(quiet: bool) -> i64 {
         if quiet { ticks(1000) } else { ticks(200) }
     }
 }

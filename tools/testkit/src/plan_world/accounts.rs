@@ -11,7 +11,7 @@ use super::words::ParseResult;
 /// Adds a user to the spec and to every node. With `missing`, the user's passwords cannot be found. A
 /// trailing `databases=0,1` restricts the user to those databases in the spec, but not yet on the
 /// nodes.
-pub(super) fn user(s: &mut Snapshot, name: &str, words: &[&str]) {
+pub(super) fn add_user(s: &mut Snapshot, name: &str, words: &[&str]) {
     let ids = words.last().and_then(|word| word.strip_prefix("databases="));
     let databases = ids.map(|ids| ids.split(',').filter_map(|id| id.parse().ok()).collect());
     let words = words.iter().filter(|word| !word.starts_with("databases="));
@@ -42,27 +42,27 @@ pub(super) fn user(s: &mut Snapshot, name: &str, words: &[&str]) {
     }
 }
 
-pub(super) fn passwords(s: &mut Snapshot, word: &str) {
+pub(super) fn apply_passwords(s: &mut Snapshot, word: &str) {
     let known = s.secrets.system_users.get_or_insert_default();
     match word {
         "former" => known.former = true,
         "asked" => known.renew = Some("a user asks".into()),
         "exporters-since" => known.exporter_since = Moment(NOW),
-        generation => *known = super::base::accounts(generation),
+        generation => *known = super::base::password_hashes(generation),
     }
 }
 
 /// Changes the users that a node reports: `lacks=app`, `has=eve`, `takes=old,new`, `login=new`,
 /// `users=hidden`.
-pub(super) fn node_users(n: &mut NodeReport, key: &str, value: &str) -> ParseResult {
-    let (version, admitted) = (n.version, n.replication_enabled);
-    let shown = n.users.get_or_insert_default();
+pub(super) fn apply_node_users(n: &mut NodeReport, key: &str, value: &str) -> ParseResult {
+    let (version, replication_enabled) = (n.version, n.replication_enabled);
+    let acl_users = n.users.get_or_insert_default();
     match key {
-        "lacks" => drop(shown.remove(value)),
-        "has" => drop(shown.insert(value.into(), "on nopass resetchannels -@all".into())),
+        "lacks" => drop(acl_users.remove(value)),
+        "has" => drop(acl_users.insert(value.into(), "on nopass resetchannels -@all".into())),
         "takes" => {
             let generations: Vec<&str> = value.split(',').collect();
-            shown.extend(super::base::shown(&generations, version, admitted));
+            acl_users.extend(super::base::acl_list(&generations, version, replication_enabled));
         }
         "login" => n.primary_password = Some(format!("replication-{value}")),
         "users" => n.users = None,

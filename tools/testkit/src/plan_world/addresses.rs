@@ -14,19 +14,19 @@ use valkey_cluster_core::plan::analysis::addresses::services::desired_targets;
 use valkey_cluster_core::view::ClusterView;
 
 use super::base::{NOW, ip, node_id, pod_name, rebuild_peer_lists, service_ip};
-use super::external::{reports, served};
-use super::words::{ParseResult, pair, parse, place};
+use super::external::{existing_service, reports};
+use super::words::{ParseResult, parse, parse_member, split_pair};
 
 type Place = (Shard, u16);
 
 /// Applies one word of an `addresses` line.
-pub(super) fn addresses(s: &mut Snapshot, word: &str) -> ParseResult {
+pub(super) fn apply_addresses(s: &mut Snapshot, word: &str) -> ParseResult {
     for node in reports(s) {
         for (key, value) in address_settings(None) {
             node.config.entry(key.to_owned()).or_insert(value);
         }
     }
-    match pair(word) {
+    match split_pair(word) {
         ("Service", "") => s.desired.access.addresses = Some(Addresses::Service),
         ("Pod", "") => s.desired.access.addresses = Some(Addresses::Pod),
         ("primary", "") => s.desired.access.has_primary_service = true,
@@ -47,7 +47,9 @@ pub(super) fn addresses(s: &mut Snapshot, word: &str) -> ParseResult {
                 assign_address(s, place, ServiceTarget::Member(place.0, place.1))?;
             }
         }
-        ("unresolved", ms) => fail(s, Probe::Domain(s.desired.host_names.clone().ok_or("no names")?), ms)?,
+        ("unresolved", ms) => {
+            record_probe_failure(s, Probe::Domain(s.desired.host_names.clone().ok_or("no names")?), ms)?;
+        }
         ("unused", ms) => s.history.clients.last_used = Some(ago(ms)?),
         _ => return Err(format!("unknown word {word:?}")),
     }
@@ -62,27 +64,27 @@ fn add_service(s: &mut Snapshot, target: ServiceTarget) {
         ServiceTarget::AnyMember => return,
     };
     let present = s.kubernetes.services.get(&target).and_then(ServiceState::present).cloned();
-    let service = present.unwrap_or_else(|| served(target, ServiceKind::ClusterIp));
+    let service = present.unwrap_or_else(|| existing_service(target, ServiceKind::ClusterIp));
     let route = service.route.clone().or(Some(Route { to, holder }));
     s.kubernetes.services.insert(target, ServiceState::Present(ExistingService { route, ..service }));
 }
 
 /// Applies one word of an `address` line.
-pub(super) fn address(s: &mut Snapshot, at: &str, word: &str) -> ParseResult {
+pub(super) fn apply_address(s: &mut Snapshot, at: &str, word: &str) -> ParseResult {
     let target = target(at)?;
     add_service(s, target);
-    match pair(word) {
-        ("of", member) => assign_address(s, place(member)?, target)?,
-        ("to", member) => route(s, target)?.to = place(member)?,
+    match split_pair(word) {
+        ("of", member) => assign_address(s, parse_member(member)?, target)?,
+        ("to", member) => route(s, target)?.to = parse_member(member)?,
         ("holder", "none") => route(s, target)?.holder = None,
-        ("holder", member) => route(s, target)?.holder = Some(holder(place(member)?)),
+        ("holder", member) => route(s, target)?.holder = Some(holder(parse_member(member)?)),
         ("failing", ms) => {
             let (shard, index) = route(s, target)?.to;
-            fail(s, Probe::Route(service_ip(target), node_id(shard, index)), ms)?;
+            record_probe_failure(s, Probe::Route(service_ip(target), node_id(shard, index)), ms)?;
         }
         ("unresolved", ms) => {
-            let (shard, index) = place(at)?;
-            fail(s, Probe::Name(shard, index), ms)?;
+            let (shard, index) = parse_member(at)?;
+            record_probe_failure(s, Probe::Name(shard, index), ms)?;
         }
         ("withdrawn", "") => service(s, target)?.route = None,
         ("readiness", "changed") => service(s, target)?.follows_readiness = false,
@@ -115,8 +117,8 @@ fn assign_address(s: &mut Snapshot, member: Place, target: ServiceTarget) -> Par
 }
 
 /// Applies one word of a `clients` line. Times are in milliseconds ago.
-pub(super) fn clients(s: &mut Snapshot, at: &str, word: &str) -> ParseResult {
-    let member = place(at)?;
+pub(super) fn apply_clients(s: &mut Snapshot, at: &str, word: &str) -> ParseResult {
+    let member = parse_member(at)?;
     let node = node(s, member)?;
     if word == "refused" {
         node.users
@@ -126,7 +128,7 @@ pub(super) fn clients(s: &mut Snapshot, at: &str, word: &str) -> ParseResult {
     }
     let (id, ip, endpoint) = (node.id.clone(), node.announced_ip(), node.endpoint());
     let past = &mut s.history.clients;
-    match pair(word) {
+    match split_pair(word) {
         ("announced", ms) => {
             past.announced.insert(id, Announced { ip, endpoint, since: Some(ago(ms)?) });
         }
@@ -158,7 +160,7 @@ pub(super) fn clients(s: &mut Snapshot, at: &str, word: &str) -> ParseResult {
 }
 
 /// Records that a probe has been failing for this many milliseconds.
-fn fail(s: &mut Snapshot, probe: Probe, ms: &str) -> ParseResult {
+fn record_probe_failure(s: &mut Snapshot, probe: Probe, ms: &str) -> ParseResult {
     s.history.clients.probes.record(probe.clone(), Some(false), ago(ms)?);
     s.history.clients.probes.record(probe, Some(false), Moment(NOW));
     Ok(())
@@ -172,7 +174,7 @@ fn target(at: &str) -> Result<ServiceTarget, String> {
     if at == "primary" {
         return Ok(ServiceTarget::Primary);
     }
-    place(at).map(|(shard, index)| ServiceTarget::Member(shard, index))
+    parse_member(at).map(|(shard, index)| ServiceTarget::Member(shard, index))
 }
 
 fn holder((shard, index): Place) -> Holder {

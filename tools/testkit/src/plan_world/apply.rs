@@ -11,53 +11,57 @@ use valkey_cluster_core::model::{
     Revision, Role, Shard, Slots, Snapshot, WorkerName, Zone,
 };
 
-use super::accounts::{passwords, user};
-use super::addresses::{address, addresses, clients};
+use super::accounts::{add_user, apply_passwords};
+use super::addresses::{apply_address, apply_addresses, apply_clients};
 use super::base::{
-    NOW, State, add_replica, ip, listed, member, node_id, pod_name, rebuild_peer_lists, worker,
+    NOW, State, add_member, add_replica, ip, node_id, peer_entry, pod_name, rebuild_peer_lists, worker,
 };
-use super::certificates::tls;
-use super::external::{external, service};
-use super::functions::functions;
-use super::host_names::names;
-use super::load::{balance, layout, load, sizes};
-use super::memory::{change_lines_about, past, refused};
-use super::modules::spec_modules;
-use super::nodes::{node, parse_probe_failure};
-use super::places::{request, spread};
-use super::words::{ParseResult, pair, parse, place};
+use super::certificates::apply_tls;
+use super::external::{apply_external, apply_service};
+use super::functions::apply_functions;
+use super::host_names::apply_host_names;
+use super::load::{apply_balance, apply_layout, apply_load, apply_sizes};
+use super::memory::{apply_history, change_peer_entries, record_rejected_setting};
+use super::modules::parse_spec_modules;
+use super::nodes::{apply_node, parse_probe_failure};
+use super::places::{apply_request, apply_spread};
+use super::words::{ParseResult, parse, parse_member, split_pair};
 use super::{in_sync, transfers};
 
-pub(super) fn line(s: &mut Snapshot, line: &str) -> ParseResult {
+pub(super) fn apply_line(s: &mut Snapshot, line: &str) -> ParseResult {
     let words: Vec<&str> = line.split_whitespace().collect();
     match words.as_slice() {
-        ["spread", rest @ ..] => rest.iter().try_for_each(|w| spread(s, w)),
+        ["spread", rest @ ..] => rest.iter().try_for_each(|w| apply_spread(s, w)),
         ["all", "pods", rest @ ..] => {
             let names: Vec<PodName> = s.kubernetes.pods.keys().cloned().collect();
-            names.iter().try_for_each(|name| rest.iter().try_for_each(|w| pod(s, name, w)))
+            names.iter().try_for_each(|name| rest.iter().try_for_each(|w| apply_pod(s, name, w)))
         }
         // request <pod or shard> from=<s>-<i> done
-        ["request", wanted, rest @ ..] => request(s, wanted, rest),
-        ["in-sync", rest @ ..] => in_sync::line(s, rest),
-        ["past", rest @ ..] => past(s, rest),
+        ["request", wanted, rest @ ..] => apply_request(s, wanted, rest),
+        ["in-sync", rest @ ..] => in_sync::apply_line(s, rest),
+        ["past", rest @ ..] => apply_history(s, rest),
         // refused <setting>=<value> <error that every node returns>
-        ["refused", setting, says @ ..] => {
-            refused(s, pair(setting), &says.join(" "));
+        ["refused", setting, error @ ..] => {
+            record_rejected_setting(s, split_pair(setting), &error.join(" "));
             Ok(())
         }
-        ["functions", whose, rest @ ..] => functions(s, whose, rest),
-        ["balance", rest @ ..] => rest.iter().try_for_each(|w| balance(s, w)),
-        ["sizes", what, rest @ ..] => sizes(s, what, rest),
-        ["load", what, rest @ ..] => load(s, what, rest),
-        ["layout", purpose, rest @ ..] => layout(s, purpose, rest),
-        ["names", state] => names(s, state),
-        ["external", rest @ ..] => rest.iter().try_for_each(|w| external(s, w)),
-        ["addresses", rest @ ..] => rest.iter().try_for_each(|w| addresses(s, w)),
-        ["address", at, rest @ ..] => rest.iter().try_for_each(|w| address(s, at, w)),
-        ["clients", at, rest @ ..] => rest.iter().try_for_each(|w| clients(s, at, w)),
-        ["service", at, word] => service(s, at, word),
-        ["suspected", at] => place(at).map(|at| change_lines_about(s, at, |line| line.suspected = true)),
-        ["unanswered", at] => place(at).map(|at| change_lines_about(s, at, |line| line.answers = false)),
+        ["functions", owner, rest @ ..] => apply_functions(s, owner, rest),
+        ["balance", rest @ ..] => rest.iter().try_for_each(|w| apply_balance(s, w)),
+        ["sizes", what, rest @ ..] => apply_sizes(s, what, rest),
+        ["load", what, rest @ ..] => apply_load(s, what, rest),
+        ["layout", purpose, rest @ ..] => apply_layout(s, purpose, rest),
+        ["names", state] => apply_host_names(s, state),
+        ["external", rest @ ..] => rest.iter().try_for_each(|w| apply_external(s, w)),
+        ["addresses", rest @ ..] => rest.iter().try_for_each(|w| apply_addresses(s, w)),
+        ["address", at, rest @ ..] => rest.iter().try_for_each(|w| apply_address(s, at, w)),
+        ["clients", at, rest @ ..] => rest.iter().try_for_each(|w| apply_clients(s, at, w)),
+        ["service", at, word] => apply_service(s, at, word),
+        ["suspected", at] => {
+            parse_member(at).map(|at| change_peer_entries(s, at, |line| line.suspected = true))
+        }
+        ["unanswered", at] => {
+            parse_member(at).map(|at| change_peer_entries(s, at, |line| line.answers = false))
+        }
         ["declared-dead", id] => {
             s.requests.declared_dead.insert(NodeId::new(*id));
             Ok(())
@@ -66,9 +70,9 @@ pub(super) fn line(s: &mut Snapshot, line: &str) -> ParseResult {
             s.recorded.known_faults.push((*id).to_owned());
             Ok(())
         }
-        ["spec", rest @ ..] => rest.iter().try_for_each(|w| spec(s, w)),
-        ["status", rest @ ..] => rest.iter().try_for_each(|w| status(s, w)),
-        ["worker", name, rest @ ..] => rest.iter().try_for_each(|w| machine(s, name, w)),
+        ["spec", rest @ ..] => rest.iter().try_for_each(|w| apply_spec(s, w)),
+        ["status", rest @ ..] => rest.iter().try_for_each(|w| apply_status(s, w)),
+        ["worker", name, rest @ ..] => rest.iter().try_for_each(|w| apply_worker(s, name, w)),
         ["taken", name] => {
             s.kubernetes.unavailable_pod_names.insert(PodName::new(*name));
             Ok(())
@@ -79,7 +83,7 @@ pub(super) fn line(s: &mut Snapshot, line: &str) -> ParseResult {
             s.kubernetes.outdated_objects.insert(object);
             Ok(())
         }
-        ["tls", rest @ ..] => rest.iter().try_for_each(|w| tls(s, w)),
+        ["tls", rest @ ..] => rest.iter().try_for_each(|w| apply_tls(s, w)),
         ["credentials", "unknown"] => {
             s.secrets.credentials_known = false;
             Ok(())
@@ -89,39 +93,39 @@ pub(super) fn line(s: &mut Snapshot, line: &str) -> ParseResult {
             Ok(())
         }
         ["user", name, rest @ ..] => {
-            user(s, name, rest);
+            add_user(s, name, rest);
             Ok(())
         }
         ["passwords", rest @ ..] => {
             for word in rest {
-                passwords(s, word);
+                apply_passwords(s, word);
             }
             Ok(())
         }
         ["all", "nodes", rest @ ..] => {
             let uids: Vec<PodUid> = s.valkey.nodes.keys().cloned().collect();
-            uids.iter().try_for_each(|uid| rest.iter().try_for_each(|w| node(s, uid, w)))
+            uids.iter().try_for_each(|uid| rest.iter().try_for_each(|w| apply_node(s, uid, w)))
         }
-        ["pod", at, rest @ ..] => pod_line(s, place(at)?, rest),
+        ["pod", at, rest @ ..] => apply_pod_line(s, parse_member(at)?, rest),
         ["member", at] => {
-            add_replica(s, place(at)?);
+            add_replica(s, parse_member(at)?);
             Ok(())
         }
         ["node", at, rest @ ..] => {
-            let (shard, index) = place(at)?;
+            let (shard, index) = parse_member(at)?;
             let uid = PodUid::new(format!("u{shard}-{index}"));
-            rest.iter().try_for_each(|w| node(s, &uid, w))
+            rest.iter().try_for_each(|w| apply_node(s, &uid, w))
         }
-        ["peer", a, b, rest @ ..] => peer(s, place(a)?, place(b)?, rest),
-        ["podless", id, rest @ ..] => podless_node(s, id, rest),
-        ["dead", at, how] => dead(s, place(at)?, how),
-        ["unpodded", at] => remove_pod_object(s, place(at)?),
+        ["peer", a, b, rest @ ..] => apply_peer(s, parse_member(a)?, parse_member(b)?, rest),
+        ["podless", id, rest @ ..] => add_podless_node(s, id, rest),
+        ["dead", at, how] => kill_node(s, parse_member(at)?, how),
+        ["unpodded", at] => remove_pod_object(s, parse_member(at)?),
         ["known"] => {
             rebuild_peer_lists(s);
             Ok(())
         }
         ["gone", at] => {
-            let (shard, index) = place(at)?;
+            let (shard, index) = parse_member(at)?;
             let id = node_id(shard, index);
             s.valkey.nodes.values_mut().for_each(|seen| {
                 if let Observed::Reported(n) = seen {
@@ -130,12 +134,12 @@ pub(super) fn line(s: &mut Snapshot, line: &str) -> ParseResult {
             });
             Ok(())
         }
-        other => transfers::line(s, other),
+        other => transfers::apply_line(s, other),
     }
 }
 
-fn spec(s: &mut Snapshot, word: &str) -> ParseResult {
-    let (key, value) = pair(word);
+fn apply_spec(s: &mut Snapshot, word: &str) -> ParseResult {
+    let (key, value) = split_pair(word);
     match key {
         "shards" => s.desired.shards = parse(value)?,
         "replicas" => s.desired.replicas = parse(value)?,
@@ -146,7 +150,7 @@ fn spec(s: &mut Snapshot, word: &str) -> ParseResult {
         "purge" => s.desired.purge = parse(value)?,
         "grace" => s.desired.template.termination_grace_period_seconds = parse(value)?,
         "image" => value.clone_into(&mut s.desired.template.image),
-        "modules" => s.desired.template.modules = spec_modules(value),
+        "modules" => s.desired.template.modules = parse_spec_modules(value),
         "paused" => s.desired.paused = parse(value)?,
         "deleting" => s.desired.deleting = parse(value)?,
         "revision" => s.revision = Revision::new(value),
@@ -158,8 +162,8 @@ fn spec(s: &mut Snapshot, word: &str) -> ParseResult {
     Ok(())
 }
 
-fn status(s: &mut Snapshot, word: &str) -> ParseResult {
-    let (key, value) = pair(word);
+fn apply_status(s: &mut Snapshot, word: &str) -> ParseResult {
+    let (key, value) = split_pair(word);
     match key {
         "formed" => s.recorded.formation_started = parse(value)?,
         "whole" => s.recorded.formation_complete = parse(value)?,
@@ -170,15 +174,15 @@ fn status(s: &mut Snapshot, word: &str) -> ParseResult {
                 value.split(',').filter(|t| !t.is_empty()).map(parse).collect();
             s.recorded.shards_with_slots = all?.into_iter().map(Shard).collect();
         }
-        "slots" => s.recorded.slots = super::transfers::layout_of(&value.split('/').collect::<Vec<_>>())?,
+        "slots" => s.recorded.slots = super::transfers::parse_layout(&value.split('/').collect::<Vec<_>>())?,
         "budget" => s.low_timeout_budget = parse(value)?,
         _ => return Err(format!("unknown field {key:?}")),
     }
     Ok(())
 }
 
-fn machine(s: &mut Snapshot, name: &str, word: &str) -> ParseResult {
-    let (key, value) = pair(word);
+fn apply_worker(s: &mut Snapshot, name: &str, word: &str) -> ParseResult {
+    let (key, value) = split_pair(word);
     let entry = Arc::make_mut(&mut s.kubernetes.workers)
         .entry(WorkerName::new(name))
         .or_insert_with(|| worker(name).1);
@@ -205,7 +209,7 @@ fn machine(s: &mut Snapshot, name: &str, word: &str) -> ParseResult {
     Ok(())
 }
 
-fn pod_line(s: &mut Snapshot, at: (Shard, u16), words: &[&str]) -> ParseResult {
+fn apply_pod_line(s: &mut Snapshot, at: (Shard, u16), words: &[&str]) -> ParseResult {
     let name = pod_name(at.0, at.1);
     if words == ["absent"] {
         let pod = s.kubernetes.pods.remove(&name).ok_or("no such Pod")?;
@@ -214,14 +218,14 @@ fn pod_line(s: &mut Snapshot, at: (Shard, u16), words: &[&str]) -> ParseResult {
     }
     if words == ["fresh"] || words == ["pending"] {
         let state = if words == ["fresh"] { State::Fresh } else { State::Pending };
-        member(s, at.0, at.1, state);
+        add_member(s, at.0, at.1, state);
         return Ok(());
     }
-    words.iter().try_for_each(|w| pod(s, &name, w))
+    words.iter().try_for_each(|w| apply_pod(s, &name, w))
 }
 
-fn pod(s: &mut Snapshot, name: &PodName, word: &str) -> ParseResult {
-    let (key, value) = pair(word);
+fn apply_pod(s: &mut Snapshot, name: &PodName, word: &str) -> ParseResult {
+    let (key, value) = split_pair(word);
     let pod = s.kubernetes.pods.get_mut(name).ok_or("no such Pod")?;
     match key {
         "terminating" => pod.terminating = true,
@@ -245,13 +249,15 @@ fn pod(s: &mut Snapshot, name: &PodName, word: &str) -> ParseResult {
         "counted" => pod.placement.has_anti_affinity_label = true,
         "prestarted" => pod.placement.prestarted = true,
         "instead-of" => {
-            let (shard, index) = place(value)?;
+            let (shard, index) = parse_member(value)?;
             pod.placement.replaces = Some(PodUid::new(format!("u{shard}-{index}")));
         }
         "gate" => pod.gate = if value == "none" { None } else { Some(parse(value)?) },
         "resizable" => drop(s.rollout.resizes.insert(pod.uid.clone(), Resize::Due(Resources::default()))),
         "revision" => pod.revision = Revision::new(value),
-        "modules" => pod.module_paths = spec_modules(value).into_iter().map(|module| module.path).collect(),
+        "modules" => {
+            pod.module_paths = parse_spec_modules(value).into_iter().map(|module| module.path).collect();
+        }
         "failures" => pod.failures = parse(value)?,
         // Killed by a signal, according to the exit code (137).
         "killed" => pod.killed = true,
@@ -275,7 +281,7 @@ fn pod(s: &mut Snapshot, name: &PodName, word: &str) -> ParseResult {
     Ok(())
 }
 
-fn peer(s: &mut Snapshot, own: (Shard, u16), peer: (Shard, u16), words: &[&str]) -> ParseResult {
+fn apply_peer(s: &mut Snapshot, own: (Shard, u16), peer: (Shard, u16), words: &[&str]) -> ParseResult {
     let report = s
         .valkey
         .nodes
@@ -288,10 +294,10 @@ fn peer(s: &mut Snapshot, own: (Shard, u16), peer: (Shard, u16), words: &[&str])
     };
     let id = node_id(peer.0, peer.1);
     for word in words {
-        let (key, value) = pair(word);
+        let (key, value) = split_pair(word);
         if key == "listed" {
             let report = report.as_ref().ok_or("the second does not answer")?;
-            n.peers.lines_mut().insert(id.clone(), listed(ip(peer.0, peer.1), report));
+            n.peers.lines_mut().insert(id.clone(), peer_entry(ip(peer.0, peer.1), report));
             continue;
         }
         if key == "absent" {
@@ -330,7 +336,7 @@ fn remove_pod_object(s: &mut Snapshot, (shard, index): (Shard, u16)) -> ParseRes
 
 /// Kills a member's node. `how` is the failure that probing its address returns, and also determines
 /// whether its peers still see an open connection.
-fn dead(s: &mut Snapshot, at: (Shard, u16), how: &str) -> ParseResult {
+fn kill_node(s: &mut Snapshot, at: (Shard, u16), how: &str) -> ParseResult {
     let id = node_id(at.0, at.1);
     let uid = PodUid::new(format!("u{}-{}", at.0, at.1));
     s.valkey.nodes.insert(uid, Observed::Unreachable(parse_probe_failure(how)?));
@@ -349,7 +355,7 @@ fn dead(s: &mut Snapshot, at: (Shard, u16), how: &str) -> ParseResult {
     Ok(())
 }
 
-fn podless_node(s: &mut Snapshot, id: &str, words: &[&str]) -> ParseResult {
+fn add_podless_node(s: &mut Snapshot, id: &str, words: &[&str]) -> ParseResult {
     let mut p = Peer {
         ip: None,
         replica_of: None,
@@ -365,12 +371,12 @@ fn podless_node(s: &mut Snapshot, id: &str, words: &[&str]) -> ParseResult {
     };
     let (mut by, mut seen) = (None, None);
     for word in words {
-        let (key, value) = pair(word);
+        let (key, value) = split_pair(word);
         match key {
             "ip" => p.ip = Some(parse(value)?),
             "slots" => p.slots = value.replace(',', " ").parse()?,
             "epoch" => p.epoch = parse(value)?,
-            "by" => by = Some(value.split(',').map(place).collect::<Result<Vec<_>, _>>()?),
+            "by" => by = Some(value.split(',').map(parse_member).collect::<Result<Vec<_>, _>>()?),
             "seen" => seen = Some(value.to_owned()),
             _ => return Err(format!("unknown word {key:?}")),
         }
@@ -379,7 +385,7 @@ fn podless_node(s: &mut Snapshot, id: &str, words: &[&str]) -> ParseResult {
     let listed_by = |uid: &PodUid| {
         by.as_ref().is_none_or(|l| l.iter().any(|(sh, i)| uid.as_str() == format!("u{sh}-{i}")))
     };
-    let some = s.valkey.nodes.values().find_map(Observed::reported).cloned().ok_or("no node lists it")?;
+    let template = s.valkey.nodes.values().find_map(Observed::reported).cloned().ok_or("no node lists it")?;
     for (uid, seen) in &mut s.valkey.nodes {
         if let Observed::Reported(n) = seen
             && listed_by(uid)
@@ -390,7 +396,9 @@ fn podless_node(s: &mut Snapshot, id: &str, words: &[&str]) -> ParseResult {
     match seen.as_deref() {
         None => {}
         Some("Now") => {
-            drop(s.valkey.podless_nodes.insert(id.clone(), Observed::Reported(NodeReport { id, ..some })));
+            drop(
+                s.valkey.podless_nodes.insert(id.clone(), Observed::Reported(NodeReport { id, ..template })),
+            );
         }
         Some(text) => {
             drop(s.valkey.podless_nodes.insert(id, Observed::Unreachable(parse_probe_failure(text)?)));

@@ -27,11 +27,11 @@ pub(super) enum State {
     New,
     Pending,
     Fresh,
-    Latched,
+    Forming,
     Healthy,
 }
 
-pub(super) fn cluster(line: &str) -> Result<Snapshot, String> {
+pub(super) fn parse_cluster_line(line: &str) -> Result<Snapshot, String> {
     let words: Vec<&str> = line.split_whitespace().collect();
     let ["cluster", size, state] = words.as_slice() else {
         return Err(format!("cluster <shards>x<replicas> <state>, not {line:?}"));
@@ -42,12 +42,12 @@ pub(super) fn cluster(line: &str) -> Result<Snapshot, String> {
         "new" => State::New,
         "pending" => State::Pending,
         "fresh" => State::Fresh,
-        "latched" => State::Latched,
+        "latched" => State::Forming,
         "healthy" => State::Healthy,
         other => return Err(format!("unknown state {other:?}")),
     };
     let mut s = empty(count(shards)?, count(replicas)?);
-    s.recorded.formation_started = state >= State::Latched;
+    s.recorded.formation_started = state >= State::Forming;
     s.recorded.formation_complete = state == State::Healthy;
     s.recorded.shards_with_slots =
         if s.recorded.formation_complete { s.desired.shards().collect() } else { BTreeSet::new() };
@@ -55,7 +55,7 @@ pub(super) fn cluster(line: &str) -> Result<Snapshot, String> {
         let all: Vec<(Shard, u16)> =
             s.desired.shards().flat_map(|sh| (0..=s.desired.replicas).map(move |i| (sh, i))).collect();
         for (shard, index) in all {
-            member(&mut s, shard, index, state);
+            add_member(&mut s, shard, index, state);
         }
     }
     if state == State::Healthy {
@@ -79,7 +79,7 @@ fn empty(shards: u16, replicas: u16) -> Snapshot {
         },
         secrets: SecretState {
             credentials_known: true,
-            system_users: Some(accounts("old")),
+            system_users: Some(password_hashes("old")),
             ..SecretState::default()
         },
         valkey: ValkeyState {
@@ -94,7 +94,7 @@ fn empty(shards: u16, replicas: u16) -> Snapshot {
 }
 
 /// Returns the password hashes of the system users; `generation` is their suffix.
-pub(super) fn accounts(generation: &str) -> SystemUserHashes {
+pub(super) fn password_hashes(generation: &str) -> SystemUserHashes {
     SystemUserHashes {
         operator: format!("operator-{generation}"),
         replication: format!("replication-{generation}"),
@@ -105,17 +105,19 @@ pub(super) fn accounts(generation: &str) -> SystemUserHashes {
 }
 
 /// Returns the users of a node that accepts these passwords.
-pub(super) fn shown(generations: &[&str], version: Version, admitted: bool) -> AclList {
-    let mut shown = users::users_of_acl_file(&accounts("old"));
+pub(super) fn acl_list(generations: &[&str], version: Version, replication_enabled: bool) -> AclList {
+    let mut acl_users = users::users_of_acl_file(&password_hashes("old"));
     for user in ["operator", "replication", "exporter"] {
         let digests: Vec<String> = generations.iter().map(|g| format!("{user}-{g}")).collect();
         let digests: Vec<&str> = digests.iter().map(String::as_str).collect();
-        let imports = user == "replication" && admitted && version >= valkey_config::SLOT_MIGRATION_SINCE;
+        let imports =
+            user == "replication" && replication_enabled && version >= valkey_config::SLOT_MIGRATION_SINCE;
         let user = format!("_{user}");
-        let rules = users::system_rules(&user, user != "_replication" || admitted, imports, &digests);
-        shown.insert(user, expected_line(&rules).unwrap());
+        let rules =
+            users::system_rules(&user, user != "_replication" || replication_enabled, imports, &digests);
+        acl_users.insert(user, expected_line(&rules).unwrap());
     }
-    shown
+    acl_users
 }
 
 pub(super) fn worker(name: &str) -> (WorkerName, Worker) {
@@ -145,7 +147,7 @@ pub(super) fn pod_name(shard: Shard, index: u16) -> PodName {
 }
 
 /// Adds a Pod on its default worker. A shard's members are placed on consecutive workers.
-pub(super) fn member(s: &mut Snapshot, shard: Shard, index: u16, state: State) {
+pub(super) fn add_member(s: &mut Snapshot, shard: Shard, index: u16, state: State) {
     let started = state > State::Pending;
     let pod = Pod {
         worker: Some(WorkerName::new(format!("w{}", 1 + (shard.0 + index) % 3))),
@@ -170,7 +172,7 @@ pub(super) fn member(s: &mut Snapshot, shard: Shard, index: u16, state: State) {
 
 /// Adds an in-sync replica that all nodes know about.
 pub(super) fn add_replica(s: &mut Snapshot, (shard, index): (Shard, u16)) {
-    member(s, shard, index, State::Healthy);
+    add_member(s, shard, index, State::Healthy);
     let primary = PodUid::new(format!("u{shard}-0"));
     if let Some(Observed::Reported(node)) = s.valkey.nodes.get_mut(&primary) {
         node.online_replicas.insert(ip(shard, index));
@@ -190,7 +192,7 @@ fn report(s: &Snapshot, shard: Shard, index: u16, state: State) -> NodeReport {
     };
     let version = Version::new(9, 1, 2);
     let timeout =
-        if state == State::Latched { valkey_config::FORMING_TIMEOUT_MS } else { s.desired.node_timeout_ms() };
+        if state == State::Forming { valkey_config::FORMING_TIMEOUT_MS } else { s.desired.node_timeout_ms() };
     let mut config = valkey_config::managed_settings(&s.desired, version, timeout);
     config.insert("cluster-replica-no-failover".into(), "no".into());
     config.insert("maxmemory-policy".into(), "noeviction".into());
@@ -206,8 +208,8 @@ fn report(s: &Snapshot, shard: Shard, index: u16, state: State) -> NodeReport {
             BTreeSet::new()
         },
         keys: if healthy { 10 } else { 0 },
-        replication_enabled: state >= State::Latched,
-        users: Some(shown(&["old"], version, state >= State::Latched)),
+        replication_enabled: state >= State::Forming,
+        users: Some(acl_list(&["old"], version, state >= State::Forming)),
         primary_password: Some("replication-old".into()),
         config,
         ..NodeReport::empty(node_id(shard, index), version)
@@ -225,11 +227,11 @@ pub(super) fn rebuild_peer_lists(s: &mut Snapshot) {
     for seen in s.valkey.nodes.values_mut() {
         let Observed::Reported(node) = seen else { continue };
         let others = reports.iter().filter(|(_, r)| r.id != node.id);
-        node.peers = others.map(|(ip, r)| (r.id.clone(), listed(*ip, r))).collect();
+        node.peers = others.map(|(ip, r)| (r.id.clone(), peer_entry(*ip, r))).collect();
     }
 }
 
-pub(super) fn listed(ip: IpAddr, r: &NodeReport) -> Peer {
+pub(super) fn peer_entry(ip: IpAddr, r: &NodeReport) -> Peer {
     let replica_of = match &r.role {
         Role::Replica { of, .. } => Some(of.clone()),
         Role::Primary { .. } => None,

@@ -5,12 +5,12 @@ use valkey_cluster_core::model::{
     Certificates, ClientAuth, Observed, PodUid, PublishedCertificates, Snapshot, TlsSettings, Version,
 };
 
-use super::nodes::{node, parse_certificate_set, set_tls_mode};
-use super::words::{ParseResult, pair};
+use super::nodes::{apply_node, parse_certificate_set, set_tls_mode};
+use super::words::{ParseResult, split_pair};
 
 /// Applies one word of a `tls` line. Every node uses the `given=` certificates, unless a `node` line
 /// overrides them.
-pub(super) fn tls(s: &mut Snapshot, word: &str) -> ParseResult {
+pub(super) fn apply_tls(s: &mut Snapshot, word: &str) -> ParseResult {
     s.desired
         .template
         .tls
@@ -32,7 +32,7 @@ pub(super) fn tls(s: &mut Snapshot, word: &str) -> ParseResult {
         missing: false,
         expires: None,
     });
-    match pair(word) {
+    match split_pair(word) {
         ("refused", "") => all.wanted = refused(),
         ("wanted", value) => all.wanted = Ok(parse_certificate_set(value)?),
         ("nameless", "") => all.without_names = Some("tls.crt is missing the DNS name".to_owned()),
@@ -46,7 +46,7 @@ pub(super) fn tls(s: &mut Snapshot, word: &str) -> ParseResult {
             all.published =
                 Some(PublishedCertificates { current: parse_certificate_set(value)?, previous: None });
             let uids: Vec<PodUid> = s.valkey.nodes.keys().cloned().collect();
-            uids.iter().try_for_each(|uid| node(s, uid, &format!("tls={value}")))?;
+            uids.iter().try_for_each(|uid| apply_node(s, uid, &format!("tls={value}")))?;
         }
         ("before", value) => {
             all.published.as_mut().ok_or("given comes first")?.previous = Some(parse_certificate_set(value)?);

@@ -14,12 +14,12 @@ use valkey_cluster_core::resources::{Credentials, build_password_secret, labels}
 use valkey_cluster_core::view::ClusterView;
 
 use super::base::{rebuild_peer_lists, service_ip};
-use super::words::{ParseResult, pair, parse, place};
+use super::words::{ParseResult, parse, parse_member, split_pair};
 
 /// Applies one word of an `external` line.
-pub(super) fn external(s: &mut Snapshot, word: &str) -> ParseResult {
+pub(super) fn apply_external(s: &mut Snapshot, word: &str) -> ParseResult {
     "cluster.local".clone_into(&mut s.desired.access.cluster_domain);
-    match pair(word) {
+    match split_pair(word) {
         ("SNI", "") => set_mode(s, ExternalMode::Sni(6379)),
         ("SNI", port) => set_mode(s, ExternalMode::Sni(parse(port)?)),
         ("NodePort", "") => set_mode(s, ExternalMode::NodePort),
@@ -38,7 +38,9 @@ pub(super) fn external(s: &mut Snapshot, word: &str) -> ParseResult {
             }
         }
         ("absent", "") => add_services(s, |_, _| ServiceState::Absent)?,
-        ("served", "") => add_services(s, |target, kind| ServiceState::Present(served(target, kind)))?,
+        ("served", "") => {
+            add_services(s, |target, kind| ServiceState::Present(existing_service(target, kind)))?;
+        }
         ("used", "") => announce_everywhere(s, true)?,
         ("unused", "") => announce_everywhere(s, false)?,
         ("observed", files) => {
@@ -91,7 +93,7 @@ fn close_default_user(s: &mut Snapshot) {
 }
 
 /// Returns a Service with an address. Its node port is 30000 + 10 × shard + index.
-pub(super) fn served(target: ServiceTarget, kind: ServiceKind) -> ExistingService {
+pub(super) fn existing_service(target: ServiceTarget, kind: ServiceKind) -> ExistingService {
     let port = match (kind, target) {
         (ServiceKind::NodePort, ServiceTarget::Member(shard, index)) => 30000 + 10 * shard.0 + index,
         (ServiceKind::NodePort, ServiceTarget::AnyMember) => 31000,
@@ -125,7 +127,7 @@ fn announce_everywhere(s: &mut Snapshot, is_external: bool) -> ParseResult {
         let port = match external.as_ref().map(|external| external.mode) {
             Some(ExternalMode::Sni(port)) => Some(port),
             Some(ExternalMode::NodePort) => {
-                served(ServiceTarget::Member(pod.shard, pod.index), ServiceKind::NodePort).port
+                existing_service(ServiceTarget::Member(pod.shard, pod.index), ServiceKind::NodePort).port
             }
             Some(ExternalMode::LoadBalancer) | None => Some(6379),
         };
@@ -142,12 +144,12 @@ fn announce_everywhere(s: &mut Snapshot, is_external: bool) -> ParseResult {
 }
 
 /// Applies one word of a `service` line.
-pub(super) fn service(s: &mut Snapshot, at: &str, word: &str) -> ParseResult {
+pub(super) fn apply_service(s: &mut Snapshot, at: &str, word: &str) -> ParseResult {
     let member = |(shard, index)| ServiceTarget::Member(shard, index);
-    let target = if at == "external" { ServiceTarget::AnyMember } else { member(place(at)?) };
+    let target = if at == "external" { ServiceTarget::AnyMember } else { member(parse_member(at)?) };
     let kind = s.desired.access.external.as_ref().and_then(|external| external.mode.service_kind());
-    let usual = served(target, kind.unwrap_or(ServiceKind::ClusterIp));
-    let state = match pair(word) {
+    let usual = existing_service(target, kind.unwrap_or(ServiceKind::ClusterIp));
+    let state = match split_pair(word) {
         ("absent", "") => ServiceState::Absent,
         ("foreign", "") => ServiceState::Foreign(format!("Service {at} is managed by Helm")),
         ("served", "") => ServiceState::Present(usual),

@@ -5,15 +5,15 @@ use valkey_cluster_core::model::Snapshot;
 use valkey_cluster_core::model::functions::{Libraries, NodeLibraries};
 
 use super::base::node_id;
-use super::words::{pair, place};
+use super::words::{parse_member, split_pair};
 
-pub(super) fn functions(s: &mut Snapshot, owner: &str, words: &[&str]) -> Result<(), String> {
-    let named = words.iter().filter(|w| w.contains('=')).map(|w| pair(w));
+pub(super) fn apply_functions(s: &mut Snapshot, owner: &str, words: &[&str]) -> Result<(), String> {
+    let named = words.iter().filter(|w| w.contains('=')).map(|w| split_pair(w));
     let libraries: Libraries = named.map(|(name, state)| (name.to_owned(), state.to_owned())).collect();
     match owner {
         "agreed" => s.valkey.functions.agreed = libraries,
         at => {
-            let (shard, index) = place(at)?;
+            let (shard, index) = parse_member(at)?;
             let held = NodeLibraries { libraries, deleted: words.contains(&"deleted") };
             s.valkey.functions.by_node.insert(node_id(shard, index), held);
             s.valkey.functions.settled = true;

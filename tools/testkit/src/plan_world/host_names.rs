@@ -7,26 +7,26 @@ use valkey_cluster_core::resources::labels;
 use super::base::rebuild_peer_lists;
 
 /// Sets the stage that the cluster has reached in switching to hostnames.
-pub(super) fn names(s: &mut Snapshot, state: &str) -> Result<(), String> {
+pub(super) fn apply_host_names(s: &mut Snapshot, state: &str) -> Result<(), String> {
     if state == "off" {
         s.desired.host_names = None;
         return Ok(());
     }
     s.desired.host_names = Some("cluster.local".to_owned());
-    let refers = match state {
+    let endpoint_type = match state {
         "asked" => "addresses",
         "announced" => "announced",
         "used" => "names",
         _ => return Err(format!("unknown state {state:?}")),
     };
     let uids: Vec<PodUid> = s.valkey.nodes.keys().cloned().collect();
-    uids.iter().try_for_each(|uid| self::refers(s, uid, refers))?;
+    uids.iter().try_for_each(|uid| self::set_endpoint_type(s, uid, endpoint_type))?;
     rebuild_peer_lists(s);
     Ok(())
 }
 
 /// Sets whether a node announces a hostname, and whether it redirects clients by IP or by hostname.
-pub(super) fn refers(s: &mut Snapshot, uid: &PodUid, to: &str) -> Result<(), String> {
+pub(super) fn set_endpoint_type(s: &mut Snapshot, uid: &PodUid, to: &str) -> Result<(), String> {
     let domain = labels::host_domain(&s.desired).ok_or("the spec does not ask for host names")?;
     let pod = s.kubernetes.pods.values().find(|pod| pod.uid == *uid).ok_or("no such Pod")?;
     let name = format!("{}.{domain}", pod.name);

@@ -6,10 +6,10 @@ use valkey_cluster_core::model::{ApiStep, FailureBackoff, NodeReport, Observed, 
 use valkey_cluster_core::plan::plan;
 
 use super::base::node_id;
-use super::words::{ParseResult, parse, place};
+use super::words::{ParseResult, parse, parse_member};
 
-pub(super) fn line(s: &mut Snapshot, words: &[&str]) -> ParseResult {
-    let id_at = |at: &str| place(at).map(|(shard, index)| node_id(shard, index));
+pub(super) fn apply_line(s: &mut Snapshot, words: &[&str]) -> ParseResult {
+    let id_at = |at: &str| parse_member(at).map(|(shard, index)| node_id(shard, index));
     match words {
         ["recorded"] => record(s)?,
         ["without", at] => {
@@ -17,11 +17,11 @@ pub(super) fn line(s: &mut Snapshot, words: &[&str]) -> ParseResult {
             s.recorded.in_sync.values_mut().for_each(|set| drop(set.members.remove(&id)));
         }
         ["successor", at] => {
-            s.recorded.in_sync.get_mut(&place(at)?.0).ok_or("no set is recorded")?.successor =
+            s.recorded.in_sync.get_mut(&parse_member(at)?.0).ok_or("no set is recorded")?.successor =
                 Some(id_at(at)?);
         }
         ["primary", at] => {
-            let set = s.recorded.in_sync.get_mut(&place(at)?.0).ok_or("no set is recorded")?;
+            let set = s.recorded.in_sync.get_mut(&parse_member(at)?.0).ok_or("no set is recorded")?;
             (set.primary, set.epoch) = (id_at(at)?, set.epoch + 1);
         }
         ["outnumbered", at, ms] => {
@@ -29,7 +29,7 @@ pub(super) fn line(s: &mut Snapshot, words: &[&str]) -> ParseResult {
             s.history.contested_since.clone_from(&s.history.outnumbered_since);
         }
         // lacks <member> <confirmed bytes> <ms since their primary was seen>
-        ["lacks", at, bytes, ms] => lacks(s, at, parse(bytes)?, parse(ms)?)?,
+        ["lacks", at, bytes, ms] => add_missing_writes(s, at, parse(bytes)?, parse(ms)?)?,
         ["accept-loss", at] => drop(s.requests.accept_loss.insert(id_at(at)?)),
         ["refill", at] => drop(s.requests.refill.insert(id_at(at)?)),
         _ => return Err("unknown line".to_owned()),
@@ -52,8 +52,8 @@ fn record(s: &mut Snapshot) -> ParseResult {
     Ok(())
 }
 
-fn lacks(s: &mut Snapshot, at: &str, bytes: u64, ms: i64) -> ParseResult {
-    let (shard, index) = place(at)?;
+fn add_missing_writes(s: &mut Snapshot, at: &str, bytes: u64, ms: i64) -> ParseResult {
+    let (shard, index) = parse_member(at)?;
     let position = |offset| StreamPosition { id: "confirmed".to_owned(), offset };
     let node = node_mut(s, &PodUid::new(format!("u{shard}-{index}")))?;
     node.write_history.branch = Some(position(100));

@@ -9,15 +9,15 @@ use valkey_cluster_core::model::balance::{
 use valkey_cluster_core::model::valkey_config::SLOT_STATISTICS;
 use valkey_cluster_core::model::{Observed, SLOTS, Shard, Slots, Snapshot};
 
-use super::words::{ParseResult, pair, parse};
+use super::words::{ParseResult, parse, split_pair};
 
 const DEFAULTS: BalanceSettings =
     BalanceSettings { by: Measure::Traffic, is_automatic: true, tolerance_percent: 25, window_ms: 300_000 };
 
 /// Changes `spec.balance`. Nodes have slot statistics enabled, unless the case says otherwise.
-pub(super) fn balance(s: &mut Snapshot, word: &str) -> ParseResult {
+pub(super) fn apply_balance(s: &mut Snapshot, word: &str) -> ParseResult {
     let settings = s.desired.balance.get_or_insert(DEFAULTS);
-    match pair(word) {
+    match split_pair(word) {
         ("off", "") => (s.desired.balance, s.valkey.load) = (None, LoadObservation::default()),
         ("by", "CPU") => settings.by = Measure::Cpu,
         ("by", "Traffic") => settings.by = Measure::Traffic,
@@ -40,13 +40,13 @@ pub(super) fn balance(s: &mut Snapshot, word: &str) -> ParseResult {
 }
 
 /// Changes the measured load. Slots that the line does not mention keep their values.
-pub(super) fn load(s: &mut Snapshot, what: &str, words: &[&str]) -> ParseResult {
+pub(super) fn apply_load(s: &mut Snapshot, what: &str, words: &[&str]) -> ParseResult {
     if let ("unknown", [ms]) = (what, words) {
         s.valkey.load = LoadObservation { since: s.now.plus_ms(-parse::<i64>(ms)?), latest: None };
         return Ok(());
     }
     if matches!(what, "bytes" | "keys") {
-        sizes(s, what, words)?;
+        apply_sizes(s, what, words)?;
     }
     let (by, owners) = (s.desired.balance.ok_or("only spec.balance measures")?.by, owners(s));
     let none = PerSlot::default;
@@ -55,12 +55,12 @@ pub(super) fn load(s: &mut Snapshot, what: &str, words: &[&str]) -> ParseResult 
     let load = Arc::make_mut(s.valkey.load.latest.get_or_insert_with(|| Arc::new(empty())));
     match (what, words) {
         ("weights", _) => {
-            load.weights = changed(&load.weights, words)?;
+            load.weights = with_slot_values(&load.weights, words)?;
             load.looks = vec![load.weights.by_shard(&owners); SAMPLES_PER_WINDOW];
             (load.by, load.owners) = (by, owners);
         }
-        ("bytes", _) => load.bytes = changed(&load.bytes, words)?,
-        ("keys", _) => load.keys = changed(&load.keys, words)?,
+        ("bytes", _) => load.bytes = with_slot_values(&load.bytes, words)?,
+        ("keys", _) => load.keys = with_slot_values(&load.keys, words)?,
         ("looks", [count]) => load.looks.truncate(parse(count)?),
         ("calm", [count]) => {
             let mean = load.mean(load.owners.len());
@@ -73,11 +73,11 @@ pub(super) fn load(s: &mut Snapshot, what: &str, words: &[&str]) -> ParseResult 
 }
 
 /// Changes the measured slot sizes. By default, all slots on a node have the same size.
-pub(super) fn sizes(s: &mut Snapshot, what: &str, words: &[&str]) -> ParseResult {
+pub(super) fn apply_sizes(s: &mut Snapshot, what: &str, words: &[&str]) -> ParseResult {
     let sizes = Arc::make_mut(&mut s.valkey.sizes.latest);
     match (what, words) {
-        ("bytes", _) => sizes.bytes = changed(&sizes.bytes, words)?,
-        ("keys", _) => sizes.keys = changed(&sizes.keys, words)?,
+        ("bytes", _) => sizes.bytes = with_slot_values(&sizes.bytes, words)?,
+        ("keys", _) => sizes.keys = with_slot_values(&sizes.keys, words)?,
         ("unknown", [ms]) => {
             let incomplete_since = Some(s.now.plus_ms(-parse::<i64>(ms)?));
             s.valkey.sizes = SizeObservation { incomplete_since, ..SizeObservation::default() };
@@ -95,9 +95,9 @@ fn owners(s: &Snapshot) -> Layout {
 }
 
 /// Applies words of the form `<slots>=<value per slot>`.
-fn changed(numbers: &PerSlot, words: &[&str]) -> Result<PerSlot, String> {
+fn with_slot_values(numbers: &PerSlot, words: &[&str]) -> Result<PerSlot, String> {
     let mut all: Vec<(u16, u64)> = (0..SLOTS).map(|slot| (slot, numbers.of(slot))).collect();
-    for (which, number) in words.iter().map(|word| pair(word)) {
+    for (which, number) in words.iter().map(|word| split_pair(word)) {
         let number: u64 = parse(number)?;
         all.extend(slots(which)?.iter().map(|slot| (slot, number)));
     }
@@ -109,7 +109,7 @@ fn slots(text: &str) -> Result<Slots, String> {
 }
 
 /// Sets `status.balance`.
-pub(super) fn layout(s: &mut Snapshot, purpose: &str, words: &[&str]) -> ParseResult {
+pub(super) fn apply_layout(s: &mut Snapshot, purpose: &str, words: &[&str]) -> ParseResult {
     let purpose = match purpose {
         "Load" => LayoutPurpose::Load,
         "Scaling" => LayoutPurpose::Scaling,
@@ -117,7 +117,7 @@ pub(super) fn layout(s: &mut Snapshot, purpose: &str, words: &[&str]) -> ParseRe
     };
     let (mut layout, mut reached_at) = (Layout::new(), None);
     for (shard, word) in (0..=u16::MAX).map(Shard).zip(words) {
-        match pair(word) {
+        match split_pair(word) {
             ("reached", ms) => reached_at = Some(s.now.plus_ms(-parse::<i64>(ms)?)),
             _ => drop(layout.insert(shard, slots(word)?)),
         }

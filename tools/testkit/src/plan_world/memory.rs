@@ -11,20 +11,20 @@ use valkey_cluster_core::model::{
 };
 
 use super::base::{NOW, ip, node_id, pod_name};
-use super::words::{ParseResult, parse, place};
+use super::words::{ParseResult, parse, parse_member};
 
 /// Applies a `past` line to the observation history: `lost`, `refused w1 [<ms ago>]`, `home 1-0 w2`,
 /// `headless <ms ago>`, `flight <id> <ms ago> [<first ms ago>]`, `silent 1-0 <ms ago>`,
 /// `name <pod> <ms ago>`, `sync <bytes> <ms>`, `stalled 0-0 1-0`, `deposed 1-0`, `behind 1-1`,
 /// `failures 1-0 <count> <ms ago>`, `guard 1-0 <state>`, `unacknowledged 1-0`.
-pub(super) fn past(s: &mut Snapshot, words: &[&str]) -> ParseResult {
+pub(super) fn apply_history(s: &mut Snapshot, words: &[&str]) -> ParseResult {
     let ago = |text: &str| Ok::<_, String>(Moment(NOW - parse::<i64>(text)?));
     match words {
         ["lost"] => s.history = ObservationHistory::default(),
         ["refused", worker] => s.history.record_refusal(&WorkerName::new(*worker), Moment(NOW)),
         ["refused", worker, text] => s.history.record_refusal(&WorkerName::new(*worker), ago(text)?),
         ["home", at, worker] => {
-            let (shard, index) = place(at)?;
+            let (shard, index) = parse_member(at)?;
             s.history.worker_of_node.insert(node_id(shard, index), WorkerName::new(*worker));
         }
         ["headless", text] => s.history.primary_missing_since = Some(ago(text)?),
@@ -35,20 +35,20 @@ pub(super) fn past(s: &mut Snapshot, words: &[&str]) -> ParseResult {
             s.history.role_changes.push(RoleChange { at, since, shard: Shard(0), new_primary, dead });
         }
         ["silent", at, text] => {
-            let (shard, index) = place(at)?;
+            let (shard, index) = parse_member(at)?;
             s.history.unreachable_since.insert(PodUid::new(format!("u{shard}-{index}")), ago(text)?);
         }
         ["unacknowledged", at] => {
-            let (shard, index) = place(at)?;
+            let (shard, index) = parse_member(at)?;
             s.history.unacknowledged.insert(PodUid::new(format!("u{shard}-{index}")));
         }
         ["cut-off", at, ms] => {
-            let (shard, index) = place(at)?;
+            let (shard, index) = parse_member(at)?;
             s.history.unacknowledged.insert(PodUid::new(format!("u{shard}-{index}")));
             s.history.lost_primaries.insert(node_id(shard, index), ago(ms)?);
         }
         ["armed", at] => {
-            let (shard, index) = place(at)?;
+            let (shard, index) = parse_member(at)?;
             let contact = LastContact { was_armed: true, changes: 0 };
             s.history.last_contacts.insert(PodUid::new(format!("u{shard}-{index}")), contact);
         }
@@ -59,7 +59,7 @@ pub(super) fn past(s: &mut Snapshot, words: &[&str]) -> ParseResult {
         ["sync", bytes, ms] => {
             s.history.copies.measured = Some(MeasuredSync { bytes: parse(bytes)?, ms: parse(ms)? });
         }
-        ["stalled", source, target] => stall(s, place(source)?, place(target)?),
+        ["stalled", source, target] => stall(s, parse_member(source)?, parse_member(target)?),
         ["deposed", at] => drop(s.history.copies.unresponsive_owners.insert(id_at(at)?)),
         ["behind", at] => drop(s.history.copies.behind.insert(id_at(at)?)),
         ["failures", at, count, text] => {
@@ -68,8 +68,10 @@ pub(super) fn past(s: &mut Snapshot, words: &[&str]) -> ParseResult {
             s.history.copies.attempts.insert(id_at(at)?, attempts);
         }
         ["guard", at, state] => {
-            let (shard, index) = place(at)?;
-            s.history.guards.insert(PodUid::new(format!("u{shard}-{index}")), guard(shard, state)?);
+            let (shard, index) = parse_member(at)?;
+            s.history
+                .guards
+                .insert(PodUid::new(format!("u{shard}-{index}")), parse_guard_state(shard, state)?);
         }
         ["name", name, text] => drop(s.history.pod_names.insert(PodName::new(*name), ago(text)?)),
         _ => return Err("unknown line".to_owned()),
@@ -78,12 +80,12 @@ pub(super) fn past(s: &mut Snapshot, words: &[&str]) -> ParseResult {
 }
 
 fn id_at(text: &str) -> Result<NodeId, String> {
-    place(text).map(|(shard, index)| node_id(shard, index))
+    parse_member(text).map(|(shard, index)| node_id(shard, index))
 }
 
 /// Parses a fork guard's state: `allows` or `slows` if it is running, and `lost` or `slow` if it has
 /// failed.
-fn guard(shard: Shard, state: &str) -> Result<GuardState, String> {
+fn parse_guard_state(shard: Shard, state: &str) -> Result<GuardState, String> {
     let failure = match state {
         "allows" | "slows" => None,
         "lost" => Some(GuardFailure::SourceLost),
@@ -100,7 +102,7 @@ fn guard(shard: Shard, state: &str) -> Result<GuardState, String> {
 }
 
 /// Records that every node has rejected this setting value.
-pub(super) fn refused(s: &mut Snapshot, (key, value): (&str, &str), error: &str) {
+pub(super) fn record_rejected_setting(s: &mut Snapshot, (key, value): (&str, &str), error: &str) {
     for node in s.valkey.nodes.values().filter_map(Observed::reported) {
         let answer = (value.to_owned(), acl::encode_refusal(error));
         s.valkey.applied.insert((node.id.clone(), key.to_owned()), answer);
@@ -108,7 +110,7 @@ pub(super) fn refused(s: &mut Snapshot, (key, value): (&str, &str), error: &str)
 }
 
 /// Changes this node's entry in every other node's peer list.
-pub(super) fn change_lines_about(s: &mut Snapshot, (shard, index): (Shard, u16), change: fn(&mut Peer)) {
+pub(super) fn change_peer_entries(s: &mut Snapshot, (shard, index): (Shard, u16), change: fn(&mut Peer)) {
     let id = node_id(shard, index);
     for seen in s.valkey.nodes.values_mut() {
         if let Observed::Reported(n) = seen

@@ -105,7 +105,7 @@ mod words;
 use valkey_cluster_core::model::{Observed, Snapshot};
 use valkey_cluster_core::resources::system_users::{HAND_OVER_PERMISSION, REPLICATION_USER};
 
-use self::base::cluster;
+use self::base::parse_cluster_line;
 pub use self::transfers::execute;
 
 /// Builds a snapshot from a test case's lines.
@@ -115,7 +115,7 @@ pub use self::transfers::execute;
 pub fn parse_world(lines: &[&str]) -> Result<Snapshot, String> {
     let (first, rest) =
         lines.split_first().ok_or("a world begins with: cluster <shards>x<replicas> <state>")?;
-    let mut s = cluster(first)?;
+    let mut s = parse_cluster_line(first)?;
     change_world(&mut s, rest)?;
     Ok(s)
 }
@@ -125,7 +125,7 @@ pub fn parse_world(lines: &[&str]) -> Result<Snapshot, String> {
 /// # Errors
 /// See [`parse_world`].
 pub fn change_world(s: &mut Snapshot, lines: &[&str]) -> Result<(), String> {
-    lines.iter().try_for_each(|line| apply::line(s, line).map_err(|why| format!("{line:?}: {why}")))?;
+    lines.iter().try_for_each(|line| apply::apply_line(s, line).map_err(|why| format!("{line:?}: {why}")))?;
     if s.desired.failover.is_safe {
         withhold_hand_overs(s);
     }

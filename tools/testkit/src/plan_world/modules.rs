@@ -22,7 +22,7 @@ pub(super) fn load_modules(n: &mut NodeReport, list: &str) -> Result<(), String>
 }
 
 /// Parses `<path>[:<argument>],…`.
-pub(super) fn spec_modules(list: &str) -> Vec<Module> {
+pub(super) fn parse_spec_modules(list: &str) -> Vec<Module> {
     let parse = |text: &str| {
         let mut words = text.split(':').map(str::to_owned);
         Module { path: words.next().unwrap_or_default(), args: words.collect() }

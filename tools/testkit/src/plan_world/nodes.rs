@@ -7,11 +7,11 @@ use valkey_cluster_core::model::{
 };
 use valkey_cluster_core::resources::tls::secret as files;
 
-use super::accounts::node_users;
+use super::accounts::apply_node_users;
 use super::base::{node_id, rebuild_peer_lists};
-use super::host_names::refers;
+use super::host_names::set_endpoint_type;
 use super::modules::load_modules;
-use super::words::{ParseResult, pair, parse, place};
+use super::words::{ParseResult, parse, parse_member, split_pair};
 
 pub(super) fn parse_probe_failure(text: &str) -> Result<ProbeFailure, String> {
     Ok(match text {
@@ -25,8 +25,8 @@ pub(super) fn parse_probe_failure(text: &str) -> Result<ProbeFailure, String> {
     })
 }
 
-pub(super) fn node(s: &mut Snapshot, uid: &PodUid, word: &str) -> ParseResult {
-    let (key, value) = pair(word);
+pub(super) fn apply_node(s: &mut Snapshot, uid: &PodUid, word: &str) -> ParseResult {
+    let (key, value) = split_pair(word);
     if key == "silent" {
         s.valkey.nodes.insert(uid.clone(), Observed::Unreachable(parse_probe_failure(value)?));
         return Ok(());
@@ -36,7 +36,7 @@ pub(super) fn node(s: &mut Snapshot, uid: &PodUid, word: &str) -> ParseResult {
         return Ok(());
     }
     if key == "refers" {
-        return refers(s, uid, value);
+        return set_endpoint_type(s, uid, value);
     }
     let Some(Observed::Reported(n)) = s.valkey.nodes.get_mut(uid) else {
         return Err("no such node answers".to_owned());
@@ -50,7 +50,7 @@ pub(super) fn node(s: &mut Snapshot, uid: &PodUid, word: &str) -> ParseResult {
     match key {
         "primary" => n.role = Role::Primary { slots: value.replace(',', " ").parse::<Slots>()? },
         "replica" => {
-            let (shard, index) = place(value)?;
+            let (shard, index) = parse_member(value)?;
             n.role = Role::Replica {
                 of: node_id(shard, index),
                 link: ReplicationLink { up: true, syncing: false, offset: 1, idle_seconds: 0 },
@@ -62,7 +62,7 @@ pub(super) fn node(s: &mut Snapshot, uid: &PodUid, word: &str) -> ParseResult {
                 link: ReplicationLink { up: false, syncing: false, offset: 1, idle_seconds: 0 },
             };
         }
-        "link" => link(n, value)?,
+        "link" => apply_link(n, value)?,
         "offset" | "idle" => match &mut n.role {
             Role::Replica { link, .. } if key == "idle" => link.idle_seconds = parse(value)?,
             Role::Replica { link, .. } => link.offset = parse(value)?,
@@ -82,14 +82,14 @@ pub(super) fn node(s: &mut Snapshot, uid: &PodUid, word: &str) -> ParseResult {
         "isolated" => n.peers.lines_mut().clear(),
         "admitted" => {
             n.replication_enabled = parse(value)?;
-            n.users = Some(super::base::shown(&["old"], n.version, n.replication_enabled));
+            n.users = Some(super::base::acl_list(&["old"], n.version, n.replication_enabled));
         }
         "state" => n.state_ok = value == "ok",
         "loading" => n.loading = true,
         "data" => n.memory.get_or_insert_default().data = parse(value)?,
         "used" => n.memory.get_or_insert_default().used = parse(value)?,
         "limit" => n.memory.get_or_insert_default().limit = parse(value)?,
-        "policy" => policy(n.memory.get_or_insert_default(), value)?,
+        "policy" => apply_policy(n.memory.get_or_insert_default(), value)?,
         "waiting" => drop(n.syncs.receivers.insert(value.parse().ok())),
         "forked" => n.syncs.is_forked = true,
         "overflows" => n.syncs.overflows = parse(value)?,
@@ -123,7 +123,7 @@ pub(super) fn node(s: &mut Snapshot, uid: &PodUid, word: &str) -> ParseResult {
         }
         "version" => {
             n.version = value.parse()?;
-            n.users = Some(super::base::shown(&["old"], n.version, n.replication_enabled));
+            n.users = Some(super::base::acl_list(&["old"], n.version, n.replication_enabled));
         }
         "online" => {
             n.online_replicas =
@@ -132,14 +132,14 @@ pub(super) fn node(s: &mut Snapshot, uid: &PodUid, word: &str) -> ParseResult {
         _ => match key.strip_prefix("config.") {
             Some(k) if value.is_empty() => drop(n.config.remove(k)),
             Some(k) => drop(n.config.insert(k.to_owned(), value.to_owned())),
-            None => node_users(n, key, value)?,
+            None => apply_node_users(n, key, value)?,
         },
     }
     Ok(())
 }
 
 /// Parses `allkeys`, or `volatile:<percentage of keys with a TTL>`.
-fn policy(memory: &mut Memory, value: &str) -> ParseResult {
+fn apply_policy(memory: &mut Memory, value: &str) -> ParseResult {
     if let Some(share) = value.strip_prefix("volatile:") {
         (memory.is_volatile, memory.expiring_percent) = (true, parse(share)?);
     }
@@ -150,11 +150,11 @@ fn policy(memory: &mut Memory, value: &str) -> ParseResult {
 /// Parses `<shard>-<index>:<slots>`: the node at the other end of a migration, and its slots.
 fn parse_migration_peer(value: &str) -> Result<(NodeId, Slots), String> {
     let mut parts = value.split(':');
-    let (shard, index) = place(parts.next().unwrap_or_default())?;
+    let (shard, index) = parse_member(parts.next().unwrap_or_default())?;
     Ok((node_id(shard, index), parts.next().unwrap_or_default().replace(',', " ").parse()?))
 }
 
-pub(super) fn link(n: &mut NodeReport, value: &str) -> ParseResult {
+pub(super) fn apply_link(n: &mut NodeReport, value: &str) -> ParseResult {
     let Role::Replica { link, .. } = &mut n.role else { return Err("it is no replica".to_owned()) };
     *link = match value {
         "up" => ReplicationLink { up: true, syncing: false, ..*link },

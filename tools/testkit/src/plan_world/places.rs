@@ -3,13 +3,15 @@
 use valkey_cluster_core::model::{HandOverRequest, Snapshot, SpreadMode, Zone};
 
 use super::base::pod_name;
-use super::words::{ParseResult, pair, place};
+use super::words::{ParseResult, parse_member, split_pair};
 
-pub(super) fn request(s: &mut Snapshot, wanted: &str, words: &[&str]) -> ParseResult {
+pub(super) fn apply_request(s: &mut Snapshot, wanted: &str, words: &[&str]) -> ParseResult {
     let mut request = HandOverRequest { wanted: wanted.to_owned(), from: None, done: false };
     for word in words {
-        match pair(word) {
-            ("from", at) => request.from = Some(place(at).map(|(shard, index)| pod_name(shard, index))?),
+        match split_pair(word) {
+            ("from", at) => {
+                request.from = Some(parse_member(at).map(|(shard, index)| pod_name(shard, index))?);
+            }
             ("done", _) => request.done = true,
             _ => return Err(format!("unknown word {word:?}")),
         }
@@ -18,8 +20,8 @@ pub(super) fn request(s: &mut Snapshot, wanted: &str, words: &[&str]) -> ParseRe
     Ok(())
 }
 
-pub(super) fn spread(s: &mut Snapshot, word: &str) -> ParseResult {
-    let (key, value) = pair(word);
+pub(super) fn apply_spread(s: &mut Snapshot, word: &str) -> ParseResult {
+    let (key, value) = split_pair(word);
     let scheduling = &mut s.desired.template.scheduling;
     if key == "pinned" {
         scheduling.pinned = value.split(',').map(Zone::new).collect();

@@ -16,13 +16,13 @@ use valkey_cluster_core::model::{
 use valkey_cluster_core::plan::plan;
 
 use super::base::rebuild_peer_lists;
-use super::words::{ParseResult, pair, parse};
+use super::words::{ParseResult, parse, split_pair};
 
-pub(super) fn line(s: &mut Snapshot, words: &[&str]) -> ParseResult {
+pub(super) fn apply_line(s: &mut Snapshot, words: &[&str]) -> ParseResult {
     match words {
         ["backup", "off"] => s.desired.backup = None,
         ["backup", "new-keys"] => s.secrets.backup_keys_version = Some("2".to_owned()),
-        ["backup", rest @ ..] => backup(s, rest)?,
+        ["backup", rest @ ..] => apply_backup(s, rest)?,
         ["restore", "rewind"] => start_rewind(s),
         ["restore", "off"] => s.desired.restore = None,
         ["restore", "backup"] => {
@@ -62,7 +62,7 @@ pub(super) fn line(s: &mut Snapshot, words: &[&str]) -> ParseResult {
                 findings: None,
             });
         }
-        ["closed", "layout", entries @ ..] => record_of(s)?.layout = layout_of(entries)?,
+        ["closed", "layout", entries @ ..] => record_of(s)?.layout = parse_layout(entries)?,
         ["closed", "failed", ms] => {
             let run = LastRun { ended: s.now.plus_ms(-parse::<i64>(ms)?), failures: 1, ..LastRun::default() };
             let record = record_of(s)?;
@@ -72,10 +72,10 @@ pub(super) fn line(s: &mut Snapshot, words: &[&str]) -> ParseResult {
         ["done", "transfers"] => {
             execute_planned(s, |step| matches!(step, Step::Api(ApiStep::StartTransfer(_))))?;
         }
-        ["transfer", "backup", word] => transfer(s, TransferKind::Backup, word)?,
-        ["transfer", "restore", word] => transfer(s, TransferKind::Restore, word)?,
-        ["transfer", "journal-a", word] => transfer(s, TransferKind::Journal(Turn::A), word)?,
-        ["journal", words @ ..] => journal(s, words)?,
+        ["transfer", "backup", word] => apply_transfer(s, TransferKind::Backup, word)?,
+        ["transfer", "restore", word] => apply_transfer(s, TransferKind::Restore, word)?,
+        ["transfer", "journal-a", word] => apply_transfer(s, TransferKind::Journal(Turn::A), word)?,
+        ["journal", words @ ..] => apply_journal(s, words)?,
         _ => return Err("unknown line".to_owned()),
     }
     Ok(())
@@ -83,14 +83,14 @@ pub(super) fn line(s: &mut Snapshot, words: &[&str]) -> ParseResult {
 
 /// Sets the journal Pod's report. By default it follows every primary with slots, and `words` modify
 /// that.
-fn journal(s: &mut Snapshot, words: &[&str]) -> ParseResult {
+fn apply_journal(s: &mut Snapshot, words: &[&str]) -> ParseResult {
     let nodes = s.valkey.nodes.values().filter_map(Observed::reported);
     let followed =
         nodes.clone().filter(|node| !node.slots().is_empty()).map(|node| node.id.clone()).collect();
     let mut report = JournalReport { has_begun: true, is_whole: true, followed, ..JournalReport::default() };
     let mut silent_ms = 0;
     for word in words {
-        match pair(word) {
+        match split_pair(word) {
             ("works", "") => {}
             ("everywhere", "") => report.followed = nodes.clone().map(|node| node.id.clone()).collect(),
             ("gap", "") => (report.is_whole, report.wants_backup) = (false, Some("it has a gap".to_owned())),
@@ -127,7 +127,7 @@ fn record_of(s: &mut Snapshot) -> Result<&mut RestoreRecord, String> {
 }
 
 /// Parses entries such as `2:0-9,20`.
-pub(super) fn layout_of(entries: &[&str]) -> Result<Layout, String> {
+pub(super) fn parse_layout(entries: &[&str]) -> Result<Layout, String> {
     let entry = |text: &&str| {
         let (shard, slots) = text.split_once(':').ok_or("<shard>:<slots>")?;
         Ok((Shard(parse(shard)?), slots.replace(',', " ").parse()?))
@@ -139,7 +139,7 @@ fn storage(claim: &str) -> Storage {
     Storage::on_volume(claim, "default/c")
 }
 
-fn backup(s: &mut Snapshot, words: &[&str]) -> ParseResult {
+fn apply_backup(s: &mut Snapshot, words: &[&str]) -> ParseResult {
     let settings = s.desired.backup.get_or_insert_with(|| BackupSettings {
         storage: storage("backups"),
         schedule: None,
@@ -150,7 +150,7 @@ fn backup(s: &mut Snapshot, words: &[&str]) -> ParseResult {
         pod: PodSettings::default(),
     });
     for word in words {
-        match pair(word) {
+        match split_pair(word) {
             ("refill", "") => settings.refills = true,
             ("continuous", "") => (settings.refills, settings.journal_interval_ms) = (true, Some(1000)),
             ("schedule", text) => settings.schedule = Some(text.to_owned()),
@@ -177,7 +177,7 @@ fn pod_of(s: &mut Snapshot, kind: TransferKind) -> &mut Option<TransferPod> {
     }
 }
 
-fn transfer(s: &mut Snapshot, kind: TransferKind, word: &str) -> ParseResult {
+fn apply_transfer(s: &mut Snapshot, kind: TransferKind, word: &str) -> ParseResult {
     let mut pod = pod_of(s, kind).take().ok_or("no such Pod")?;
     let import = pod.task.as_ref().and_then(|task| task.following.clone()).map(|mut findings| {
         findings.readiness.cross_slot_commands += 1;
@@ -185,7 +185,7 @@ fn transfer(s: &mut Snapshot, kind: TransferKind, word: &str) -> ParseResult {
         ImportReport { findings, ..ImportReport::default() }
     });
     let progress = |phase| TransferProgress { phase, done: 5, total: 30, lag_bytes: Some(7), import };
-    match pair(word) {
+    match split_pair(word) {
         ("absent", "") => return Ok(()),
         ("terminating", "") => pod.terminating = true,
         ("worker", name) => pod.worker = Some(WorkerName::new(name)),
@@ -281,10 +281,10 @@ pub fn execute(s: &mut Snapshot, step: &Step) -> bool {
         Step::Node(NodeStep::SetUser { on, user, rules }) => {
             let simple: Vec<String> =
                 rules.iter().filter(|rule| *rule != "clearselectors").cloned().collect();
-            let shown = acl::expected_line(&simple).unwrap_or_else(|| simple[1..].join(" "));
+            let acl_line = acl::expected_line(&simple).unwrap_or_else(|| simple[1..].join(" "));
             let key = (on.node.clone(), acl::applied_key(user));
-            s.valkey.applied.insert(key, (acl::rules_text(rules), shown.clone()));
-            node_of(s, on).users.get_or_insert_default().insert(user.clone(), shown);
+            s.valkey.applied.insert(key, (acl::rules_text(rules), acl_line.clone()));
+            node_of(s, on).users.get_or_insert_default().insert(user.clone(), acl_line);
         }
         Step::Node(NodeStep::Configure { on, settings, .. }) => {
             node_of(s, on).config.extend(settings.clone());

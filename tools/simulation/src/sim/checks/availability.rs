@@ -17,7 +17,7 @@ const RESET_TICKS: i64 = 60;
 impl World {
     /// Returns an error if a fence rejects writes although an operator could have reset it.
     pub(crate) fn needless_outage(&mut self) -> Option<String> {
-        let before = std::mem::take(&mut self.watch.cuts.resettable_for);
+        let before = std::mem::take(&mut self.checks.partitions.resettable_for);
         for id in self.tripped_primaries() {
             let node = &self.valkey.nodes[&id];
             let mut ticks = before.get(&id).copied().unwrap_or(0);
@@ -32,7 +32,7 @@ impl World {
                     "plain Valkey would serve the slots of {id}, but its fence was not reset"
                 ));
             }
-            self.watch.cuts.resettable_for.insert(id, ticks);
+            self.checks.partitions.resettable_for.insert(id, ticks);
         }
         None
     }
@@ -45,7 +45,7 @@ impl World {
                 && self.sees_all_following(number, node)
                 && !node.lacks_replicas(self.now)
             {
-                self.watch.cuts.resettable_for.insert(id, RESET_TICKS + 1);
+                self.checks.partitions.resettable_for.insert(id, RESET_TICKS + 1);
             }
         }
     }
@@ -61,7 +61,7 @@ impl World {
         let is_tripped = |node: &&Node| {
             WriteCondition::in_settings(&node.config).is_some_and(|current| current.replicas > configured)
         };
-        let primaries = self.valkey.nodes.values().filter(|node| node.cluster == 0 && node.leads());
+        let primaries = self.valkey.nodes.values().filter(|node| node.cluster == 0 && node.owns_slots());
         primaries.filter(is_tripped).map(|node| node.id.clone()).collect()
     }
 
@@ -72,23 +72,24 @@ impl World {
             (&self.processes[number], &self.operators[number], &self.operator_faults);
         let is_impaired = operator.has_empty_caches
             || operator.failures_until.is_some_and(|until| self.now < until)
-            || faults.refuse + faults.lose + faults.slow > 0
+            || faults.steps_to_reject + faults.responses_to_lose + faults.slow_passes > 0
             || faults.stale.or(faults.stale_pods).is_some();
-        let watched = process.frozen_caches.as_ref().or(self.away.as_ref());
+        let watched = process.frozen_caches.as_ref().or(self.api_outage.as_ref());
         let is_known = self.kube.by_uid(&primary.uid).is_some_and(|object| {
             watched.is_none_or(|old| {
                 old.pods.get(&object.pod.name).is_some_and(|pod| pod.phase == Phase::Running)
             })
         });
-        if is_impaired || !is_known || !self.runs(process) || !self.talks_to(process, primary) {
+        if is_impaired || !is_known || !self.is_running(process) || !self.can_query(process, primary) {
             return false;
         }
-        let is_leader = !process.is_standby && process.api_at == self.now;
-        let mut owners = self.valkey.nodes.values().filter(|node| node.cluster == 0 && node.leads());
+        let is_leader = !process.is_standby && process.api_contact_at == self.now;
+        let mut owners = self.valkey.nodes.values().filter(|node| node.cluster == 0 && node.owns_slots());
         let is_undisputed = owners.all(|other| {
-            other.id == primary.id || (!other.slots.overlaps(&primary.slots) && self.talks_to(process, other))
+            other.id == primary.id
+                || (!other.slots.overlaps(&primary.slots) && self.can_query(process, other))
         });
-        let controls_takeovers = is_leader && is_undisputed && self.valkey.hears_majority(&primary.id);
+        let controls_takeovers = is_leader && is_undisputed && self.valkey.reaches_majority(&primary.id);
         self.resource.desired.failover.is_unfenced
             || controls_takeovers
             || self.sees_all_following(number, primary)
@@ -102,14 +103,14 @@ impl World {
         let follows = |node: &Node| {
             node.id == primary.id
                 || (node.repl.up
-                    && node.of.as_ref() == Some(&primary.id)
-                    && self.talks_to(process, node)
-                    && self.valkey.replies(node, Some(&primary.worker))
-                    && self.valkey.replies(primary, Some(&node.worker)))
+                    && node.replica_of.as_ref() == Some(&primary.id)
+                    && self.can_query(process, node)
+                    && self.valkey.responds_to(node, Some(&primary.worker))
+                    && self.valkey.responds_to(primary, Some(&node.worker)))
         };
         let mut members = self.kube.pods.values().filter(|object| object.pod.shard == shard);
         let mut listed =
-            primary.view.iter().filter(|(_, entry)| entry.replica_of.as_ref() == Some(&primary.id));
+            primary.peers.iter().filter(|(_, entry)| entry.replica_of.as_ref() == Some(&primary.id));
         members.all(|object| {
             object.pod.gate == Some(true) && self.process(&object.pod.name).is_some_and(follows)
         }) && listed.all(|(id, _)| self.valkey.nodes.get(id).is_some_and(follows))

@@ -41,11 +41,12 @@ impl World {
     pub(crate) fn overfilled_shard(&self) -> Option<String> {
         let has_data = !self.transfers.is_restore_pending;
         let load = self.valkey.load.filter(|load| has_data && load.skew_percent >= LARGE_SKEW_PERCENT)?;
-        self.valkey.nodes.values().filter(|node| node.leads()).find_map(|node| {
-            let all = node.capacity() * load.filled_percent / 100 * u64::from(self.first_shards);
+        self.valkey.nodes.values().filter(|node| node.owns_slots()).find_map(|node| {
+            let all = node.capacity() * load.filled_percent / 100 * u64::from(self.initial_shards);
             let own = part_of(all, load.data_share(&node.slots), load.data_share(&Slots::all()));
             let harm = if node.evicts() { "evicts keys" } else { "refuses writes" };
-            (own > node.size(MAXMEMORY)).then(|| format!("{} {harm}: its slots have {own} bytes", node.id))
+            (own > node.numeric_setting(MAXMEMORY))
+                .then(|| format!("{} {harm}: its slots have {own} bytes", node.id))
         })
     }
 
@@ -61,7 +62,7 @@ impl World {
 
     /// Stores a `status.balance` that the API server has accepted. If it starts a round, checks that a
     /// round is allowed.
-    pub(crate) fn accept_record(&mut self, record: Option<BalanceRecord>) {
+    pub(crate) fn store_balance_record(&mut self, record: Option<BalanceRecord>) {
         if record == self.resource.balance {
             return;
         }
@@ -69,21 +70,21 @@ impl World {
         let Some((record, settings)) = record.zip(self.resource.desired.balance) else { return };
         self.note(&format!("status.balance: {record}"));
         if record.reached_at.is_some() {
-            self.watch.rounds.reached_at = self.now;
+            self.checks.rounds.reached_at = self.now;
             if let Some(percent) = self.busiest_percent() {
                 self.note(&format!("the busiest shard does {percent} % of the mean work"));
             }
         } else if record.is_running_round() {
-            let elapsed = self.now - self.watch.rounds.reached_at + ROUNDING_TICKS;
+            let elapsed = self.now - self.checks.rounds.reached_at + ROUNDING_TICKS;
             let is_early = elapsed < ticks(COOLDOWN_WINDOWS * settings.window_ms);
             if before.is_some_and(|before| before.reached_at.is_none() || is_early) {
-                self.watch.record_violation(self.now, "a round starts within the pause".to_owned());
+                self.checks.record_violation(self.now, "a round starts within the pause".to_owned());
             }
             if !settings.is_automatic {
-                self.watch.record_violation(self.now, "a round starts in the mode Report".to_owned());
+                self.checks.record_violation(self.now, "a round starts in the mode Report".to_owned());
             }
-            self.watch.rounds.last_start = Some(self.now);
-            self.tally.one(tally::ROUNDS);
+            self.checks.rounds.last_start = Some(self.now);
+            self.tally.increment(tally::ROUNDS);
         }
     }
 
@@ -102,7 +103,7 @@ impl World {
     /// Whether a rebalancing round is in progress and nothing has disturbed the cluster since it began.
     /// Repeatedly failing migrations count as a disturbance.
     pub(crate) fn is_only_rebalancing(&self, plan: &Plan) -> bool {
-        let watch = &self.watch;
+        let watch = &self.checks;
         let disturbed_at = watch.rounds.disturbed_at.max(watch.invalidated_at).max(watch.rounds.impaired_at);
         self.is_in_round()
             && watch.rounds.last_start.is_some_and(|began| began > disturbed_at)
@@ -112,13 +113,13 @@ impl World {
     /// Returns an error if the status of a cluster with `spec.balance` changes although the cluster has
     /// been idle for a whole window.
     pub(crate) fn needless_write(&mut self, status: &ValkeyClusterStatus, is_idle: bool) -> Option<String> {
-        let rounds = &mut self.watch.rounds;
+        let rounds = &mut self.checks.rounds;
         if !is_idle {
             rounds.busy_at = self.now;
         }
-        let since = rounds.busy_at.max(rounds.impaired_at).max(self.watch.invalidated_at);
+        let since = rounds.busy_at.max(rounds.impaired_at).max(self.checks.invalidated_at);
         let before = self.resource.status.as_ref().filter(|_| self.resource.desired.balance.is_some())?;
-        (self.now - since > self.measuring_ticks() + World::period(true) && before != status)
+        (self.now - since > self.measuring_ticks() + World::pass_interval(true) && before != status)
             .then(|| format!("a settled cluster writes its status: {before:?} becomes {status:?}"))
     }
 

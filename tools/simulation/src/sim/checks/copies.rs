@@ -6,7 +6,7 @@ use valkey_cluster_operator::model::{NodeId, NodeStep, Outcome, PodUid, Step, St
 
 use crate::sim::kubernetes::PodObject;
 use crate::sim::operator::Pass;
-use crate::sim::state::checks::Mark;
+use crate::sim::state::checks::StaleCopyState;
 use crate::sim::valkey::Node;
 use crate::sim::world::World;
 
@@ -19,7 +19,7 @@ impl World {
     pub(crate) fn unequal_copy(&self, is_exempt: impl Fn(&Node) -> bool) -> Option<String> {
         self.valkey.nodes.values().filter(|n| n.repl.up && !is_exempt(n)).find_map(|replica| {
             let primary = self.valkey.nodes.get(replica.repl.partner.as_ref()?)?;
-            let differs = replica.stream.stray_write != primary.stream.stray_write;
+            let differs = replica.stream.unreplicated_write != primary.stream.unreplicated_write;
             differs.then(|| format!("the copies differ: {} and its primary {}", replica.id, primary.id))
         })
     }
@@ -27,54 +27,56 @@ impl World {
     /// Whether this Pod was evicted with no fault shortly before or since. If so, stopping it must not
     /// lose data.
     pub(crate) fn is_cleanly_evicted(&self, uid: &PodUid) -> bool {
-        self.watch.evicted.get(uid).is_some_and(|at| at - self.watch.last_fault_at > REACTION_TICKS)
+        self.checks.evicted.get(uid).is_some_and(|at| at - self.checks.last_fault_at > REACTION_TICKS)
     }
 
     /// Returns the last tick at which a fault or `spec.paused` kept the operator from observing or
     /// acting.
     fn undisturbed_since(&self) -> i64 {
-        self.watch.last_fault_at.max(self.watch.invalidated_at).max(self.watch.paused_at)
+        self.checks.last_fault_at.max(self.checks.invalidated_at).max(self.checks.paused_at)
     }
 
     /// Tracks ongoing faults, and the stale copies that the operator has had time to detect.
-    pub(crate) fn watch_copies(&mut self) {
+    pub(crate) fn track_copies(&mut self) {
         let valkey = &self.valkey;
-        let is_network_healthy = valkey.cut.is_empty()
-            && valkey.hidden.is_empty()
+        let is_network_healthy = valkey.partitioned.is_empty()
+            && valkey.hidden_from_operator.is_empty()
             && valkey.powered_off_ips.is_empty()
             && valkey.one_way_partitions.is_empty();
         let is_impaired = !self.has_acting_leader()
-            || self.operator_faults.refuse > 0
+            || self.operator_faults.steps_to_reject > 0
             || !is_network_healthy
             || valkey.nodes.values().any(Node::is_blocked);
         if is_impaired {
-            self.watch.last_fault_at = self.now;
+            self.checks.last_fault_at = self.now;
         }
         if self.resource.desired.paused {
-            self.watch.paused_at = self.now;
+            self.checks.paused_at = self.now;
         }
-        if is_impaired || self.resource.desired.paused || self.operator_faults.lose > 0 {
-            self.watch.rounds.impaired_at = self.now;
+        if is_impaired || self.resource.desired.paused || self.operator_faults.responses_to_lose > 0 {
+            self.checks.rounds.impaired_at = self.now;
         }
         // A rebalancing round may begin while a released Pod is terminating. Forgetting its node is not
         // part of the round, so it counts as a disturbance.
         if self.kube.pods.values().any(PodObject::is_leaving) {
-            self.watch.rounds.disturbed_at = self.now;
+            self.checks.rounds.disturbed_at = self.now;
         }
         let undisturbed_since = self.undisturbed_since();
-        let has_primary = |n: &Node| n.of.as_ref().is_some_and(|of| valkey.nodes.contains_key(of));
+        let has_primary = |n: &Node| n.replica_of.as_ref().is_some_and(|of| valkey.nodes.contains_key(of));
         for node in valkey.nodes.values() {
             match node.stale_since {
-                None => drop(self.watch.stale.remove(&node.id)),
+                None => drop(self.checks.stale.remove(&node.id)),
                 Some(since)
                     if self.now - since.max(undisturbed_since) > REACTION_TICKS && has_primary(node) =>
                 {
-                    self.watch.stale.entry(node.id.clone()).or_insert(Mark::Known);
+                    self.checks.stale.entry(node.id.clone()).or_insert(StaleCopyState::Known);
                 }
                 Some(_) => {}
             }
-            if let Some(mark @ Mark::Known) = self.watch.stale.get_mut(&node.id).filter(|_| node.leads()) {
-                *mark = Mark::Leads(self.now);
+            if let Some(mark @ StaleCopyState::Known) =
+                self.checks.stale.get_mut(&node.id).filter(|_| node.owns_slots())
+            {
+                *mark = StaleCopyState::PrimarySince(self.now);
             }
         }
     }
@@ -83,9 +85,9 @@ impl World {
     /// in time.
     pub(crate) fn stale_primary(&self) -> Option<String> {
         let undisturbed_since = self.undisturbed_since();
-        let is_late = |mark: &Mark| matches!(mark, Mark::Leads(since) if self.now - undisturbed_since.max(*since) > REACTION_TICKS);
-        let leads = |id: &NodeId| self.valkey.nodes.get(id).is_some_and(Node::leads);
-        let (id, _) = self.watch.stale.iter().find(|(id, mark)| is_late(mark) && leads(id))?;
+        let is_late = |mark: &StaleCopyState| matches!(mark, StaleCopyState::PrimarySince(since) if self.now - undisturbed_since.max(*since) > REACTION_TICKS);
+        let owns_slots = |id: &NodeId| self.valkey.nodes.get(id).is_some_and(Node::owns_slots);
+        let (id, _) = self.checks.stale.iter().find(|(id, mark)| is_late(mark) && owns_slots(id))?;
         Some(format!("the stale copy {id} leads, and no loss is reported"))
     }
 

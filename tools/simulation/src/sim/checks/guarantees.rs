@@ -9,7 +9,7 @@ use valkey_cluster_operator::model::{NodeId, Slots, Target};
 use crate::sim::run::tally;
 use crate::sim::state::guarantees::{ConfirmedWrite, StaleBranch};
 use crate::sim::state::transfers::Counters;
-use crate::sim::valkey::{Cause, Node};
+use crate::sim::valkey::{ExitCause, Node};
 use crate::sim::world::World;
 use crate::sim::{TICK_MS, ticks};
 
@@ -30,15 +30,15 @@ const KEY_REACTION_MS: i64 = 15_000;
 impl World {
     /// Checks the guarantees that must hold whenever clients write.
     pub(crate) fn check_guarantees(&mut self) {
-        if !self.resource.whole {
+        if !self.resource.formation_complete {
             return;
         }
         let backups = self.resource.status.as_ref().and_then(|status| status.backup.as_ref());
-        self.watch.guarantees.knew_backup |= backups.is_some_and(|backups| !backups.recent.is_empty());
-        self.watch.guarantees.ticks_with_key +=
-            i64::from(self.has_acting_leader() && self.valkey.cut.is_empty());
+        self.checks.guarantees.knew_backup |= backups.is_some_and(|backups| !backups.recent.is_empty());
+        self.checks.guarantees.ticks_with_key +=
+            i64::from(self.has_acting_leader() && self.valkey.partitioned.is_empty());
         for set in self.resource.status.iter().flat_map(|status| &status.in_sync) {
-            self.watch.guarantees.unrecorded_successors.retain(|id| id.as_str() != set.primary);
+            self.checks.guarantees.unrecorded_successors.retain(|id| id.as_str() != set.primary);
         }
         self.accept_reported_losses();
         let violation = self
@@ -47,12 +47,12 @@ impl World {
             .or_else(|| self.unenforced_fence())
             .or_else(|| self.stop_without_operator());
         if let Some(why) = violation {
-            self.watch.record_violation(self.now, why);
+            self.checks.record_violation(self.now, why);
         }
     }
 
     fn slot_owners(&self) -> impl Iterator<Item = &Node> {
-        self.valkey.nodes.values().filter(|node| node.cluster == 0 && node.leads())
+        self.valkey.nodes.values().filter(|node| node.cluster == 0 && node.owns_slots())
     }
 
     fn is_writable(&self, node: &Node) -> bool {
@@ -98,22 +98,22 @@ impl World {
     /// Checks that the operator promotes a non-empty replica only if it is in its shard's in-sync set.
     pub(crate) fn check_promotion(&mut self, on: &Target) {
         let (sets, replica) = (self.in_sync_sets(), &on.node);
-        self.watch.guarantees.promoted_at.insert(replica.clone(), self.now);
+        self.checks.guarantees.promoted_at.insert(replica.clone(), self.now);
         let is_excluded = sets.get(&on.shard).is_some_and(|set| !set.members.contains_key(replica));
         if is_excluded
             && self.resource.desired.records_in_sync_sets()
             && !self.valkey.nodes[replica].data.is_empty()
         {
-            self.watch
+            self.checks
                 .record_violation(self.now, format!("{replica} is promoted although it is not in sync"));
         }
     }
 
     fn may_overlap(&self, old: &Node, new: &Node) -> bool {
         let is_within = |at: Option<i64>, ms| at.is_some_and(|at| self.now - at < ticks(ms));
-        let is_force_deleted = matches!(old.dies_at, Some((_, Cause::Environment)));
+        let is_force_deleted = matches!(old.dies_at, Some((_, ExitCause::Environment)));
         let is_reachable_by_operator =
-            self.processes.iter().any(|process| self.runs(process) && self.talks_to(process, new));
+            self.processes.iter().any(|process| self.is_running(process) && self.can_query(process, new));
         is_within(old.resumed_at, RESUMING_MS)
             || self.resource.desired.failover.give_up_after_ms.is_some()
             || is_force_deleted
@@ -123,19 +123,19 @@ impl World {
     /// Checks that a writable primary has every confirmed write, unless it has been deposed or Valkey
     /// itself elected it.
     fn missing_confirmed_write(&mut self) -> Option<String> {
-        for (slot, write) in &self.watch.guarantees.confirmed {
+        for (slot, write) in &self.checks.guarantees.confirmed {
             let owners = self.valkey.nodes.values().filter(|n| n.cluster == 0 && n.slots.contains(*slot));
             let Some(owner) = owners.max_by_key(|node| node.epoch) else { continue };
             if !self.is_writable(owner)
                 || self.is_outranked(owner, *slot)
-                || self.clients.dropped.contains(slot)
+                || self.clients.purged_slots.contains(slot)
             {
                 continue;
             }
             let stream = &owner.write_history.end.id;
-            if let Some(branch) = self.watch.guarantees.missing.get_mut(slot) {
+            if let Some(branch) = self.checks.guarantees.missing.get_mut(slot) {
                 if write.position.as_ref().is_some_and(|at| owner.has_written_up_to(at)) {
-                    self.watch.guarantees.missing.remove(slot);
+                    self.checks.guarantees.missing.remove(slot);
                 } else {
                     branch.streams.insert(stream.clone());
                     branch.served_until = self.now;
@@ -149,7 +149,7 @@ impl World {
                 };
                 let branch =
                     StaleBranch { streams: BTreeSet::from([stream.clone()]), since, served_until: self.now };
-                self.watch.guarantees.missing.insert(*slot, branch);
+                self.checks.guarantees.missing.insert(*slot, branch);
             }
         }
         None
@@ -157,16 +157,16 @@ impl World {
 
     /// Returns when `Fast` promoted this node, if the operator exited before it could record that.
     fn forgotten_takeover(&self, id: &NodeId) -> Option<i64> {
-        let guarantees = &self.watch.guarantees;
+        let guarantees = &self.checks.guarantees;
         if self.resource.desired.failover.is_safe || !guarantees.unrecorded_successors.contains(id) {
             return None;
         }
-        guarantees.promoted_at.get(id).copied().filter(|at| *at <= self.watch.cuts.restarted_at)
+        guarantees.promoted_at.get(id).copied().filter(|at| *at <= self.checks.partitions.restarted_at)
     }
 
     /// Whether some node knows of a newer owner of the slot, which may have died since.
     fn is_outranked(&self, owner: &Node, slot: u16) -> bool {
-        let mut entries = self.valkey.nodes.values().flat_map(|node| node.view.values());
+        let mut entries = self.valkey.nodes.values().flat_map(|node| node.peers.values());
         entries.any(|entry| entry.epoch > owner.epoch && entry.slots.contains(slot))
     }
 
@@ -178,7 +178,7 @@ impl World {
         {
             return true;
         }
-        match owner.open.get(&slot) {
+        match owner.open_slots.get(&slot) {
             Some((true, target)) if !owner.data.contains_key(&slot) => self
                 .valkey
                 .nodes
@@ -193,7 +193,7 @@ impl World {
         let Some(loss) = self.resource.status.as_ref().and_then(|status| status.last_loss.as_ref()) else {
             return;
         };
-        let guarantees = &mut self.watch.guarantees;
+        let guarantees = &mut self.checks.guarantees;
         let is_accepted = |slot: &u16, branch: &mut StaleBranch| {
             branch.served_until - branch.since >= ticks(LONG_SERVICE_MS)
                 && loss.time.0.as_second() >= branch.since * TICK_MS / 1000
@@ -207,11 +207,11 @@ impl World {
     /// Records a write that `WAITAOF` has confirmed, and returns whether it is newly confirmed.
     /// Confirming a write on a stale branch is a violation.
     pub(crate) fn note_confirmed(&mut self, slot: u16, value: u64, position: StreamPosition) -> bool {
-        let guarantees = &mut self.watch.guarantees;
+        let guarantees = &mut self.checks.guarantees;
         if guarantees.missing.get(&slot).is_some_and(|branch| branch.streams.contains(&position.id)) {
             let why =
                 format!("WAITAOF: confirms on {}, which lacks confirmed writes to slot {slot}", position.id);
-            self.watch.record_violation(self.now, why);
+            self.checks.record_violation(self.now, why);
             return false;
         }
         let before = guarantees.confirmed.get(&slot).map_or(0, |write| write.value);
@@ -219,15 +219,15 @@ impl World {
             return false;
         }
         guarantees.confirmed.insert(slot, ConfirmedWrite { value, position: Some(position) });
-        self.tally.many(tally::CONFIRMED, value - before);
+        self.tally.increment_by(tally::CONFIRMED, value - before);
         true
     }
 
     /// Reports a confirmed write that depends on the old encryption key, unless the key was replaced
     /// only recently.
     pub(crate) fn check_confirmation_with_old_key(&mut self) {
-        if self.watch.guarantees.ticks_with_key > ticks(KEY_REACTION_MS) {
-            self.watch
+        if self.checks.guarantees.ticks_with_key > ticks(KEY_REACTION_MS) {
+            self.checks
                 .record_violation(self.now, "WAITAOF: confirms a write that needs a replaced key".to_owned());
         }
     }
@@ -240,9 +240,9 @@ impl World {
         loaded: &Counters,
         written_in: &BTreeMap<u16, String>,
     ) {
-        let guarantees = &mut self.watch.guarantees;
+        let guarantees = &mut self.checks.guarantees;
         for (slot, write) in &mut guarantees.confirmed {
-            if !slots.contains(*slot) || self.clients.dropped.contains(slot) {
+            if !slots.contains(*slot) || self.clients.purged_slots.contains(slot) {
                 continue;
             }
             let is_stale = match (guarantees.missing.remove(slot), written_in.get(slot)) {
@@ -252,7 +252,7 @@ impl World {
             if is_stale || loaded.get(slot) < Some(&write.value) {
                 let why =
                     format!("WAITAOF: a refill lacks the confirmed write {} to slot {slot}", write.value);
-                return self.watch.record_violation(self.now, why);
+                return self.checks.record_violation(self.now, why);
             }
             write.position = None;
         }
@@ -261,8 +261,8 @@ impl World {
     /// Checks that, with `Refill`, no shard starts empty once the status has listed a backup.
     pub(crate) fn check_empty_start(&mut self, slots: &Slots) {
         let refills = self.resource.desired.backup.as_ref().is_some_and(|backup| backup.refills);
-        if refills && self.watch.guarantees.knew_backup {
-            self.watch.record_violation(
+        if refills && self.checks.guarantees.knew_backup {
+            self.checks.record_violation(
                 self.now,
                 format!("Refill: slots {slots} start empty, although the status knew a backup"),
             );
@@ -271,7 +271,7 @@ impl World {
 
     /// Returns an error if confirmed writes are still missing at the end of a run.
     pub(crate) fn unrecovered_write(&self) -> Option<String> {
-        let (slot, branch) = self.watch.guarantees.missing.first_key_value()?;
+        let (slot, branch) = self.checks.guarantees.missing.first_key_value()?;
         Some(format!(
             "WAITAOF: {:?} lack confirmed writes to slot {slot}, without a refill or a report",
             branch.streams
@@ -281,7 +281,7 @@ impl World {
     /// Whether the cluster is healthy and has at least three primaries, all on different workers.
     pub(crate) fn is_protected_by_majority(&self) -> bool {
         let workers: BTreeSet<_> = self.slot_owners().map(|node| &node.worker).collect();
-        let is_reachable = |node: &Node| self.processes.iter().all(|process| self.talks_to(process, node));
+        let is_reachable = |node: &Node| self.processes.iter().all(|process| self.can_query(process, node));
         workers.len() >= 3
             && workers.len() == self.slot_owners().count()
             && self.is_settled()
@@ -292,10 +292,10 @@ impl World {
     /// Checks that, with `Safe`, a cluster protected by the majority rule keeps serving through faults
     /// that begin while the operator is stopped.
     fn stop_without_operator(&self) -> Option<String> {
-        if !self.watch.guarantees.needs_no_operator || !self.resource.desired.failover.is_safe {
+        if !self.checks.guarantees.needs_no_operator || !self.resource.desired.failover.is_safe {
             return None;
         }
-        let could_serve = |node: &&Node| !node.is_blocked() && self.valkey.hears_majority(&node.id);
+        let could_serve = |node: &&Node| !node.is_blocked() && self.valkey.reaches_majority(&node.id);
         let stopped = self.slot_owners().filter(could_serve).find(|node| node.lacks_replicas(self.now))?;
         Some(format!("Safe: {} answers NOREPLICAS while no operator runs", stopped.id))
     }

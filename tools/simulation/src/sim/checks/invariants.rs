@@ -13,9 +13,9 @@ use valkey_cluster_operator::model::{
 use valkey_cluster_operator::plan::placement::relocate::PAUSE_MS;
 
 use crate::sim::TICK_MS;
-use crate::sim::checks::status::says_ready;
+use crate::sim::checks::status::reports_ready;
 use crate::sim::kubernetes::{PodObject, WorkerObject};
-use crate::sim::valkey::{Node, as_shown_by_server};
+use crate::sim::valkey::{Node, normalize_config_value};
 use crate::sim::world::World;
 
 /// Ticks for which two nodes may claim the same slot while an election result propagates.
@@ -24,28 +24,30 @@ const SETTLING_TICKS: i64 = 30;
 impl World {
     /// Checks the invariants. Called after each tick.
     pub(crate) fn check(&mut self) {
-        self.watch_copies();
+        self.track_copies();
         if let Some(why) = self.violation() {
-            self.watch.record_violation(self.now, why);
+            self.checks.record_violation(self.now, why);
         }
     }
 
-    fn ours(&self) -> impl Iterator<Item = &Node> {
+    fn cluster_nodes(&self) -> impl Iterator<Item = &Node> {
         self.valkey.nodes.values().filter(|n| n.cluster == 0)
     }
 
     fn violation(&mut self) -> Option<String> {
-        if let Some((slot, known, best)) = self.clients.lost(&self.valkey) {
+        if let Some((slot, known, best)) = self.clients.lost_write(&self.valkey) {
             return Some(format!("slot {slot}: {known} was acknowledged, and the best copy left has {best}"));
         }
-        if let Some(n) = self.ours().find(|n| !n.slots.is_empty() && !self.resource.formed) {
+        if let Some(n) =
+            self.cluster_nodes().find(|n| !n.slots.is_empty() && !self.resource.formation_started)
+        {
             return Some(format!("{} owns slots before the latch is written", n.id));
         }
-        let met = |n: &Node| {
-            let is_foreign = |id: &NodeId| self.watch.foreign_nodes.contains(id);
-            n.view.iter().any(|(id, e)| !e.handshake && is_foreign(id) != is_foreign(&n.id))
+        let knows_foreign_node = |n: &Node| {
+            let is_foreign = |id: &NodeId| self.checks.foreign_nodes.contains(id);
+            n.peers.iter().any(|(id, e)| !e.handshake && is_foreign(id) != is_foreign(&n.id))
         };
-        if let Some(n) = self.valkey.nodes.values().find(|n| met(n)) {
+        if let Some(n) = self.valkey.nodes.values().find(|n| knows_foreign_node(n)) {
             return Some(format!("{} has met a node of another cluster", n.id));
         }
         if let Some(why) = self.untrusted_certificate() {
@@ -64,29 +66,37 @@ impl World {
         {
             return Some(why);
         }
-        if self.resource.whole { self.owners().or_else(|| self.partition_violation()) } else { None }
+        if self.resource.formation_complete {
+            self.ownership_violation().or_else(|| self.partition_violation())
+        } else {
+            None
+        }
     }
 
     fn low_timeout(&mut self) -> Option<String> {
         let low = [FORMING_TIMEOUT_MS, FORMING_TIMEOUT_LARGE_MS].map(i64::from);
-        let keys = self.ours().any(|n| !n.data.is_empty());
+        let keys = self.cluster_nodes().any(|n| !n.data.is_empty());
         // A low timeout is harmless on an empty node without slots, which has no vote and nothing to
         // lose. It is also tolerated on a node that is, or recently was, unreachable.
-        let newcomer = |n: &Node| n.of.is_none() && n.slots.is_empty() && n.data.is_empty();
-        let away = |w: &WorkerName| self.valkey.cut.contains(w) || self.valkey.hidden.contains(w);
-        let out_of_reach =
-            |n: &Node| away(&n.worker) || n.is_blocked() || self.now - self.valkey.healed_at < SETTLING_TICKS;
-        let harmless = |n: &Node| self.resource.whole && (newcomer(n) || out_of_reach(n));
-        let has_low_timeout = |n: &&Node| low.contains(&n.timeout_ms()) && !n.view.is_empty();
-        let found = self.ours().find(|n| has_low_timeout(n) && !harmless(n));
-        let found = found.map(|n| (n.id.clone(), n.timeout_ms(), n.slots.is_empty() && self.resource.whole));
+        let newcomer = |n: &Node| n.replica_of.is_none() && n.slots.is_empty() && n.data.is_empty();
+        let is_unreachable = |w: &WorkerName| {
+            self.valkey.partitioned.contains(w) || self.valkey.hidden_from_operator.contains(w)
+        };
+        let out_of_reach = |n: &Node| {
+            is_unreachable(&n.worker) || n.is_blocked() || self.now - self.valkey.healed_at < SETTLING_TICKS
+        };
+        let harmless = |n: &Node| self.resource.formation_complete && (newcomer(n) || out_of_reach(n));
+        let has_low_timeout = |n: &&Node| low.contains(&n.timeout_ms()) && !n.peers.is_empty();
+        let found = self.cluster_nodes().find(|n| has_low_timeout(n) && !harmless(n));
+        let found = found
+            .map(|n| (n.id.clone(), n.timeout_ms(), n.slots.is_empty() && self.resource.formation_complete));
         let Some((id, timeout, is_tolerated)) = found else {
-            self.watch.low_timeout_since = None;
+            self.checks.low_timeout_since = None;
             return None;
         };
-        let since = *self.watch.low_timeout_since.get_or_insert(self.now);
+        let since = *self.checks.low_timeout_since.get_or_insert(self.now);
         // A pass with a stale snapshot can also briefly lower the timeout on a slot owner.
-        let is_tolerated = is_tolerated || self.now - self.watch.invalidated_at <= SETTLING_TICKS;
+        let is_tolerated = is_tolerated || self.now - self.checks.invalidated_at <= SETTLING_TICKS;
         if is_tolerated && self.now - since <= SETTLING_TICKS {
             return None;
         }
@@ -95,43 +105,43 @@ impl World {
     }
 
     /// Checks that each slot has at most one owner and that at least one node lists an owner.
-    fn owners(&mut self) -> Option<String> {
+    fn ownership_violation(&mut self) -> Option<String> {
         let claims: Vec<(&NodeId, &Slots)> = self
-            .ours()
-            .filter(|n| n.leads() && !self.valkey.is_absent(n))
+            .cluster_nodes()
+            .filter(|n| n.owns_slots() && !self.valkey.is_out_of_contact(n))
             .map(|n| (&n.id, &n.slots))
             .collect();
         let mut all = Slots::none();
-        let mut twice = None;
+        let mut second_owner = None;
         for (id, slots) in claims {
             if all.overlaps(slots) {
-                twice = Some(id.clone());
+                second_owner = Some(id.clone());
             }
             all = all.or(slots);
         }
         let missing = Slots::all().minus(&all);
-        let forgotten = |n: &Node| n.slots.is_empty() && n.view.values().all(|e| e.slots.is_empty());
-        if self.ours().all(forgotten) {
+        let forgotten = |n: &Node| n.slots.is_empty() && n.peers.values().all(|e| e.slots.is_empty());
+        if self.cluster_nodes().all(forgotten) {
             // Every node that knew of a slot owner has exited.
-            self.watch.abandoned = missing.clone();
+            self.checks.abandoned = missing.clone();
         }
-        self.watch.abandoned = self.watch.abandoned.and(&missing);
-        self.watch.given_up = self.watch.given_up.and(&missing);
-        let missing = missing.minus(&self.watch.abandoned).minus(&self.watch.given_up);
+        self.checks.abandoned = self.checks.abandoned.and(&missing);
+        self.checks.manually_unassigned = self.checks.manually_unassigned.and(&missing);
+        let missing = missing.minus(&self.checks.abandoned).minus(&self.checks.manually_unassigned);
         if !missing.is_empty() {
-            let listed = self.ours().flat_map(|n| n.view.values()).map(|e| &e.slots);
-            let nowhere = listed.fold(missing, |left, s| if s.is_empty() { left } else { left.minus(s) });
-            let nowhere = self.ours().fold(nowhere, |left, n| left.minus(&n.slots));
-            if !nowhere.is_empty() {
-                return Some(format!("slots {nowhere} have no owner in any node's view"));
+            let listed = self.cluster_nodes().flat_map(|n| n.peers.values()).map(|e| &e.slots);
+            let unlisted = listed.fold(missing, |left, s| if s.is_empty() { left } else { left.minus(s) });
+            let unlisted = self.cluster_nodes().fold(unlisted, |left, n| left.minus(&n.slots));
+            if !unlisted.is_empty() {
+                return Some(format!("slots {unlisted} have no owner in any node's view"));
             }
         }
-        let (now, settling) = (self.now, twice.is_some());
-        let since = *self.watch.overlap_since.get_or_insert(now);
+        let (now, settling) = (self.now, second_owner.is_some());
+        let since = *self.checks.overlap_since.get_or_insert(now);
         if !settling {
-            self.watch.overlap_since = None;
+            self.checks.overlap_since = None;
         } else if now - since > SETTLING_TICKS {
-            return twice.map(|id| format!("{id} claims slots that another node owns, for 3 s"));
+            return second_owner.map(|id| format!("{id} claims slots that another node owns, for 3 s"));
         }
         None
     }
@@ -146,7 +156,8 @@ impl World {
             (places(&self.copies(shard, None)), places(&after));
         let last = after.iter().map(|o| o.pod.created.0 / TICK_MS).max()?;
         // The scheduler may override the operator's preferred worker.
-        let elsewhere = after.iter().any(|o| o.wanted.is_some() && o.wanted != o.pod.worker);
+        let was_overridden =
+            after.iter().any(|o| o.preferred_worker.is_some() && o.preferred_worker != o.pod.worker);
         let zones = self.resource.desired.template.scheduling.zone.shard == SpreadMode::Required;
         // If more members are still to be removed, this is not the final placement.
         if after.len() < 2
@@ -154,8 +165,8 @@ impl World {
             || left.len() > 1
             || before.len() < 2
             || zones
-            || elsewhere
-            || self.watch.invalidated_at.max(self.valkey.healed_at) >= last
+            || was_overridden
+            || self.checks.invalidated_at.max(self.valkey.healed_at) >= last
         {
             return None;
         }
@@ -174,35 +185,36 @@ impl World {
     /// Returns the owner of the shard's slots and the replicas in sync with it.
     fn copies(&self, shard: Shard, except: Option<&PodName>) -> Vec<&PodObject> {
         let synced = self.in_sync(shard, except);
-        let holds = |n: &Node| n.leads() || synced.contains(&n.id);
+        let holds_data = |n: &Node| n.owns_slots() || synced.contains(&n.id);
         let members = self.kube.pods.values().filter(|o| o.pod.shard == shard && Some(&o.pod.name) != except);
-        members.filter(|o| self.process(&o.pod.name).is_some_and(holds)).collect()
+        members.filter(|o| self.process(&o.pod.name).is_some_and(holds_data)).collect()
     }
 
     /// Returns the first difference between the cluster and its spec. There must be none once the plan
     /// is quiet. `leaving` tolerates terminating Pods and a rebalancing round in progress.
-    pub(crate) fn unfinished(&self, plan: &Plan, leaving: bool) -> Option<String> {
+    pub(crate) fn spec_mismatch(&self, plan: &Plan, leaving: bool) -> Option<String> {
         let desired = &self.resource.desired;
-        if let Some((slot, known, best)) = self.clients.unreadable(&self.valkey) {
+        if let Some((slot, known, best)) = self.clients.unreadable_write(&self.valkey) {
             return Some(format!("slot {slot}: {known} was acknowledged, its owner has {best}"));
         }
-        if !self.resource.whole {
+        if !self.resource.formation_complete {
             return Some("the formation was never seen complete".to_owned());
         }
         if let Some(why) = self.wrong_certificates(leaving) {
             return Some(why);
         }
-        let leaves = |n: &Node| leaving && self.kube.by_uid(&n.uid).is_none_or(PodObject::is_leaving);
-        if let Some(why) = self.unequal_copy(leaves) {
+        let is_exempt = |n: &Node| leaving && self.kube.by_uid(&n.uid).is_none_or(PodObject::is_leaving);
+        if let Some(why) = self.unequal_copy(is_exempt) {
             return Some(why);
         }
-        let ids: BTreeSet<NodeId> = self.ours().filter(|n| !leaves(n)).map(|n| n.id.clone()).collect();
-        let owned = self.ours().fold(Slots::none(), |all, n| all.or(&n.slots));
+        let ids: BTreeSet<NodeId> =
+            self.cluster_nodes().filter(|n| !is_exempt(n)).map(|n| n.id.clone()).collect();
+        let owned = self.cluster_nodes().fold(Slots::none(), |all, n| all.or(&n.slots));
         if owned != Slots::all() {
             return Some(format!("slots {} have no owner", Slots::all().minus(&owned)));
         }
         for shard in (0..desired.shards).map(Shard) {
-            if let Some(why) = self.shard_unfinished(shard, leaving) {
+            if let Some(why) = self.shard_mismatch(shard, leaving) {
                 return Some(why);
             }
         }
@@ -211,8 +223,8 @@ impl World {
             return Some(format!("{} is of a shard that is not wanted", o.pod.name));
         }
         let timeout_ms = i64::from(self.current_spec().node_timeout_ms());
-        for node in self.ours().filter(|n| !leaves(n)) {
-            let listed: BTreeSet<NodeId> = node.view.keys().cloned().chain([node.id.clone()]).collect();
+        for node in self.cluster_nodes().filter(|n| !is_exempt(n)) {
+            let listed: BTreeSet<NodeId> = node.peers.keys().cloned().chain([node.id.clone()]).collect();
             let unknown = ids.iter().any(|id| !listed.contains(id));
             if unknown || (listed != ids && !leaving) {
                 return Some(format!("{} lists {listed:?} and the cluster has {ids:?}", node.id));
@@ -220,24 +232,24 @@ impl World {
             if node.timeout_ms() != timeout_ms {
                 return Some(format!("{} runs with node-timeout {}", node.id, node.timeout_ms()));
             }
-            if let Some((key, value)) = self.unsettled(node) {
+            if let Some((key, value)) = self.wrong_setting(node) {
                 return Some(format!("{} runs with {key} {value}, which the spec does not contain", node.id));
             }
             if let Some(why) = self.wrong_statistics(node) {
                 return Some(why);
             }
             let may_move = leaving && self.is_in_round();
-            if !node.open.is_empty() && !may_move {
+            if !node.open_slots.is_empty() && !may_move {
                 return Some(format!("{} has slots half way", node.id));
             }
-            if node.retiring() {
+            if node.is_retiring() {
                 return Some(format!("{} stays retired", node.id));
             }
-            if let Some(why) = self.users_unfinished(node) {
+            if let Some(why) = self.user_mismatch(node) {
                 return Some(why);
             }
         }
-        let members: Vec<&Node> = self.ours().collect();
+        let members: Vec<&Node> = self.cluster_nodes().collect();
         if let Some(why) =
             self.wrong_address(&members).or_else(|| self.unfinished_rollout()).filter(|_| !leaving)
         {
@@ -249,52 +261,56 @@ impl World {
         let stays_ready = |b: &Blocked| {
             self.is_retry_in_round(b) || b.failure.as_ref().is_some_and(|failure| failure.is_for_address)
         };
-        let is_tolerated = |b: &Blocked| self.expected(b.code) || (leaving && stays_ready(b));
+        let is_tolerated = |b: &Blocked| self.is_expected_block(b.code) || (leaving && stays_ready(b));
         if let Some(b) = plan.blocked.iter().find(|b| !is_tolerated(b)) {
             return Some(format!("still blocked: {}", b.message));
         }
-        let unready = self.resource.status.as_ref().filter(|s| plan.blocked.is_empty() && !says_ready(s));
+        let unready = self.resource.status.as_ref().filter(|s| plan.blocked.is_empty() && !reports_ready(s));
         unready.map(|s| format!("the status says {}: {}", s.reason, s.message))
     }
 
     /// Returns the slots without an owner.
-    pub(crate) fn not_owned(&self) -> Slots {
-        let owned = self.ours().filter(|n| n.leads()).fold(Slots::none(), |all, n| all.or(&n.slots));
+    pub(crate) fn unowned_slots(&self) -> Slots {
+        let owned =
+            self.cluster_nodes().filter(|n| n.owns_slots()).fold(Slots::none(), |all, n| all.or(&n.slots));
         Slots::all().minus(&owned)
     }
 
     /// Returns an error if any slot has no owner, or a desired shard has too few in-sync replicas.
-    pub(crate) fn not_serving(&self) -> Option<String> {
+    pub(crate) fn serving_problem(&self) -> Option<String> {
         let desired = &self.resource.desired;
-        let missing = self.not_owned();
+        let missing = self.unowned_slots();
         if !missing.is_empty() {
             return Some(format!("slots {missing} have no owner"));
         }
-        let short = |s: &Shard| self.in_sync(*s, None).len() < usize::from(desired.replicas);
-        (0..desired.shards).map(Shard).find(short).map(|s| format!("shard {s} is short of a copy"))
+        let lacks_copy = |s: &Shard| self.in_sync(*s, None).len() < usize::from(desired.replicas);
+        (0..desired.shards).map(Shard).find(lacks_copy).map(|s| format!("shard {s} is short of a copy"))
     }
 
     /// Returns a setting whose value differs from the spec, or from the default if the spec omits it.
     /// Spec values that the server rejects are ignored.
-    fn unsettled<'a>(&self, node: &'a Node) -> Option<(&'a String, &'a String)> {
+    fn wrong_setting<'a>(&self, node: &'a Node) -> Option<(&'a String, &'a String)> {
         let (first, config) = (self.initial_config(), &self.resource.desired.config);
-        let wanted =
-            |key: &String| config.get(key).map(|v| as_shown_by_server(v)).or_else(|| first.get(key).cloned());
+        let desired_value = |key: &String| {
+            config.get(key).map(|v| normalize_config_value(v)).or_else(|| first.get(key).cloned())
+        };
         let free = ["maxmemory", "maxmemory-policy", "timeout", SERVE_STALE_DATA, MIN_REPLICAS, MAX_LAG];
         let has_fence = self.in_sync_sets().values().any(|set| set.fence_of(&node.id) > 0);
         let differs = |(k, v): &(&String, &String)| {
             let is_fence = has_fence && [MIN_REPLICAS, MAX_LAG].contains(&k.as_str());
-            free.contains(&k.as_str()) && !is_fence && wanted(k).is_some_and(|w| w != **v && w != "nonsense")
+            free.contains(&k.as_str())
+                && !is_fence
+                && desired_value(k).is_some_and(|w| w != **v && w != "nonsense")
         };
         node.config.iter().find(differs)
     }
 
     /// Whether the spec itself explains why a step is blocked.
-    fn expected(&self, code: BlockReason) -> bool {
+    fn is_expected_block(&self, code: BlockReason) -> bool {
         match code {
             BlockReason::SettingRefused | BlockReason::BackingOff => !self.resource.desired.config.is_empty(),
             BlockReason::CertificateRefused => {
-                self.kube.secrets.certificates.as_ref().is_some_and(|c| c.wanted.is_err())
+                self.kube.secrets.certificates.as_ref().is_some_and(|c| c.preferred_worker.is_err())
             }
             BlockReason::UserRefused => !self.resource.desired.users.is_empty(),
             BlockReason::PrimariesUneven => {
@@ -327,7 +343,7 @@ impl World {
         }
     }
 
-    fn shard_unfinished(&self, shard: Shard, leaving: bool) -> Option<String> {
+    fn shard_mismatch(&self, shard: Shard, leaving: bool) -> Option<String> {
         let desired = &self.resource.desired;
         let stays = |o: &&PodObject| o.pod.shard == shard && !(leaving && o.is_leaving());
         let pods: Vec<_> = self.kube.pods.values().filter(stays).collect();
@@ -337,8 +353,9 @@ impl World {
         let places: BTreeSet<_> = pods.iter().map(|o| &o.pod.worker).collect();
         let strict = desired.template.scheduling.node.shard == SpreadMode::Required;
         // A member that shares a worker with another copy is moved only after a quiet period.
-        let young = self.kube.pods.values().any(|o| self.moment().since(o.pod.created) < 2 * PAUSE_MS);
-        if strict && places.len() != pods.len() && !young {
+        let has_recent_pod =
+            self.kube.pods.values().any(|o| self.moment().since(o.pod.created) < 2 * PAUSE_MS);
+        if strict && places.len() != pods.len() && !has_recent_pod {
             return Some(format!("two copies of shard {shard} share a worker"));
         }
         if let Some(o) = pods.iter().find(|o| o.pod.phase != Phase::Running || o.pod.gate != Some(true)) {
@@ -351,11 +368,12 @@ impl World {
         }
         if let Some(o) = pods.iter().find(|o| {
             o.pod.role_label
-                != self.process(&o.pod.name).is_some_and(Node::leads).then_some(RoleLabel::Primary)
+                != self.process(&o.pod.name).is_some_and(Node::owns_slots).then_some(RoleLabel::Primary)
         }) {
             return Some(format!("the role label of {} is wrong", o.pod.name));
         }
-        let leaders = pods.iter().filter_map(|o| self.process(&o.pod.name)).filter(|n| n.leads()).count();
+        let leaders =
+            pods.iter().filter_map(|o| self.process(&o.pod.name)).filter(|n| n.owns_slots()).count();
         let synced = self.in_sync(shard, None).len();
         if leaders != 1 || synced + 1 != pods.len() {
             return Some(format!("shard {shard} has {leaders} primaries and {synced} replicas in sync"));

@@ -11,13 +11,13 @@ use valkey_cluster_operator::model::{DataLayout, NodeId, Phase, PodName, PodUid,
 use valkey_cluster_operator::plan::members::prestart::MAX_PRESTARTED;
 
 use crate::sim::kubernetes::PodObject;
-use crate::sim::state::checks::{Acting, InFlightFailover};
+use crate::sim::state::checks::{InFlightFailover, StepContext};
 use crate::sim::ticks;
 use crate::sim::valkey::Node;
 use crate::sim::world::World;
 
 fn is_retired(node: &Node) -> bool {
-    node.retiring() && node.slots.is_empty()
+    node.is_retiring() && node.slots.is_empty()
 }
 
 impl World {
@@ -28,31 +28,35 @@ impl World {
     /// shard was already impaired, or if the operator cannot reach all its copies. During a drain,
     /// shards that are only waiting for capacity do not count.
     pub(crate) fn check_disruption(&mut self, shard: Shard) {
-        let Some(Acting { has_current_snapshot: true, why, .. }) = self.watch.operations.acting else {
+        let Some(StepContext { has_current_snapshot: true, why, .. }) = self.checks.operations.current_step
+        else {
             return;
         };
         let planned = matches!(why, Reason::Upgrade | Reason::Evacuate | Reason::Placement);
-        if !planned || self.impaired(shard) || self.is_partly_hidden(shard) {
+        if !planned || self.is_impaired(shard) || self.is_partly_hidden(shard) {
             return;
         }
-        let served = self.resource.served.iter().copied().filter(|s| self.resource.desired.wants(*s));
-        let excused = |s: Shard| {
-            let waits = why == Reason::Evacuate && self.waits_for_room(s);
+        let served =
+            self.resource.shards_with_slots.iter().copied().filter(|s| self.resource.desired.wants(*s));
+        let is_exempt = |s: Shard| {
+            let waits = why == Reason::Evacuate && self.waits_for_capacity(s);
             waits || self.is_claimed_twice(s) || self.has_migrated_all_slots(s)
         };
-        let uses_budget = |s: &Shard| self.impaired(*s) && !excused(*s);
+        let uses_budget = |s: &Shard| self.is_impaired(*s) && !is_exempt(*s);
         let others: BTreeSet<Shard> = served.filter(uses_budget).collect();
-        let most = usize::from(self.resource.desired.max_disrupted_shards);
-        if others.len() >= most && !self.keys_are_dropped() {
-            let why = format!("shard {shard} is disrupted ({why:?}) beside {others:?}, and {most} may be");
-            self.watch.record_violation(self.now, why);
+        let budget = usize::from(self.resource.desired.max_disrupted_shards);
+        if others.len() >= budget && !self.keys_are_dropped() {
+            let why = format!("shard {shard} is disrupted ({why:?}) beside {others:?}, and {budget} may be");
+            self.checks.record_violation(self.now, why);
         }
     }
 
     /// Checks that a Pod is prestarted only while no shard lacks a member, and within the limit on
     /// surge Pods.
     pub(crate) fn check_prestart(&mut self, name: &PodName) {
-        let Some(Acting { has_current_snapshot: true, .. }) = self.watch.operations.acting else { return };
+        let Some(StepContext { has_current_snapshot: true, .. }) = self.checks.operations.current_step else {
+            return;
+        };
         let desired = &self.resource.desired;
         let waiting = self.kube.pods.values().filter(|o| self.is_prestarted(o)).count();
         let replacing = desired.shards().filter(|s| self.remaining(*s) > desired.copies()).count();
@@ -65,13 +69,14 @@ impl World {
         } else {
             return;
         };
-        self.watch.record_violation(self.now, why);
+        self.checks.record_violation(self.now, why);
     }
 
     /// Checks that a prestarted Pod joins only as the single replacement of its shard, and within
     /// the disruption budget.
     pub(crate) fn check_join(&mut self, name: &PodName) {
-        let Some(Acting { has_current_snapshot: true, why, .. }) = self.watch.operations.acting else {
+        let Some(StepContext { has_current_snapshot: true, why, .. }) = self.checks.operations.current_step
+        else {
             return;
         };
         let Some(shard) = self.kube.pods.get(name).filter(|o| self.is_prestarted(o)).map(|o| o.pod.shard)
@@ -79,12 +84,12 @@ impl World {
             return;
         };
         // Skip members that the operator cannot reach, since a repair has already replaced them.
-        let is_heard =
+        let is_reachable =
             |n: &&Node| !n.is_blocked() && self.reachable_node(n.ip).is_some_and(|other| other.id == n.id);
-        let heard = self.active_members(shard).into_iter().flatten().filter(is_heard);
-        let is_second = heard.filter(|n| !is_retired(n)).count() > self.resource.desired.copies();
+        let reachable = self.active_members(shard).into_iter().flatten().filter(is_reachable);
+        let is_second = reachable.filter(|n| !is_retired(n)).count() > self.resource.desired.copies();
         if why != Reason::Upgrade || is_second {
-            self.watch.record_violation(self.now, format!("{name} joins before its turn ({why:?})"));
+            self.checks.record_violation(self.now, format!("{name} joins before its turn ({why:?})"));
         }
         self.check_disruption(shard);
     }
@@ -94,7 +99,9 @@ impl World {
     fn is_prestarted(&self, o: &PodObject) -> bool {
         let waits = match o.pod.phase {
             Phase::Pending => true,
-            Phase::Running => o.pod.gate.is_none() && self.process(&o.pod.name).is_none_or(|n| !n.admitted),
+            Phase::Running => {
+                o.pod.gate.is_none() && self.process(&o.pod.name).is_none_or(|n| !n.replication_enabled)
+            }
             Phase::Finished { .. } => false,
         };
         o.pod.placement.prestarted && !o.is_leaving() && waits
@@ -107,19 +114,19 @@ impl World {
 
     /// Whether the shard has no active primary, too few in-sync replicas, or the wrong number of active
     /// members.
-    fn impaired(&self, shard: Shard) -> bool {
+    fn is_impaired(&self, shard: Shard) -> bool {
         let desired = &self.resource.desired;
-        let led = self.active_members(shard).into_iter().flatten().any(Node::leads);
+        let has_primary = self.active_members(shard).into_iter().flatten().any(Node::owns_slots);
         let synced = self.in_sync(shard, None);
-        let synced = synced.iter().filter(|id| !self.valkey.nodes[*id].retiring()).count();
-        !led || synced < usize::from(desired.replicas) || self.remaining(shard) != desired.copies()
+        let synced = synced.iter().filter(|id| !self.valkey.nodes[*id].is_retiring()).count();
+        !has_primary || synced < usize::from(desired.replicas) || self.remaining(shard) != desired.copies()
     }
 
     /// Whether any of the shard's members is on a worker that only the operator cannot reach.
     fn is_partly_hidden(&self, shard: Shard) -> bool {
-        let mut homes =
+        let mut workers =
             self.kube.pods.values().filter(|o| o.pod.shard == shard).filter_map(|o| o.pod.worker.as_ref());
-        homes.any(|worker| self.valkey.hidden.contains(worker))
+        workers.any(|worker| self.valkey.hidden_from_operator.contains(worker))
     }
 
     /// Whether all of the shard's slots have moved to other shards. The status only reflects this after
@@ -127,8 +134,8 @@ impl World {
     fn has_migrated_all_slots(&self, shard: Shard) -> bool {
         let pods = self.kube.pods.values();
         let leading =
-            pods.filter(|o| self.process(&o.pod.name).is_some_and(Node::leads)).map(|o| o.pod.shard);
-        self.not_owned().is_empty() && !leading.into_iter().any(|s| s == shard)
+            pods.filter(|o| self.process(&o.pod.name).is_some_and(Node::owns_slots)).map(|o| o.pod.shard);
+        self.unowned_slots().is_empty() && !leading.into_iter().any(|s| s == shard)
     }
 
     /// Whether two members own slots, so that the primary may change at any moment.
@@ -146,7 +153,7 @@ impl World {
     }
 
     /// Whether the shard is fully replicated and its replacement Pod is unschedulable.
-    fn waits_for_room(&self, shard: Shard) -> bool {
+    fn waits_for_capacity(&self, shard: Shard) -> bool {
         let desired = &self.resource.desired;
         let pods = self.kube.pods.values().filter(|o| o.pod.shard == shard && !o.is_leaving());
         self.active_members(shard).len() == desired.copies() + 1
@@ -156,18 +163,18 @@ impl World {
 
     /// Whether all keys were dropped, so that there is no data to protect.
     fn keys_are_dropped(&self) -> bool {
-        let asked = self.current_spec();
-        let wanted = DataLayout { shards: asked.shards, revision: Self::revision(&asked) };
-        asked.purge && self.resource.shape == Some(wanted)
+        let spec = self.current_spec();
+        let desired_layout = DataLayout { shards: spec.shards, revision: Self::revision(&spec) };
+        spec.purge && self.resource.shape == Some(desired_layout)
     }
 
     /// Checks that this operator has no other planned failover in progress, because concurrent
     /// elections compete for votes. Automatic and forced failovers do not count, nor do planned
     /// failovers by another operator, which this operator cannot know about.
-    pub(crate) fn begins_hand_over(&mut self, shard: Shard, granted: bool) {
-        let Some(Acting { operator, .. }) = self.watch.operations.acting else { return };
+    pub(crate) fn check_hand_over_start(&mut self, shard: Shard, granted: bool) {
+        let Some(StepContext { operator, .. }) = self.checks.operations.current_step else { return };
         let now = self.now;
-        let failovers = &mut self.watch.operations.failovers;
+        let failovers = &mut self.checks.operations.failovers;
         failovers.retain(|f| f.until > now);
         let other = failovers.iter().find(|f| f.operator == operator).map(|f| f.shard);
         // A planned failover that gets no majority pauses writes until it times out.
@@ -175,44 +182,46 @@ impl World {
         failovers.push(InFlightFailover { operator, shard, until });
         if let Some(other) = other {
             let why = format!("shard {shard} hands over while the hand-over of shard {other} is under way");
-            self.watch.record_violation(now, why);
+            self.checks.record_violation(now, why);
         }
     }
 
     /// Checks that a primary has only one retired replica at a time. Unreachable replicas are exempt,
     /// because their state is unknown and they do not count as in-sync copies.
     pub(crate) fn check_retirement(&mut self, id: &NodeId) {
-        let Some(Acting { has_current_snapshot: true, .. }) = self.watch.operations.acting else { return };
+        let Some(StepContext { has_current_snapshot: true, .. }) = self.checks.operations.current_step else {
+            return;
+        };
         let Some(shard) =
             self.kube.pods.values().find(|o| o.process.as_ref() == Some(id)).map(|o| o.pod.shard)
         else {
             return;
         };
-        let of = &self.valkey.nodes[id].of;
+        let primary = &self.valkey.nodes[id].replica_of;
         let leaves = |n: &&Node| {
             n.id != *id
-                && n.retiring()
+                && n.is_retiring()
                 && !n.is_marked_stale()
-                && n.of == *of
+                && n.replica_of == *primary
                 && n.slots.is_empty()
                 && self.reachable_node(n.ip).is_some_and(|other| other.id == n.id)
         };
         if let Some(other) = self.active_members(shard).into_iter().flatten().find(leaves) {
             let why = format!("{id} of shard {shard} is retired while {} is on its way out", other.id);
-            self.watch.record_violation(self.now, why);
+            self.checks.record_violation(self.now, why);
         }
     }
 
     /// Checks that a pass deletes at most one retired replica per shard. Stale replicas do not count.
     pub(crate) fn check_single_removal(&mut self, uid: &PodUid, shard: Shard) {
-        let Some(Acting { operator, .. }) = self.watch.operations.acting else { return };
+        let Some(StepContext { operator, .. }) = self.checks.operations.current_step else { return };
         if self.valkey.nodes.values().any(|n| n.uid == *uid && n.is_marked_stale()) {
             return;
         }
-        let this = (self.now, operator, shard);
-        if self.watch.operations.removed.replace(this) == Some(this) {
+        let removal = (self.now, operator, shard);
+        if self.checks.operations.removed.replace(removal) == Some(removal) {
             let why = format!("{uid} is the second copy of shard {shard} that is removed at one moment");
-            self.watch.record_violation(self.now, why);
+            self.checks.record_violation(self.now, why);
         }
     }
 }

@@ -30,20 +30,21 @@ const REACTION_TICKS: i64 = 30;
 impl World {
     /// Sends a client write to every partitioned primary that still accepts writes.
     pub(crate) fn write_to_partitioned_primaries(&mut self) {
-        if !self.clients.writing || self.valkey.cut.is_empty() {
+        if !self.clients.writing || self.valkey.partitioned.is_empty() {
             return;
         }
-        let is_partitioned = |n: &&Node| n.cluster == 0 && self.valkey.cut.contains(&n.worker);
-        let open = self.valkey.nodes.values().filter(is_partitioned).filter(|n| n.accepts_writes(self.now));
-        let open =
-            open.filter_map(|n| Some((n.id.clone(), written_slots().find(|slot| n.slots.contains(*slot))?)));
+        let is_partitioned = |n: &&Node| n.cluster == 0 && self.valkey.partitioned.contains(&n.worker);
+        let writable =
+            self.valkey.nodes.values().filter(is_partitioned).filter(|n| n.accepts_writes(self.now));
+        let writable = writable
+            .filter_map(|n| Some((n.id.clone(), written_slots().find(|slot| n.slots.contains(*slot))?)));
         let has_journal = self.wants_journal();
-        for (id, slot) in open.collect::<Vec<_>>() {
+        for (id, slot) in writable.collect::<Vec<_>>() {
             let node = self.valkey.get_mut(&id);
             node.record_write();
             // The counter matters only with a journal, which may confirm the write. It must then
             // survive.
-            if has_journal && !node.open.contains_key(&slot) {
+            if has_journal && !node.open_slots.contains_key(&slot) {
                 *node.data.entry(slot).or_insert(0) += 1;
             }
             let write = PartitionedWrite {
@@ -52,23 +53,23 @@ impl World {
                 at: self.now,
                 lost_at: None,
             };
-            self.watch.cuts.writes.insert(id, write);
+            self.checks.partitions.writes.insert(id, write);
             self.clients.acknowledged_writes += 1;
         }
     }
 
     /// Records the deadline by which a primary that the operator has replaced must reject writes.
-    pub(crate) fn replaces(&mut self, primary: &NodeId, by: FailoverBasis) {
+    pub(crate) fn record_takeover(&mut self, primary: &NodeId, by: FailoverBasis) {
         let FailoverBasis::WithoutMajority(evidence) = by else { return };
-        self.tally.one(tally::TAKEOVERS);
+        self.tally.increment(tally::TAKEOVERS);
         let overlap_ms = match evidence {
-            StopEvidence::Fence if self.has_failed_open(primary) => return self.leaves_unfenced(primary),
+            StopEvidence::Fence if self.has_failed_open(primary) => return self.record_unfenced(primary),
             StopEvidence::Fence if !self.resource.desired.failover.is_safe => FAST_OVERLAP_MS,
-            StopEvidence::Minority if self.has_given_up_voter() => return self.leaves_unfenced(primary),
+            StopEvidence::Minority if self.has_given_up_voter() => return self.record_unfenced(primary),
             StopEvidence::Fence | StopEvidence::Minority => 0,
-            StopEvidence::WorkerNotReady => return self.leaves_unfenced(primary),
+            StopEvidence::WorkerNotReady => return self.record_unfenced(primary),
         };
-        self.watch.cuts.must_refuse_from.insert(primary.clone(), self.now + ticks(overlap_ms));
+        self.checks.partitions.must_refuse_from.insert(primary.clone(), self.now + ticks(overlap_ms));
     }
 
     /// Whether a known limitation of `Fast` leaves this primary unfenced:
@@ -91,15 +92,15 @@ impl World {
         };
         let is_new_and_partitioned = |(id, at): (&NodeId, &i64)| {
             *at >= armed.renewed_at
-                && self.valkey.nodes.get(id).is_some_and(|node| self.valkey.is_absent(node))
+                && self.valkey.nodes.get(id).is_some_and(|node| self.valkey.is_out_of_contact(node))
         };
         armed.fence.expires_after_ms.is_some()
-            && self.watch.guarantees.promoted_at.iter().any(is_new_and_partitioned)
+            && self.checks.guarantees.promoted_at.iter().any(is_new_and_partitioned)
     }
 
     /// Whether a primary that the spec assumes dead is still running, and so counts towards an isolated majority.
     fn has_given_up_voter(&self) -> bool {
-        self.valkey.nodes.values().any(|node| node.leads() && self.may_give_up(node))
+        self.valkey.nodes.values().any(|node| node.owns_slots() && self.may_give_up(node))
     }
 
     /// Whether the spec allows giving up on this node, which requires all copies of its data to be
@@ -110,47 +111,47 @@ impl World {
         };
         let mut copies = self.valkey.nodes.values().filter(is_copy).chain([node]);
         self.resource.desired.failover.give_up_after_ms.is_some()
-            && copies.all(|copy| self.valkey.is_absent(copy))
+            && copies.all(|copy| self.valkey.is_out_of_contact(copy))
     }
 
     /// Accepts the loss of a given-up node's data.
-    pub(crate) fn gives_up(&mut self, id: &NodeId) {
+    pub(crate) fn record_given_up(&mut self, id: &NodeId) {
         let Some(lineage) = self.valkey.nodes.get(id).map(|node| node.lineage) else { return };
-        self.leaves_unfenced(id);
+        self.record_unfenced(id);
         let copies = self.valkey.nodes.values().filter(|node| node.lineage == lineage);
-        self.watch.cuts.given_up.extend(copies.map(|node| node.id.clone()));
-        self.clients.excuse(&self.valkey, &self.watch.cuts.given_up);
-        self.clients.last.extend(self.watch.cuts.given_up.iter().cloned());
+        self.checks.partitions.given_up.extend(copies.map(|node| node.id.clone()));
+        self.clients.accept_losses(&self.valkey, &self.checks.partitions.given_up);
+        self.clients.doomed_nodes.extend(self.checks.partitions.given_up.iter().cloned());
     }
 
     /// Records that `Fast` is replacing a running primary because a firewall rejects connections to it.
     /// If the successor is on the isolated side, any unconfirmed writes that it missed are lost, even
     /// if other replicas have them.
-    pub(crate) fn mistakes_firewall_for_crash(&mut self, primary: &NodeId, successor: &NodeId) {
-        self.leaves_unfenced(primary);
-        self.watch.guarantees.unrecorded_successors.insert(successor.clone());
+    pub(crate) fn record_firewall_failover(&mut self, primary: &NodeId, successor: &NodeId) {
+        self.record_unfenced(primary);
+        self.checks.guarantees.unrecorded_successors.insert(successor.clone());
         let successor = &self.valkey.nodes[successor];
-        if self.valkey.is_absent(successor) {
+        if self.valkey.is_out_of_contact(successor) {
             let copies = self.valkey.nodes.values().filter(|node| node.lineage == successor.lineage);
             let others = copies.map(|node| node.id.clone()).filter(|id| *id != successor.id).collect();
-            self.clients.excuse(&self.valkey, &others);
+            self.clients.accept_losses(&self.valkey, &others);
         }
     }
 
     /// Records that a primary is being replaced although it may keep accepting writes, as the spec
     /// allows.
-    pub(crate) fn leaves_unfenced(&mut self, primary: &NodeId) {
+    pub(crate) fn record_unfenced(&mut self, primary: &NodeId) {
         let slots = self.valkey.nodes.get(primary).map(|node| node.slots.clone()).unwrap_or_default();
-        self.watch.cuts.unfenced = self.watch.cuts.unfenced.or(&slots);
+        self.checks.partitions.unfenced = self.checks.partitions.unfenced.or(&slots);
     }
 
     /// Records that formation is reassigning these slots, if their original owner was deleted before it
     /// became Ready.
-    pub(crate) fn restarts_formation(&mut self, slots: &Slots) {
+    pub(crate) fn record_formation_restart(&mut self, slots: &Slots) {
         let deleted =
             self.kube.pods.values().filter(|object| object.pod.terminating && object.pod.gate != Some(true));
         for node in deleted.filter_map(|object| self.valkey.nodes.get(object.process.as_ref()?)) {
-            self.watch.cuts.unfenced = self.watch.cuts.unfenced.or(&node.slots.and(slots));
+            self.checks.partitions.unfenced = self.checks.partitions.unfenced.or(&node.slots.and(slots));
         }
     }
 
@@ -165,9 +166,10 @@ impl World {
 
     fn unfenced_primary(&mut self) -> Option<String> {
         let (valkey, now) = (&self.valkey, self.now);
-        let replaced = &mut self.watch.cuts.must_refuse_from;
-        replaced
-            .retain(|id, _| valkey.nodes.get(id).is_some_and(|node| node.leads() && valkey.is_absent(node)));
+        let replaced = &mut self.checks.partitions.must_refuse_from;
+        replaced.retain(|id, _| {
+            valkey.nodes.get(id).is_some_and(|node| node.owns_slots() && valkey.is_out_of_contact(node))
+        });
         // A fence cannot trip while a script is blocking the node.
         for (_, from) in replaced.iter_mut().filter(|(id, _)| valkey.nodes[*id].is_blocked()) {
             *from = (*from).max(now + 1 + ticks(LAST_WAIT_MS.cast_signed()));
@@ -178,60 +180,60 @@ impl World {
     }
 
     fn lasting_overlap(&mut self) -> Option<String> {
-        let (mut accepted, mut twice) = (Slots::none(), Slots::none());
-        if !self.valkey.cut.is_empty() {
+        let (mut accepted, mut contested) = (Slots::none(), Slots::none());
+        if !self.valkey.partitioned.is_empty() {
             for node in self.valkey.nodes.values().filter(|n| n.cluster == 0 && n.accepts_writes(self.now)) {
-                twice = twice.or(&accepted.and(&node.slots));
+                contested = contested.or(&accepted.and(&node.slots));
                 accepted = accepted.or(&node.slots);
             }
         }
-        let cuts = &mut self.watch.cuts;
-        if twice.is_empty() {
-            cuts.overlap_since = None;
+        let partitions = &mut self.checks.partitions;
+        if contested.is_empty() {
+            partitions.overlap_since = None;
         }
-        if twice.is_empty() || !cuts.unfenced.is_empty() {
+        if contested.is_empty() || !partitions.unfenced.is_empty() {
             return None;
         }
-        let lasted_ms = (self.now - *cuts.overlap_since.get_or_insert(self.now)) * TICK_MS;
+        let lasted_ms = (self.now - *partitions.overlap_since.get_or_insert(self.now)) * TICK_MS;
         (lasted_ms > i64::from(self.current_spec().node_timeout_ms()) + LONGEST_OVERLAP_MS)
-            .then(|| format!("two nodes have accepted writes for slots {twice} for {lasted_ms} ms"))
+            .then(|| format!("two nodes have accepted writes for slots {contested} for {lasted_ms} ms"))
     }
 
     /// Returns an error if a primary lost writes on rejoining the cluster, and the status does not
     /// report the loss although the operator has had time to detect it.
     fn unreported_partition_losses(&mut self) -> Option<String> {
-        for (id, mut write) in std::mem::take(&mut self.watch.cuts.writes) {
+        for (id, mut write) in std::mem::take(&mut self.checks.partitions.writes) {
             if write.lost_at.is_none() {
                 let Some(node) = self.valkey.nodes.get(&id) else { continue };
                 let owners =
                     self.valkey.nodes.values().filter(|n| n.cluster == 0 && n.slots.contains(write.slot));
-                let owner = owners.max_by_key(|n| n.epoch).filter(|n| !self.valkey.is_absent(n));
+                let owner = owners.max_by_key(|n| n.epoch).filter(|n| !self.valkey.is_out_of_contact(n));
                 match owner {
-                    _ if self.valkey.is_absent(node) => {}
+                    _ if self.valkey.is_out_of_contact(node) => {}
                     Some(owner) if owner.has_written_up_to(&write.position) => continue,
                     Some(_) => {
-                        self.tally.one(tally::PARTITION_LOSSES);
+                        self.tally.increment(tally::PARTITION_LOSSES);
                         write.lost_at = Some(self.now);
                     }
                     None => {}
                 }
             }
             // The node may be partitioned again before an operator reaches it.
-            if self.valkey.nodes.get(&id).is_some_and(|node| self.valkey.is_absent(node)) {
+            if self.valkey.nodes.get(&id).is_some_and(|node| self.valkey.is_out_of_contact(node)) {
                 write.lost_at = write.lost_at.map(|_| self.now);
             }
             if let Some(lost_at) = write.lost_at {
-                if self.reports_loss_of(&write) || self.could_not_see(&id, lost_at) {
+                if self.reports_loss_of(&write) || self.was_loss_undetectable(&id, lost_at) {
                     continue;
                 }
-                if self.now - lost_at.max(self.watch.cuts.impaired_at) > REACTION_TICKS {
+                if self.now - lost_at.max(self.checks.partitions.impaired_at) > REACTION_TICKS {
                     return Some(format!(
                         "{id} has returned with lost writes to slot {}, and no loss is reported",
                         write.slot
                     ));
                 }
             }
-            self.watch.cuts.writes.insert(id, write);
+            self.checks.partitions.writes.insert(id, write);
         }
         None
     }
@@ -247,26 +249,29 @@ impl World {
     /// Whether no operator could compare the node with its successor, because the node exited right
     /// after rejoining, or the leader that knew of its absence exited. Standbys do not count, since
     /// they do not write the status.
-    fn could_not_see(&self, id: &NodeId, lost_at: i64) -> bool {
-        let cuts = &self.watch.cuts;
-        let has_ended =
-            !self.valkey.nodes.contains_key(id) && self.now - lost_at.max(cuts.impaired_at) <= ticks(1000);
+    fn was_loss_undetectable(&self, id: &NodeId, lost_at: i64) -> bool {
+        let partitions = &self.checks.partitions;
+        let has_ended = !self.valkey.nodes.contains_key(id)
+            && self.now - lost_at.max(partitions.impaired_at) <= ticks(1000);
         let is_known = |operator: &Operator| {
             let losses = &operator.history.observations.losses;
             losses.absent.contains_key(id) || !losses.found.is_empty()
         };
         let all = self.operators.iter().zip(&self.processes);
         let mut leaders = all.filter(|(_, process)| !process.is_standby && self.has_power(process));
-        let has_lost_process = cuts.restarted_at > 0 || !self.processes.iter().all(|p| self.has_power(p));
+        let has_lost_process =
+            partitions.restarted_at > 0 || !self.processes.iter().all(|p| self.has_power(p));
         let is_forgotten = has_lost_process && !leaders.any(|(operator, _)| is_known(operator));
-        has_ended || is_forgotten || !cuts.unfenced.is_empty()
+        has_ended || is_forgotten || !partitions.unfenced.is_empty()
     }
 
     /// Returns an error if a fence stops a primary although the operator and the network are healthy.
     fn needless_fence(&mut self) -> Option<String> {
         let (valkey, faults) = (&self.valkey, &self.operator_faults);
-        let is_whole = valkey.cut.is_empty() && valkey.hidden.is_empty() && valkey.powered_off_ips.is_empty();
-        let has_faults = faults.refuse + faults.lose + faults.slow > 0
+        let is_network_healthy = valkey.partitioned.is_empty()
+            && valkey.hidden_from_operator.is_empty()
+            && valkey.powered_off_ips.is_empty();
+        let has_faults = faults.steps_to_reject + faults.responses_to_lose + faults.slow_passes > 0
             || faults.stale.is_some()
             || faults.stale_pods.is_some();
         let is_backing_off =
@@ -276,34 +281,36 @@ impl World {
         if !self.has_acting_leader()
             || !valkey.rejecting.is_empty()
             || has_faults
-            || !valkey.hidden.is_empty()
+            || !valkey.hidden_from_operator.is_empty()
             || has_busy_node
         {
-            self.watch.cuts.impaired_at = self.now;
+            self.checks.partitions.impaired_at = self.now;
         }
-        if !is_whole || is_backing_off || !valkey.one_way_partitions.is_empty() {
-            self.watch.cuts.disturbed_at = self.now;
+        if !is_network_healthy || is_backing_off || !valkey.one_way_partitions.is_empty() {
+            self.checks.partitions.disturbed_at = self.now;
         }
         let is_safe = self.resource.desired.failover.is_safe;
         let is_fenced = |n: &&Node| {
-            n.of.as_ref()
+            n.replica_of
+                .as_ref()
                 .is_some_and(|of| !valkey.nodes.contains_key(of) || (is_safe && n.lacks_replicas(self.now)))
         };
         let fenced = valkey.nodes.values().filter(is_fenced);
-        self.watch.cuts.fenced_as_replica_at.extend(fenced.map(|n| (n.id.clone(), self.now)));
-        let cuts = &self.watch.cuts;
-        if self.now - cuts.impaired_at.max(cuts.disturbed_at) <= 2 * REACTION_TICKS {
+        self.checks.partitions.fenced_as_replica_at.extend(fenced.map(|n| (n.id.clone(), self.now)));
+        let partitions = &self.checks.partitions;
+        if self.now - partitions.impaired_at.max(partitions.disturbed_at) <= 2 * REACTION_TICKS {
             return None;
         }
         // With `Safe`, the failure of a replica stalls writes until the operator has recorded it.
-        let failed_at = self.watch.last_fault_at.max(cuts.grace_expired_at);
+        let failed_at = self.checks.last_fault_at.max(partitions.grace_expired_at);
         if is_safe && self.now - failed_at <= ticks(SAFE_STALL_MS) {
             return None;
         }
         // A replica that is promoted with a fence rejects writes until it has a replica, or the fence is lowered.
-        let is_new =
-            |n: &Node| cuts.fenced_as_replica_at.get(&n.id).is_some_and(|at| self.now - at <= REACTION_TICKS);
-        let mut primaries = valkey.nodes.values().filter(|n| n.cluster == 0 && n.leads());
+        let is_new = |n: &Node| {
+            partitions.fenced_as_replica_at.get(&n.id).is_some_and(|at| self.now - at <= REACTION_TICKS)
+        };
+        let mut primaries = valkey.nodes.values().filter(|n| n.cluster == 0 && n.owns_slots());
         let stopped = primaries.find(|n| n.lacks_replicas(self.now) && !is_new(n))?;
         Some(format!("the fence of {} stops its writes without a reason", stopped.id))
     }

@@ -8,29 +8,29 @@ use crate::sim::world::World;
 
 impl World {
     /// Checks that a new Pod's image respects the canary limit, given what the operator observed.
-    pub(crate) fn check_canary(&mut self, shard: Shard, image: &str, facts: &Snapshot) {
-        let (Some(limit), Some(stable)) = (facts.desired.canary_shards, &facts.recorded.image) else {
+    pub(crate) fn check_canary(&mut self, shard: Shard, image: &str, snapshot: &Snapshot) {
+        let (Some(limit), Some(stable)) = (snapshot.desired.canary_shards, &snapshot.recorded.image) else {
             return;
         };
-        if image != facts.desired.template.image {
-            self.tally.one("Pod created in a held shard");
+        if image != snapshot.desired.template.image {
+            self.tally.increment("Pod created in a held shard");
             return;
         }
         let has_image = |shard: Shard| {
             let pods =
-                facts.kubernetes.pods.values().filter(move |pod| pod.shard == shard && pod.gate.is_some());
+                snapshot.kubernetes.pods.values().filter(move |pod| pod.shard == shard && pod.gate.is_some());
             pods.map(|pod| pod.image == image).collect::<Vec<_>>()
         };
-        let shards = facts.desired.shards().map(has_image);
+        let shards = snapshot.desired.shards().map(has_image);
         let updated = shards.filter(|pods| !pods.is_empty() && !pods.contains(&false)).count();
         let is_everywhere =
-            facts.recorded.shards_with_slots.iter().all(|other| has_image(*other).contains(&true));
+            snapshot.recorded.shards_with_slots.iter().all(|other| has_image(*other).contains(&true));
         if image != stable
             && !is_everywhere
             && updated >= usize::from(limit)
             && !has_image(shard).contains(&true)
         {
-            self.watch.record_violation(
+            self.checks.record_violation(
                 self.now,
                 format!("shard {shard} gets {image} beyond the canary of {limit}"),
             );

@@ -9,25 +9,25 @@ use crate::sim::world::World;
 impl World {
     /// Returns an error if a plan starts a migration that contradicts the stored layout. Without a
     /// layout, slots may move only in `Report` mode, which evens out the slot counts.
-    pub(crate) fn unrecorded_move(&self, facts: &Snapshot, plan: &Plan) -> Option<String> {
-        if let Some(restore) = &facts.recorded.restore {
-            let step = stray_move(Some(&restore.layout), facts, plan)?;
+    pub(crate) fn unrecorded_move(&self, snapshot: &Snapshot, plan: &Plan) -> Option<String> {
+        if let Some(restore) = &snapshot.recorded.restore {
+            let step = stray_move(Some(&restore.layout), snapshot, plan)?;
             return Some(format!("{step} does not follow the layout of the restore"));
         }
-        let settings = facts.desired.balance?;
+        let settings = snapshot.desired.balance?;
         let layout = self.resource.balance.as_ref().map(|record| &record.layout);
         if layout.is_none() && !settings.is_automatic {
             return None;
         }
-        let step = stray_move(layout, facts, plan)?;
+        let step = stray_move(layout, snapshot, plan)?;
         Some(format!("{step} follows no layout that the API server has accepted"))
     }
 }
 
 /// Returns the first step that migrates slots to a shard that does not own them in `layout`. Migrations
 /// already in progress are exempt.
-fn stray_move<'p>(layout: Option<&Layout>, facts: &Snapshot, plan: &'p Plan) -> Option<&'p Step> {
-    let nodes = facts.valkey.nodes.values().filter_map(Observed::reported);
+fn stray_move<'p>(layout: Option<&Layout>, snapshot: &Snapshot, plan: &'p Plan) -> Option<&'p Step> {
+    let nodes = snapshot.valkey.nodes.values().filter_map(Observed::reported);
     let migrating = nodes.fold(Slots::none(), |all, node| all.or(&node.open_slots.all()));
     plan.steps.iter().map(|p| &p.step).find(|step| {
         let Step::Node(

@@ -11,9 +11,10 @@ impl World {
     /// it could be rolled back.
     pub(crate) fn stalled_slot(&mut self) -> Option<String> {
         let slot = self.valkey.large_key.filter(|_| !self.valkey.has_large_slots)?;
-        let is_open = self.valkey.nodes.values().any(|node| node.leads() && node.open.contains_key(&slot));
-        self.watch.open_since = is_open.then(|| self.watch.open_since.unwrap_or(self.now));
-        let open_for = self.now - self.watch.open_since?;
+        let is_open =
+            self.valkey.nodes.values().any(|node| node.owns_slots() && node.open_slots.contains_key(&slot));
+        self.checks.open_since = is_open.then(|| self.checks.open_since.unwrap_or(self.now));
+        let open_for = self.now - self.checks.open_since?;
         (open_for > ticks(MAX_STALL_S * 1000)).then(|| format!("slot {slot} cannot move, and stays open"))
     }
 
@@ -27,13 +28,13 @@ impl World {
         if self.transfers.request.is_some()
             && self.transfers.folders.values().all(|folder| folder.data.is_empty())
         {
-            self.watch.record_violation(self.now, "a stalled migration has held back a backup".to_owned());
+            self.checks.record_violation(self.now, "a stalled migration has held back a backup".to_owned());
         }
         let revision = Self::revision(&self.resource.desired);
         // The operator does not upgrade a shard that it is removing.
         let stays = |shard| self.resource.desired.wants(shard);
         if self.kube.pods.values().any(|object| stays(object.pod.shard) && object.pod.revision != revision) {
-            self.watch.record_violation(self.now, "a stalled migration has held back an upgrade".to_owned());
+            self.checks.record_violation(self.now, "a stalled migration has held back an upgrade".to_owned());
         }
     }
 }

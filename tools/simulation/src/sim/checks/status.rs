@@ -43,7 +43,7 @@ impl World {
             report(snapshot, &pass.plan, done, self.resource.status.as_ref());
         self.summarise_events(&events);
         let is_full = problems.len() >= MAX_LISTED_PROBLEMS;
-        let was = self.resource.status.as_ref().is_some_and(says_ready);
+        let was_ready = self.resource.status.as_ref().is_some_and(reports_ready);
         let is_idle = pass.fresh && pass.plan.quiet() && pass.plan.blocked.is_empty();
         let needless = self.needless_write(&status, is_idle);
         if self.refuses_layout(&status) {
@@ -59,13 +59,17 @@ impl World {
             }
         }
         let missing =
-            self.unreported(&status, pass, is_full).or_else(|| self.unreported_wait(&status, snapshot));
+            self.unreported_block(&status, pass, is_full).or_else(|| self.unreported_wait(&status, snapshot));
         // Checking the whole world is expensive, so do it only periodically and on a transition to
         // Ready.
-        let asked = !was || self.tally.of(tally::PASSES).is_multiple_of(EXPENSIVE_CHECK_INTERVAL);
-        let wrongly_ready =
-            if asked && has_current_snapshot && says_ready(&status) { self.not_ready(pass) } else { None };
-        let wrongly_unready = (!says_ready(&status) && self.is_only_rebalancing(&pass.plan)).then(|| {
+        let is_check_due =
+            !was_ready || self.tally.count(tally::PASSES).is_multiple_of(EXPENSIVE_CHECK_INTERVAL);
+        let wrongly_ready = if is_check_due && has_current_snapshot && reports_ready(&status) {
+            self.readiness_problem(pass)
+        } else {
+            None
+        };
+        let wrongly_unready = (!reports_ready(&status) && self.is_only_rebalancing(&pass.plan)).then(|| {
             format!("only a round is under way, and the status says {}: {}", status.reason, status.message)
         });
         if let Some(why) = missing
@@ -74,7 +78,7 @@ impl World {
             .or(needless)
             .or_else(|| Self::unreported_loss(pass, &events))
         {
-            self.watch.record_violation(self.now, why);
+            self.checks.record_violation(self.now, why);
         }
     }
 
@@ -84,7 +88,7 @@ impl World {
         let refuses = self.operator_faults.refuse_layouts > 0 && before != status.balance.as_ref();
         if refuses {
             self.operator_faults.refuse_layouts -= 1;
-            self.tally.one(tally::LAYOUT_REFUSED);
+            self.tally.increment(tally::LAYOUT_REFUSED);
             self.note("the API server refuses the status");
         }
         refuses
@@ -92,15 +96,15 @@ impl World {
 
     /// Stores the status, and extracts the fields that later passes read.
     fn write(&mut self, status: ValkeyClusterStatus) {
-        self.accept_rewind(status.rewind.as_ref());
+        self.check_rewind_update(status.rewind.as_ref());
         let resource = &mut self.resource;
         let recorded = recorded_state(&status);
-        resource.whole |= recorded.formation_complete;
-        resource.served = recorded.shards_with_slots;
+        resource.formation_complete |= recorded.formation_complete;
+        resource.shards_with_slots = recorded.shards_with_slots;
         resource.shape = recorded.shape;
         let before = self.unbalanced_reason().map(str::to_owned);
         self.resource.status = Some(status);
-        self.accept_record(recorded.balance);
+        self.store_balance_record(recorded.balance);
         if self.unbalanced_reason() != before.as_deref() {
             self.note(&format!("Unbalanced: {}", self.unbalanced_reason().unwrap_or("no")));
         }
@@ -109,31 +113,37 @@ impl World {
     /// Returns an error if a step is blocked, does not become possible by itself, and is not in the
     /// status.
     /// `is_full` means that the `Degraded` condition has no room for another problem.
-    fn unreported(&mut self, status: &ValkeyClusterStatus, pass: &Pass, is_full: bool) -> Option<String> {
-        let (ready, degraded) = (says_ready(status), degraded(status));
-        let silent: Vec<&Blocked> =
+    fn unreported_block(
+        &mut self,
+        status: &ValkeyClusterStatus,
+        pass: &Pass,
+        is_full: bool,
+    ) -> Option<String> {
+        let (ready, degraded) = (reports_ready(status), degraded(status));
+        let unmentioned: Vec<&Blocked> =
             pass.plan.blocked.iter().filter(|b| !is_full && !is_quoted(status, b)).collect();
         if let Some(b) =
-            silent.iter().find(|b| (ready && !self.is_retry_in_round(b)) || !is_transient(b.code))
+            unmentioned.iter().find(|b| (ready && !self.is_retry_in_round(b)) || !is_transient(b.code))
         {
             return Some(format!("{:?} is refused, and the status does not say so: {}", b.code, b.message));
         }
         let now = self.now;
         // A shard may keep waiting for its turn as long as other members are still being replaced.
         let newest = self.kube.pods.values().map(|o| o.pod.created).max().unwrap_or_default();
-        let about = |b: &&Blocked| match b.code {
+        let step_key = |b: &&Blocked| match b.code {
             BlockReason::DisruptionBudget => (b.code, b.shard, format!("since the Pod of {newest:?}")),
             _ => (b.code, b.shard, subject(b)),
         };
         // Another problem explains why these steps wait.
-        let silent = if degraded { Vec::new() } else { silent };
-        let before = std::mem::take(&mut self.watch.unreported.refused);
-        let since = |about: &BlockedStepKey| before.get(about).copied().unwrap_or(now);
-        self.watch.unreported.refused = silent.iter().map(about).map(|a| (a.clone(), since(&a))).collect();
-        let (about, _) =
-            self.watch.unreported.refused.iter().find(|(_, since)| now - **since > MAX_UNREPORTED_TICKS)?;
+        let unmentioned = if degraded { Vec::new() } else { unmentioned };
+        let before = std::mem::take(&mut self.checks.unreported.refused);
+        let since = |step_key: &BlockedStepKey| before.get(step_key).copied().unwrap_or(now);
+        self.checks.unreported.refused =
+            unmentioned.iter().map(step_key).map(|a| (a.clone(), since(&a))).collect();
+        let (step_key, _) =
+            self.checks.unreported.refused.iter().find(|(_, since)| now - **since > MAX_UNREPORTED_TICKS)?;
         Some(format!(
-            "{about:?} is refused for {} s, and the status says nothing of it",
+            "{step_key:?} is refused for {} s, and the status says nothing of it",
             MAX_UNREPORTED_TICKS / 10
         ))
     }
@@ -141,16 +151,17 @@ impl World {
     /// Returns an error if the status message and the Pods have not changed for longer than any stage
     /// may take, yet no problem is reported.
     fn unreported_wait(&mut self, status: &ValkeyClusterStatus, snapshot: &Snapshot) -> Option<String> {
-        let unchanged = &mut self.watch.unreported.unchanged;
-        if says_ready(status) || degraded(status) || snapshot.desired.paused {
+        let unchanged = &mut self.checks.unreported.unchanged;
+        if reports_ready(status) || degraded(status) || snapshot.desired.paused {
             *unchanged = None;
             return None;
         }
         let pods: Vec<_> = snapshot.kubernetes.pods.values().map(|pod| pod.uid.as_str()).collect();
-        let said = format!("{} {:?} {pods:?}", status.message, status.operation.as_ref().map(|o| o.done));
-        let since = unchanged.take().filter(|(last, _)| *last == said).map_or(self.now, |(_, since)| since);
-        *unchanged = Some((said, since));
-        let copy =
+        let progress = format!("{} {:?} {pods:?}", status.message, status.operation.as_ref().map(|o| o.done));
+        let since =
+            unchanged.take().filter(|(last, _)| *last == progress).map_or(self.now, |(_, since)| since);
+        *unchanged = Some((progress, since));
+        let transfer_ticks =
             self.valkey.load.map_or(0, |load| ticks((load.limit() / SLOWEST_COPY).cast_signed() * 1000));
         let is_ending = snapshot.kubernetes.pods.values().any(|pod| pod.terminating);
         let grace = if is_ending {
@@ -158,7 +169,7 @@ impl World {
         } else {
             0
         };
-        (self.now - since > MAX_WAIT_TICKS + copy + grace)
+        (self.now - since > MAX_WAIT_TICKS + transfer_ticks + grace)
             .then(|| format!("the status names no problem, and has said for minutes: {}", status.message))
     }
 
@@ -169,15 +180,15 @@ impl World {
             return None;
         }
         if !self.has_acting_leader() {
-            self.watch.unreported.wrongly_ready_since = None;
+            self.checks.unreported.wrongly_ready_since = None;
         }
-        let ready = self.resource.status.as_ref().is_some_and(says_ready);
-        let Some(why) = ready.then(|| self.not_serving()).flatten() else {
-            self.watch.unreported.wrongly_ready_since = None;
+        let ready = self.resource.status.as_ref().is_some_and(reports_ready);
+        let Some(why) = ready.then(|| self.serving_problem()).flatten() else {
+            self.checks.unreported.wrongly_ready_since = None;
             return None;
         };
-        let since = *self.watch.unreported.wrongly_ready_since.get_or_insert(self.now);
-        let late = self.now - since.max(self.watch.invalidated_at) > MAX_FALSE_READY_TICKS;
+        let since = *self.checks.unreported.wrongly_ready_since.get_or_insert(self.now);
+        let late = self.now - since.max(self.checks.invalidated_at) > MAX_FALSE_READY_TICKS;
         late.then(|| {
             format!(
                 "the status has said for {} s that it is ready, and yet: {why}",
@@ -187,15 +198,18 @@ impl World {
     }
 
     /// Returns an error if the cluster is not actually ready. A paused cluster only has to be serving.
-    fn not_ready(&self, pass: &Pass) -> Option<String> {
-        let why =
-            if self.resource.desired.paused { self.not_serving() } else { self.unfinished(&pass.plan, true) };
+    fn readiness_problem(&self, pass: &Pass) -> Option<String> {
+        let why = if self.resource.desired.paused {
+            self.serving_problem()
+        } else {
+            self.spec_mismatch(&pass.plan, true)
+        };
         why.map(|why| format!("the status says that it is ready, and yet: {why}"))
     }
 }
 
 /// Whether the `Ready` condition is true.
-pub(crate) fn says_ready(status: &ValkeyClusterStatus) -> bool {
+pub(crate) fn reports_ready(status: &ValkeyClusterStatus) -> bool {
     status.conditions.iter().any(|c| c.type_ == "Ready" && c.status == "True")
 }
 

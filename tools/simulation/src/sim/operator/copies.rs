@@ -9,14 +9,14 @@ use valkey_cluster_operator::model::{NodeId, Target};
 use valkey_cluster_operator::resources::system_users::REPLICATION_USER;
 
 use crate::sim::operator::guard::{Stale, read_facts};
-use crate::sim::state::checks::Mark;
-use crate::sim::valkey::Cause;
+use crate::sim::state::checks::StaleCopyState;
+use crate::sim::valkey::ExitCause;
 use crate::sim::world::World;
 
 impl World {
     pub(crate) fn mark_stale(&mut self, on: &Target, primary: &Target, deposed: bool) -> Result<(), Stale> {
-        let facts = self.identity(on)?;
-        self.identity(primary)?;
+        let facts = self.verified_facts(on)?;
+        self.verified_facts(primary)?;
         let waits = self.valkey.full_syncs(&self.valkey.nodes[&primary.node]).is_due_for(on.ip);
         self.mutant.guarded(
             "mark_stale",
@@ -31,10 +31,10 @@ impl World {
     }
 
     pub(crate) fn accept_stale(&mut self, on: &Target) -> Result<(), Stale> {
-        if self.identity(on)?.own.slots.is_empty() {
+        if self.verified_facts(on)?.own.slots.is_empty() {
             return Err("it owns no slots".to_owned());
         }
-        self.watch.stale.entry(on.node.clone()).and_modify(|mark| *mark = Mark::Accepted);
+        self.checks.stale.entry(on.node.clone()).and_modify(|mark| *mark = StaleCopyState::Accepted);
         self.set_mark(&on.node, REPLICATION_USER, "no")
     }
 
@@ -44,7 +44,7 @@ impl World {
             .filter(|n| n.cluster == 0)
             .ok_or_else(|| format!("node {id} does not answer"))?;
         self.mutant.guarded("shut_down", guard::check_shutdown(&read_facts(node), id), || ())?;
-        self.die(&node.id.clone(), Cause::Operator);
+        self.exit_node(&node.id.clone(), ExitCause::Operator);
         Ok(())
     }
 

@@ -17,7 +17,7 @@ const RESTART_MS: i64 = 5_000;
 impl World {
     /// Scales the operator to zero.
     pub(crate) fn stop_operators(&mut self) {
-        self.watch.guarantees.needs_no_operator = self.is_protected_by_majority();
+        self.checks.guarantees.needs_no_operator = self.is_protected_by_majority();
         for number in 0..self.processes.len() {
             self.exit(number);
             self.processes[number].is_stopped = true;
@@ -26,11 +26,11 @@ impl World {
 
     /// Starts the stopped processes.
     pub(crate) fn start_operators(&mut self) {
-        self.watch.guarantees.needs_no_operator = false;
+        self.checks.guarantees.needs_no_operator = false;
         for (process, operator) in self.processes.iter_mut().zip(&mut self.operators) {
             if process.is_stopped {
                 process.is_stopped = false;
-                operator.has_empty_caches = self.away.is_some() || process.frozen_caches.is_some();
+                operator.has_empty_caches = self.api_outage.is_some() || process.frozen_caches.is_some();
             }
         }
         self.wake();
@@ -47,7 +47,7 @@ impl World {
     }
 
     fn last_pass(&mut self, number: usize, operator: &mut Operator) {
-        self.acting = number;
+        self.current_operator = number;
         let mut snapshot = Arc::unwrap_or_clone(self.observe(operator).0);
         for proposal in plan_resets(&mut snapshot).steps {
             self.execute(&proposal.step, &snapshot, &mut operator.applied);
@@ -57,13 +57,13 @@ impl World {
     fn exit(&mut self, number: usize) {
         self.note_clean_exit(number);
         let mut ended = std::mem::take(&mut self.operators[number]);
-        if self.runs(&self.processes[number]) && !ended.has_empty_caches {
+        if self.is_running(&self.processes[number]) && !ended.has_empty_caches {
             self.last_pass(number, &mut ended);
         }
-        self.operators[number] = self.successor(number, ended);
+        self.operators[number] = self.restart_operator(number, ended);
         let process = &mut self.processes[number];
         // The Lease can only be released if the API server is reachable.
-        if process.api_at == self.now {
+        if process.api_contact_at == self.now {
             process.is_standby = true;
         }
     }

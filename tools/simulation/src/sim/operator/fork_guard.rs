@@ -37,7 +37,7 @@ impl World {
         mut limits: ForkLimits,
         sync: SyncPermission,
     ) -> Result<(), GuardFailure> {
-        let key = (self.watch.operations.acting.map_or(0, |acting| acting.operator), on.uid.clone());
+        let key = (self.checks.operations.current_step.map_or(0, |acting| acting.operator), on.uid.clone());
         if self.mutant == Mutant::Protection(PACING) {
             (limits.memory, limits.replica_buffer, limits.cautious) = (1 << 60, 1 << 60, false);
         }
@@ -142,7 +142,7 @@ impl World {
         Reading {
             sample,
             syncs: self.valkey.full_syncs(node),
-            is_primary: node.of.is_none(),
+            is_primary: node.replica_of.is_none(),
             is_exporting: task.guard.asks_for_exports(sample.at_ms) && self.valkey.is_exporting(&task.node),
             ..Reading::default()
         }

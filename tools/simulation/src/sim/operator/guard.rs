@@ -18,7 +18,7 @@ pub(crate) type Stale = String;
 
 impl World {
     /// Returns the target node's state, if it responds with the expected node ID.
-    pub(crate) fn identity(&self, on: &Target) -> Result<NodeFacts, Stale> {
+    pub(crate) fn verified_facts(&self, on: &Target) -> Result<NodeFacts, Stale> {
         let node = self.reachable_node(on.ip).filter(|n| n.cluster == 0);
         let facts = read_facts(node.ok_or_else(|| format!("{} does not answer", on.pod))?);
         self.mutant.guarded("identity", guard::check_identity(&facts, on), || ())?;
@@ -32,9 +32,9 @@ impl World {
         on: &Target,
         with: &[Target],
     ) -> Result<(Vec<IpAddr>, Option<Stale>), Stale> {
-        let own = self.identity(on)?;
+        let own = self.verified_facts(on)?;
         let read: Vec<(&Target, Result<NodeFacts, Stale>)> =
-            with.iter().map(|t| (t, self.identity(t))).collect();
+            with.iter().map(|t| (t, self.verified_facts(t))).collect();
         let ours: BTreeSet<IpAddr> =
             read.iter().filter(|(_, f)| f.is_ok()).map(|(t, _)| t.ip).chain([on.ip]).collect();
         let (mut addresses, mut refused) = (Vec::new(), None);
@@ -59,15 +59,15 @@ impl World {
         at: Option<IpAddr>,
         dead: &NodeId,
     ) -> Result<FailoverFacts, Stale> {
-        let candidate = self.identity(on)?;
+        let candidate = self.verified_facts(on)?;
         let link = |id: &NodeId| {
             self.valkey
                 .nodes
                 .get(id)
-                .filter(|n| n.of.is_some())
+                .filter(|n| n.replica_of.is_some())
                 .map(crate::sim::operator::observe::replication_link)
         };
-        let others = witnesses.iter().filter_map(|t| self.identity(t).ok());
+        let others = witnesses.iter().filter_map(|t| self.verified_facts(t).ok());
         let address_owner = match at.and_then(|ip| self.reachable_node(ip)) {
             None => AddressOwner::Free,
             Some(n) if n.id == *dead => AddressOwner::Itself,
@@ -80,7 +80,7 @@ impl World {
 
     /// Returns the nodes that may forget `id`. Any single node's state can veto the whole step.
     pub(crate) fn may_forget(&self, id: &NodeId, on: &[Target]) -> Result<Vec<NodeId>, Stale> {
-        let read: Vec<Result<NodeFacts, Stale>> = on.iter().map(|t| self.identity(t)).collect();
+        let read: Vec<Result<NodeFacts, Stale>> = on.iter().map(|t| self.verified_facts(t)).collect();
         let all_empty = read.iter().all(|f| f.as_ref().is_ok_and(|f| f.keys == 0));
         let mut todo = Vec::new();
         for facts in read.into_iter().flatten() {
@@ -190,7 +190,8 @@ impl World {
             .filter_map(|(_, o)| self.valkey.nodes.get(o.process.as_ref()?))
             .collect();
         let owner = self.kube.pods.values().filter(|o| o.pod.shard == shard);
-        let owners = owner.filter_map(|o| self.valkey.nodes.get(o.process.as_ref()?)).filter(|n| n.leads());
+        let owners =
+            owner.filter_map(|o| self.valkey.nodes.get(o.process.as_ref()?)).filter(|n| n.owns_slots());
         // A partitioned primary still claims its slots after a replica was elected. The highest epoch
         // wins.
         let Some(owner) = owners.max_by_key(|n| n.epoch) else { return Vec::new() };
@@ -202,14 +203,14 @@ impl World {
 /// Returns a node's `CLUSTER NODES` output and key count.
 pub(crate) fn read_facts(node: &Node) -> NodeFacts {
     let entry = Entry {
-        replica_of: node.of.clone(),
+        replica_of: node.replica_of.clone(),
         slots: node.slots.clone(),
         epoch: node.epoch,
         ..Entry::new(node.ip, 0)
     };
     let mut own = line(&node.id, &entry);
     own.open_slots = node
-        .open
+        .open_slots
         .iter()
         .map(|(slot, (outgoing, other))| OpenSlot {
             slot: *slot,
@@ -218,10 +219,10 @@ pub(crate) fn read_facts(node: &Node) -> NodeFacts {
         })
         .collect();
     own.flags.insert(Flag::Myself);
-    if node.retiring() {
+    if node.is_retiring() {
         own.flags.insert(Flag::NoFailover);
     }
-    let view = [own].into_iter().chain(node.view.iter().map(|(id, e)| line(id, e))).collect();
+    let view = [own].into_iter().chain(node.peers.iter().map(|(id, e)| line(id, e))).collect();
     NodeFacts::new(view, u64::try_from(node.data.len()).unwrap_or(u64::MAX))
         .expect("it has a line of its own")
 }

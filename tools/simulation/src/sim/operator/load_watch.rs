@@ -70,7 +70,7 @@ impl World {
             watch.window.record(sample);
             watch.next_sample_at = self.now + ticks(watch.window.interval_ms(&watch.settings));
             self.operators[number].load = Some(watch);
-            self.tally.one(tally::LOAD_SAMPLES);
+            self.tally.increment(tally::LOAD_SAMPLES);
         }
     }
 

@@ -26,7 +26,7 @@ use valkey_cluster_operator::plan::analysis::fences::may_hold_fences;
 
 use crate::sim::operator::reorder::{with_reversed_uids, without_lane_order};
 use crate::sim::run::tally;
-use crate::sim::state::checks::Acting;
+use crate::sim::state::checks::StepContext;
 use crate::sim::state::operator::Operator;
 use crate::sim::ticks;
 use crate::sim::world::World;
@@ -51,10 +51,10 @@ impl World {
     /// Runs one reconcile pass on the operator with this index.
     pub(crate) fn pass(&mut self, number: usize) -> Pass {
         let mut operator = std::mem::take(&mut self.operators[number]);
-        self.acting = number;
-        operator.has_empty_caches &= self.without_api().is_some();
-        if operator.has_empty_caches || !self.runs(self.acting_process()) {
-            operator.next_pass = self.now + World::period(true);
+        self.current_operator = number;
+        operator.has_empty_caches &= self.outage_caches().is_some();
+        if operator.has_empty_caches || !self.is_running(self.acting_process()) {
+            operator.next_pass = self.now + World::pass_interval(true);
             self.operators[number] = operator;
             return Pass { plan: Plan::default(), results: Vec::new(), crashed: false, fresh: false };
         }
@@ -71,38 +71,38 @@ impl World {
         }
         operator.history.record_observation(&snapshot);
         let plan = self.mutant.plan(&snapshot, &operator.history.failures);
-        self.same_facts_same_plan(&snapshot, &operator.history.failures, &plan);
+        self.check_determinism(&snapshot, &operator.history.failures, &plan);
         if let Some(why) = self.unrecorded_move(&snapshot, &plan) {
-            self.watch.record_violation(self.now, why);
+            self.checks.record_violation(self.now, why);
         }
-        self.processes[number].orders.clone_from(&plan.fences);
+        self.processes[number].fence_orders.clone_from(&plan.fences);
         self.processes[number].known_lost.clone_from(&snapshot.history.unacknowledged);
         self.processes[number].planned_without_lease_at = (!may_hold_fences(&snapshot)).then_some(self.now);
-        self.disarm_without_order(number);
-        let has_current_snapshot = fresh && self.operator_faults.slow == 0;
+        self.disarm_unrequested_fences(number);
+        let has_current_snapshot = fresh && self.operator_faults.slow_passes == 0;
         let (results, crashed) =
             self.execute_plan((number, has_current_snapshot), &plan, &snapshot, &mut operator);
-        self.watch.operations.acting = None;
+        self.checks.operations.current_step = None;
         if crashed {
-            operator = self.successor(number, operator);
+            operator = self.restart_operator(number, operator);
         } else {
             operator.history.record_plan(&snapshot, &plan, &results);
             let is_held_back = plan.blocked.iter().any(|blocked| blocked.code == BlockReason::WouldNotFit);
             let is_spec_met = plan.quiet() && fresh && !self.resource.desired.paused && !is_held_back;
-            self.watch.purgeable &= !is_spec_met;
-            self.watch.is_replacing_purged_pods &= !is_spec_met;
-            operator.next_pass = self.now + World::period(plan.quiet());
+            self.checks.purgeable &= !is_spec_met;
+            self.checks.is_replacing_purged_pods &= !is_spec_met;
+            operator.next_pass = self.now + World::pass_interval(plan.quiet());
         }
         self.operators[number] = operator;
         let pass = Pass { plan, results, crashed, fresh };
-        if !crashed && self.without_api().is_none() && snapshot.leadership == LeadershipState::Leader {
+        if !crashed && self.outage_caches().is_none() && snapshot.leadership == LeadershipState::Leader {
             self.publish(&snapshot, &pass, has_current_snapshot);
         }
-        self.tally.one(tally::PASSES);
-        self.tally.many(tally::STEPS, pass.results.len() as u64);
+        self.tally.increment(tally::PASSES);
+        self.tally.increment_by(tally::STEPS, pass.results.len() as u64);
         let inferred = |n: &&NodeReport| n.peers.is_inferred();
-        self.tally.many(
-            tally::BRIEF,
+        self.tally.increment_by(
+            tally::SAMPLED_REPORTS,
             snapshot.valkey.nodes.values().filter_map(Observed::reported).filter(inferred).count() as u64,
         );
         self.note_pass(number, &pass);
@@ -110,16 +110,16 @@ impl World {
     }
 
     /// Terminates an operator process and returns its replacement.
-    pub(crate) fn successor(&mut self, number: usize, ended: Operator) -> Operator {
-        self.watch.operations.forget(number);
-        self.watch.rounds.busy_at = self.now;
-        self.watch.cuts.restarted_at = self.now;
+    pub(crate) fn restart_operator(&mut self, number: usize, ended: Operator) -> Operator {
+        self.checks.operations.forget(number);
+        self.checks.rounds.busy_at = self.now;
+        self.checks.partitions.restarted_at = self.now;
         self.guards.retain(|(operator, _), _| *operator != number);
         self.close_fence_connections(number);
         Operator {
-            past: ended.past,
+            old_snapshots: ended.old_snapshots,
             next_pass: self.now + 1,
-            has_empty_caches: self.away.is_some() || self.processes[number].frozen_caches.is_some(),
+            has_empty_caches: self.api_outage.is_some() || self.processes[number].frozen_caches.is_some(),
             ..Operator::default()
         }
     }
@@ -127,19 +127,21 @@ impl World {
     fn observe(&mut self, operator: &mut Operator) -> (Arc<Snapshot>, bool) {
         if let Some(seen) = self.observe_without_api(operator) {
             // Later stale reads must not return node reports from before the outage.
-            operator.past.clear();
+            operator.old_snapshots.clear();
             return (Arc::new(seen), false);
         }
         let fresh = Arc::new(self.snapshot(&operator.applied, &mut operator.history));
-        operator.past.push_front(Arc::clone(&fresh));
-        operator.past.truncate(MAX_STALE_AGE);
-        let back = |age: usize, past: &VecDeque<Arc<Snapshot>>| past.get(age.min(past.len() - 1)).cloned();
+        operator.old_snapshots.push_front(Arc::clone(&fresh));
+        operator.old_snapshots.truncate(MAX_STALE_AGE);
+        let snapshot_at_age = |age: usize, old_snapshots: &VecDeque<Arc<Snapshot>>| {
+            old_snapshots.get(age.min(old_snapshots.len() - 1)).cloned()
+        };
         if let Some((age, left)) = take_one(&mut self.operator_faults.stale)
-            && let Some(old) = back(age, &operator.past)
+            && let Some(old) = snapshot_at_age(age, &operator.old_snapshots)
         {
             self.operator_faults.stale = (left > 0).then_some((age, left));
-            self.tally.one(tally::STALE);
-            self.watch.invalidated_at = self.now;
+            self.tally.increment(tally::STALE);
+            self.checks.invalidated_at = self.now;
             // A stale cache does not affect the process's own writes or its in-memory state.
             let (old, fresh) = (Snapshot::clone(&old), Arc::unwrap_or_clone(fresh));
             let old = Snapshot {
@@ -154,11 +156,11 @@ impl World {
             return (Arc::new(old), false);
         }
         if let Some((age, left)) = take_one(&mut self.operator_faults.stale_pods)
-            && let Some(old) = back(age, &operator.past)
+            && let Some(old) = snapshot_at_age(age, &operator.old_snapshots)
         {
             self.operator_faults.stale_pods = (left > 0).then_some((age, left));
-            self.tally.one(tally::STALE_PODS);
-            self.watch.invalidated_at = self.now;
+            self.tally.increment(tally::STALE_PODS);
+            self.checks.invalidated_at = self.now;
             let pods = old.kubernetes.pods.clone();
             let seen = self.snapshot_with(pods, &operator.applied, &mut operator.history);
             return (Arc::new(seen), false);
@@ -168,23 +170,24 @@ impl World {
 
     /// Checks that planning is deterministic: the same snapshot yields the same plan, even when
     /// reordered. This doubles the cost of a pass, so only some passes are checked.
-    fn same_facts_same_plan(&mut self, snapshot: &Snapshot, attempts: &FailureBackoff, first: &Plan) {
+    fn check_determinism(&mut self, snapshot: &Snapshot, attempts: &FailureBackoff, first: &Plan) {
         let is_backing_off = first.blocked.iter().any(|blocked| blocked.code == BlockReason::BackingOff);
-        match self.tally.of(tally::PASSES) % (2 * EXPENSIVE_CHECK_INTERVAL) {
+        match self.tally.count(tally::PASSES) % (2 * EXPENSIVE_CHECK_INTERVAL) {
             0 if self.mutant.plan(snapshot, attempts) != *first => {
-                self.watch.record_violation(self.now, "the same facts gave two plans".to_owned());
+                self.checks.record_violation(self.now, "the same facts gave two plans".to_owned());
             }
             // Skip this during a backoff, because reordering changes the keys that failures and
             // repeated steps are stored under.
             EXPENSIVE_CHECK_INTERVAL if *attempts == FailureBackoff::default() && !is_backing_off => {
                 let reversed = with_reversed_uids(snapshot);
                 let again = self.mutant.plan(&reversed, attempts);
-                let (here, there) =
+                let (original, reordered) =
                     (without_lane_order(first, snapshot), without_lane_order(&again, &reversed));
-                if here != there {
-                    let why =
-                        format!("the same facts in another order gave another plan: {here:#?} {there:#?}");
-                    self.watch.record_violation(self.now, why);
+                if original != reordered {
+                    let why = format!(
+                        "the same facts in another order gave another plan: {original:#?} {reordered:#?}"
+                    );
+                    self.checks.record_violation(self.now, why);
                 }
             }
             _ => {}
@@ -205,36 +208,36 @@ impl World {
             lanes.entry(p.step.lane()).or_default().push_back(p.clone());
         }
         let mut done: Vec<StepResult> = Vec::new();
-        let mut dies = self.operator_faults.crash_after.filter(|n| *n < plan.steps.len());
-        if dies.is_some() {
+        let mut steps_until_crash = self.operator_faults.crash_after.filter(|n| *n < plan.steps.len());
+        if steps_until_crash.is_some() {
             self.operator_faults.crash_after = None;
         }
-        let slow = self.operator_faults.slow > 0;
+        let slow = self.operator_faults.slow_passes > 0;
         if slow && !plan.steps.is_empty() {
-            self.tally.one(tally::SLOW);
+            self.tally.increment(tally::SLOW);
         }
-        self.operator_faults.slow = self.operator_faults.slow.saturating_sub(1);
+        self.operator_faults.slow_passes = self.operator_faults.slow_passes.saturating_sub(1);
         while !lanes.is_empty() {
-            let ahead =
+            let has_priority_lane =
                 lanes.contains_key(&ExecutionLane::Urgent) || lanes.contains_key(&ExecutionLane::First);
-            let at = if ahead { 0 } else { self.rng.random_range(0..lanes.len()) };
+            let at = if has_priority_lane { 0 } else { self.rng.random_range(0..lanes.len()) };
             let lane = lanes.keys().nth(at).expect("below the length").clone();
             let Some(proposal) = lanes.get_mut(&lane).and_then(VecDeque::pop_front) else {
                 lanes.remove(&lane);
                 continue;
             };
-            if dies == Some(0) {
-                self.tally.one(tally::DIED);
+            if steps_until_crash == Some(0) {
+                self.tally.increment(tally::DIED);
                 return (done, true);
             }
-            dies = dies.map(|n| n - 1);
+            steps_until_crash = steps_until_crash.map(|n| n - 1);
             if slow {
                 self.tick();
             }
-            self.watch.operations.acting =
-                Some(Acting { operator: number, has_current_snapshot, why: proposal.why });
+            self.checks.operations.current_step =
+                Some(StepContext { operator: number, has_current_snapshot, why: proposal.why });
             let outcome = self.execute(&proposal.step, facts, &mut operator.applied);
-            let ends = outcome != Outcome::Done && !proposal.step.may_fail_alone();
+            let ends_lane = outcome != Outcome::Done && !proposal.step.may_fail_alone();
             if matches!(outcome, Outcome::Failed(_)) {
                 operator.failures_until = Some(self.now + ticks(30_000));
             }
@@ -246,7 +249,7 @@ impl World {
             let result = StepResult { proposal, outcome };
             operator.history.record_result(&result, self.moment());
             done.push(result);
-            if ends {
+            if ends_lane {
                 lanes.remove(&lane);
             }
         }

@@ -18,7 +18,7 @@ pub enum Mutant {
     /// A planner rule.
     Rule(&'static str),
     /// A planner limit.
-    Admission(&'static str),
+    Limit(&'static str),
     /// An executor guard. The step runs even if the guard rejects it.
     Guard(&'static str),
     /// A protection for nearly full nodes, identified by a Valkey setting name or a constant in this
@@ -47,7 +47,7 @@ pub const SIZES: &str = "the measured sizes of slots";
 pub const ROLLBACK: &str = "the rollback of stalled migrations";
 
 /// The limits that can be disabled.
-pub const ADMISSIONS: &[&str] = &[BUDGET, CHANGES, BACK_OFF, PAUSE, WARNING];
+pub const LIMITS: &[&str] = &[BUDGET, CHANGES, BACK_OFF, PAUSE, WARNING];
 
 /// The executor guards that the simulation runs.
 pub const GUARDS: &[&str] = &[
@@ -89,46 +89,46 @@ pub const GUARDS: &[&str] = &[
 impl Mutant {
     /// Returns the plan that this mutant produces.
     pub fn plan(self, snapshot: &Snapshot, attempts: &FailureBackoff) -> Plan {
-        let as_if = |s: Snapshot| plan::plan(&s, attempts);
+        let plan_for = |s: Snapshot| plan::plan(&s, attempts);
         let s = || snapshot.clone();
         match self {
-            Mutant::Rule(left_out) => plan::plan_with(snapshot, attempts, |rule| rule != left_out),
-            Mutant::Admission(BACK_OFF) => plan::plan(snapshot, &FailureBackoff::default()),
-            Mutant::Admission(BUDGET) => {
+            Mutant::Rule(disabled_rule) => plan::plan_with(snapshot, attempts, |rule| rule != disabled_rule),
+            Mutant::Limit(BACK_OFF) => plan::plan(snapshot, &FailureBackoff::default()),
+            Mutant::Limit(BUDGET) => {
                 let mut desired = s().desired;
                 desired.max_disrupted_shards = u16::MAX;
-                as_if(Snapshot { desired, ..s() })
+                plan_for(Snapshot { desired, ..s() })
             }
-            Mutant::Admission(CHANGES) => {
+            Mutant::Limit(CHANGES) => {
                 let past = ObservationHistory { role_changes: Vec::new(), ..s().history };
-                as_if(Snapshot { history: past, ..s() })
+                plan_for(Snapshot { history: past, ..s() })
             }
-            Mutant::Admission(PAUSE) => {
+            Mutant::Limit(PAUSE) => {
                 let mut desired = s().desired;
                 desired.paused = false;
-                as_if(Snapshot { desired, ..s() })
+                plan_for(Snapshot { desired, ..s() })
             }
-            Mutant::Admission(WARNING) => {
+            Mutant::Limit(WARNING) => {
                 let status = report(snapshot, &Plan::default(), &[], None).status;
                 let mut warned = s();
                 warned.recorded.known_faults = recorded_state(&status).known_faults;
-                as_if(warned)
+                plan_for(warned)
             }
             Mutant::Protection(SIZES) if snapshot.desired.balance.is_none() => {
                 let mut average = s();
                 Arc::make_mut(&mut average.valkey.sizes.latest).bytes = PerSlot::default();
-                as_if(average)
+                plan_for(average)
             }
             Mutant::Protection(ROLLBACK) => {
                 let past = ObservationHistory { stalls: Stalls::default(), ..s().history };
-                as_if(Snapshot { history: past, ..s() })
+                plan_for(Snapshot { history: past, ..s() })
             }
             Mutant::Protection(DEPOSED) => {
                 let mut forgetful = s();
                 forgetful.history.copies.unresponsive_owners.clear();
-                as_if(forgetful)
+                plan_for(forgetful)
             }
-            Mutant::None | Mutant::Admission(_) | Mutant::Guard(_) | Mutant::Protection(_) => {
+            Mutant::None | Mutant::Limit(_) | Mutant::Guard(_) | Mutant::Protection(_) => {
                 plan::plan(snapshot, attempts)
             }
         }
@@ -148,7 +148,7 @@ impl Mutant {
         fallback: impl FnOnce() -> T,
     ) -> Result<T, E> {
         assert!(GUARDS.contains(&name), "{name} is not listed");
-        if self == Mutant::None || !matches!(self, Mutant::Guard(off) if off == name) {
+        if self == Mutant::None || !matches!(self, Mutant::Guard(disabled) if disabled == name) {
             return verdict;
         }
         verdict.or_else(|_| Ok(fallback()))
@@ -160,7 +160,7 @@ impl fmt::Display for Mutant {
         match self {
             Mutant::None => write!(f, "nothing"),
             Mutant::Rule(name) => write!(f, "rule {name}"),
-            Mutant::Admission(name) => write!(f, "admission: {name}"),
+            Mutant::Limit(name) => write!(f, "admission: {name}"),
             Mutant::Guard(name) => write!(f, "guard {name}"),
             Mutant::Protection(name) => write!(f, "protection: {name}"),
         }

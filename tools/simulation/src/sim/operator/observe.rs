@@ -45,28 +45,28 @@ impl World {
         applied: &Applied,
         history: &mut PassHistory,
     ) -> Snapshot {
-        let PassHistory { observations: past, sampler: looks, .. } = history;
+        let PassHistory { observations, sampler, .. } = history;
         let routes = self.services.all.values().filter_map(|service| service.route.as_ref());
-        let located = past.clients.pod_addresses.with_holders(routes);
-        let nodes = self.ask_pods(&pods, past, &located, looks);
-        let podless_nodes = self.podless_nodes(&nodes, &located);
+        let addresses = observations.clients.pod_addresses.with_holders(routes);
+        let nodes = self.probe_pods(&pods, observations, &addresses, sampler);
+        let podless_nodes = self.podless_nodes(&nodes, &addresses);
         let certificates = self.observed_certificates(&pods);
         let valkey = ValkeyState { nodes, podless_nodes, applied: applied.clone(), ..ValkeyState::default() };
         let recorded = self.recorded_state();
-        let desired = self.effective_spec(self.chosen_spec(past), &pods, &valkey, &recorded);
+        let desired = self.effective_spec(self.chosen_spec(observations), &pods, &valkey, &recorded);
         let mut snapshot = Snapshot {
             now: self.moment(),
             revision: Self::revision(&desired),
             desired,
             rollout: Rollout::default(),
             low_timeout_budget: 40,
-            history: past.clone(),
+            history: observations.clone(),
             leadership: self.leadership_of(self.acting_process()),
-            api_silence_ms: (self.now - self.acting_process().api_at) * TICK_MS,
+            api_silence_ms: (self.now - self.acting_process().api_contact_at) * TICK_MS,
             kubernetes: KubernetesState {
                 outdated_objects: self.kube.drifted.clone(),
                 pods,
-                workers: Arc::new(self.kube.workers.iter().map(|(n, w)| (n.clone(), w.seen())).collect()),
+                workers: Arc::new(self.kube.workers.iter().map(|(n, w)| (n.clone(), w.observed())).collect()),
                 transfers: self.transfers.pods.clone(),
                 ..KubernetesState::default()
             },
@@ -83,7 +83,7 @@ impl World {
                 backup: self.transfers.request.clone(),
                 verification: self.transfers.verification.clone(),
                 rewind: self.transfers.rewind.clone(),
-                password_rotation: self.system_secret.asked.to_string(),
+                password_rotation: self.system_secret.requested.to_string(),
                 accept_loss: self.resource.accept_loss.clone(),
                 refill: self.resource.refill.clone(),
                 declared_dead: self.resource.declared_dead.clone(),
@@ -91,7 +91,7 @@ impl World {
                     .resource
                     .hand_over
                     .as_ref()
-                    .map(|wanted| hand_over_request(wanted, self.resource.status.as_ref())),
+                    .map(|target| hand_over_request(target, self.resource.status.as_ref())),
             },
         };
         add_rollout(&mut snapshot);
@@ -109,46 +109,50 @@ impl World {
         {
             snapshot.kubernetes.outdated_objects.insert(Object::ConfigMap);
         }
-        if !past.departed.is_empty() {
+        if !observations.departed.is_empty() {
             let view = ClusterView::new(&snapshot);
-            let returned: Vec<_> =
-                returned_nodes(&view).map(|(id, ip)| (id.clone(), self.ask_for(id, ip, &located))).collect();
+            let returned: Vec<_> = returned_nodes(&view)
+                .map(|(id, ip)| (id.clone(), self.probe_by_id(id, ip, &addresses)))
+                .collect();
             snapshot.valkey.podless_nodes.extend(returned);
         }
         snapshot
     }
 
     /// Observes the node of every running Pod.
-    fn ask_pods(
+    fn probe_pods(
         &self,
         pods: &BTreeMap<PodName, Pod>,
-        past: &ObservationHistory,
-        located: &PodAddresses,
-        looks: &mut ReportSampler,
+        observations: &ObservationHistory,
+        addresses: &PodAddresses,
+        sampler: &mut ReportSampler,
     ) -> BTreeMap<PodUid, Observed<NodeReport>> {
         let at = running_pods_by_address(pods);
         let at: BTreeMap<PodUid, (IpAddr, &Pod)> =
             at.into_iter().map(|(ip, pod)| (pod.uid.clone(), (ip, pod))).collect();
         // Like the real operator, fetch a full report from every node during formation.
-        let above = if self.resource.whole { self.sampling.above } else { usize::MAX };
-        let mut seen = match looks.first_round(
+        let above = if self.resource.formation_complete { self.sampling.above } else { usize::MAX };
+        let mut seen = match sampler.first_round(
             &at.keys().cloned().collect(),
             Sampling { above, ..self.sampling },
             self.moment(),
         ) {
-            None => at.iter().map(|(uid, (ip, _))| (uid.clone(), self.ask(*ip, located))).collect(),
+            None => at.iter().map(|(uid, (ip, _))| (uid.clone(), self.probe(*ip, addresses))).collect(),
             Some(first) => {
                 let answers = at.iter().map(|(uid, (ip, _))| {
-                    (uid.clone(), self.answer(*ip, located, !first.whole.contains(uid)))
+                    (uid.clone(), self.probe_result(*ip, addresses, !first.whole.contains(uid)))
                 });
                 let answers: BTreeMap<PodUid, ProbeResult> = answers.collect();
                 let shards = ShardMembership::new(pods.values(), self.resource.desired.copies());
-                let long = |uid: &PodUid| past.unreachable_for_ms(uid, self.moment()) >= UNREACHABLE_MS;
-                let second = looks.second_round(&first, &answers, &shards, long);
-                let more =
-                    second.whole.iter().map(|uid| (uid.clone(), self.answer(at[uid].0, located, false)));
+                let is_long_unreachable =
+                    |uid: &PodUid| observations.unreachable_for_ms(uid, self.moment()) >= UNREACHABLE_MS;
+                let second = sampler.second_round(&first, &answers, &shards, is_long_unreachable);
+                let more = second
+                    .whole
+                    .iter()
+                    .map(|uid| (uid.clone(), self.probe_result(at[uid].0, addresses, false)));
                 let more = more.collect();
-                looks.finish(second, answers, more)
+                sampler.finish(second, answers, more)
             }
         };
         for (uid, seen) in &mut seen {
@@ -159,29 +163,29 @@ impl World {
     }
 
     /// Returns a node's summary or full report.
-    fn answer(&self, ip: IpAddr, located: &PodAddresses, briefly: bool) -> ProbeResult {
-        let report = match self.ask(ip, located) {
+    fn probe_result(&self, ip: IpAddr, addresses: &PodAddresses, summary_only: bool) -> ProbeResult {
+        let report = match self.probe(ip, addresses) {
             Observed::Reported(report) => report,
             Observed::Unreachable(why) => return ProbeResult::Silent(why),
             Observed::NotProbed => unreachable!("it was asked"),
         };
         let node = &self.valkey.nodes[&report.id];
-        let owned = node.view.values().fold(node.slots.clone(), |all, e| all.or(&e.slots));
-        let owners = node.view.values().filter(|e| !e.slots.is_empty()).count();
-        let numbers = ClusterCounters {
-            known_nodes: u32::try_from(node.view.len()).unwrap() + 1,
+        let owned = node.peers.values().fold(node.slots.clone(), |all, e| all.or(&e.slots));
+        let owners = node.peers.values().filter(|e| !e.slots.is_empty()).count();
+        let counters = ClusterCounters {
+            known_nodes: u32::try_from(node.peers.len()).unwrap() + 1,
             size: u32::try_from(owners + usize::from(!node.slots.is_empty())).unwrap(),
             current_epoch: node.current_epoch,
             slots_assigned: owned.len(),
         };
-        if !briefly {
-            return ProbeResult::Full(Box::new(report), numbers);
+        if !summary_only {
+            return ProbeResult::Full(Box::new(report), counters);
         }
-        defaults::brief(report, numbers, |of| node.view.get(of).and_then(|e| e.ip))
+        defaults::brief(report, counters, |of| node.peers.get(of).and_then(|e| e.ip))
     }
 
     /// Queries the node at an address. A node from another cluster rejects the operator's password.
-    fn ask(&self, ip: IpAddr, located: &PodAddresses) -> Observed<NodeReport> {
+    fn probe(&self, ip: IpAddr, addresses: &PodAddresses) -> Observed<NodeReport> {
         match self.valkey.nodes.values().find(|n| n.ip == ip) {
             _ if self.is_hidden(ip) => Observed::Unreachable(ProbeFailure::Timeout),
             None if !self.valkey.refuses(ip) => Observed::Unreachable(ProbeFailure::Timeout),
@@ -190,13 +194,13 @@ impl World {
                 Observed::Unreachable(ProbeFailure::Refused)
             }
             Some(n)
-                if !self.talks_to(self.acting_process(), n)
+                if !self.can_query(self.acting_process(), n)
                     && !n.is_blocked()
                     && self.reaches_worker(self.acting_process(), &n.worker) =>
             {
                 Observed::Unreachable(ProbeFailure::TooManyClients)
             }
-            Some(n) if !self.talks_to(self.acting_process(), n) => {
+            Some(n) if !self.can_query(self.acting_process(), n) => {
                 Observed::Unreachable(ProbeFailure::Timeout)
             }
             Some(n) if n.cluster != 0 || !self.system_secret.can_log_in(&n.users) => {
@@ -204,7 +208,7 @@ impl World {
             }
             Some(n) => {
                 let mut report = self.report(n);
-                located.locate_peers(&mut report.peers);
+                addresses.locate_peers(&mut report.peers);
                 Observed::Reported(report)
             }
         }
@@ -214,7 +218,7 @@ impl World {
     fn podless_nodes(
         &self,
         nodes: &BTreeMap<PodUid, Observed<NodeReport>>,
-        located: &PodAddresses,
+        addresses: &PodAddresses,
     ) -> BTreeMap<NodeId, Observed<NodeReport>> {
         let reports: Vec<&NodeReport> = nodes.values().filter_map(Observed::reported).collect();
         let known: BTreeSet<&NodeId> = reports.iter().map(|n| &n.id).collect();
@@ -223,23 +227,23 @@ impl World {
             reports.iter().flat_map(|n| n.peers.iter()).filter(|(id, p)| !p.handshake && !known.contains(id))
         {
             let Some(ip) = peer.ip else { continue };
-            out.insert(id.clone(), self.ask_for(id, ip, located));
+            out.insert(id.clone(), self.probe_by_id(id, ip, addresses));
         }
         out
     }
 
     /// Returns the report of the node with this id, if it still has this address.
-    fn ask_for(&self, id: &NodeId, ip: IpAddr, located: &PodAddresses) -> Observed<NodeReport> {
-        match self.ask(ip, located) {
+    fn probe_by_id(&self, id: &NodeId, ip: IpAddr, addresses: &PodAddresses) -> Observed<NodeReport> {
+        match self.probe(ip, addresses) {
             Observed::Reported(other) if other.id != *id => Observed::Unreachable(ProbeFailure::Refused),
             seen => seen,
         }
     }
 
     fn report(&self, node: &Node) -> NodeReport {
-        let asked =
+        let setting_names =
             valkey_config::settings_to_read(&self.resource.desired, self.kube.pods.values().map(|o| &o.pod));
-        let role = match &node.of {
+        let role = match &node.replica_of {
             None => Role::Primary { slots: node.slots.clone() },
             Some(of) => Role::Replica { of: of.clone(), link: replication_link(node) },
         };
@@ -267,10 +271,13 @@ impl World {
             redirects: self.rejections_by(&node.id),
             hand_overs: node.hand_overs,
             loading: node.repl.loading,
-            replication_enabled: node.admitted,
+            replication_enabled: node.replication_enabled,
             users: Some(node.users.clone()),
             primary_password: Some(node.primary_password.clone()),
-            config: asked.into_iter().filter_map(|k| node.config.get(&k).map(|v| (k, v.clone()))).collect(),
+            config: setting_names
+                .into_iter()
+                .filter_map(|k| node.config.get(&k).map(|v| (k, v.clone())))
+                .collect(),
         }
     }
 }
@@ -286,7 +293,7 @@ fn peers(node: &Node) -> Peers {
     let itself = Peer {
         ip: address_in(&node.config).or(Some(node.ip)),
         announced: None,
-        replica_of: node.of.clone(),
+        replica_of: node.replica_of.clone(),
         slots: node.slots.clone(),
         epoch: node.epoch,
         handshake: false,
@@ -296,7 +303,7 @@ fn peers(node: &Node) -> Peers {
         answers: true,
         endpoint: None,
     };
-    let others = node.view.iter().map(|(id, e)| (id.clone(), peer(e)));
+    let others = node.peers.iter().map(|(id, e)| (id.clone(), peer(e)));
     Peers::shared(Arc::new(others.chain([(node.id.clone(), itself)]).collect()), node.id.clone())
 }
 

@@ -44,7 +44,7 @@ impl World {
             self.close_fence_connections(number);
         }
         self.operators.resize(count, Operator::default());
-        self.processes.resize(count, Process { api_at: self.now, ..Process::default() });
+        self.processes.resize(count, Process { api_contact_at: self.now, ..Process::default() });
         self.guards.retain(|(operator, _), _| *operator < count);
         for process in &mut self.processes {
             (process.worker, process.is_standby, process.frozen_caches) = (None, false, None);
@@ -55,7 +55,7 @@ impl World {
     pub(crate) fn leadership_of(&self, process: &Process) -> LeadershipState {
         if process.is_standby {
             LeadershipState::Standby
-        } else if self.now - process.api_at >= ticks(RENEW_DEADLINE_MS) {
+        } else if self.now - process.api_contact_at >= ticks(RENEW_DEADLINE_MS) {
             LeadershipState::LeaseExpired
         } else {
             LeadershipState::Leader
@@ -63,24 +63,24 @@ impl World {
     }
 
     /// Whether a process is running, rather than stopped, frozen or powered off.
-    pub(crate) fn runs(&self, process: &Process) -> bool {
+    pub(crate) fn is_running(&self, process: &Process) -> bool {
         !process.is_stopped && self.now >= process.frozen_until && self.has_power(process)
     }
 
     pub(crate) fn has_power(&self, process: &Process) -> bool {
-        process.worker.as_ref().is_none_or(|w| !self.kube.workers[w].off)
+        process.worker.as_ref().is_none_or(|w| !self.kube.workers[w].powered_off)
     }
 
     /// Whether any process holds the Lease and can reach the API server.
     pub(crate) fn has_acting_leader(&self) -> bool {
-        self.processes.iter().any(|process| !process.is_standby && process.api_at == self.now)
+        self.processes.iter().any(|process| !process.is_standby && process.api_contact_at == self.now)
     }
 
     /// Advances all processes by one tick.
     pub(crate) fn run_processes(&mut self) {
         for number in 0..self.processes.len() {
             self.acquire_or_renew_lease(number);
-            if self.runs(&self.processes[number]) {
+            if self.is_running(&self.processes[number]) {
                 self.renew_fences(number);
                 self.monitor(number);
             }
@@ -96,14 +96,14 @@ impl World {
             self.processes[number].frozen_caches = None;
         } else if self.processes[number].frozen_caches.is_none() {
             self.processes[number].frozen_caches =
-                Some(self.away.clone().unwrap_or_else(|| self.watch_caches()));
+                Some(self.api_outage.clone().unwrap_or_else(|| self.watch_caches()));
         }
         let process = &self.processes[number];
-        if is_partitioned || self.kube.unreachable || !self.runs(process) {
+        if is_partitioned || self.kube.unreachable || !self.is_running(process) {
             return;
         }
         let others = self.processes.iter().enumerate().filter(|(n, other)| *n != number && !other.is_standby);
-        let last_renewal = others.map(|(_, other)| other.api_at).max();
+        let last_renewal = others.map(|(_, other)| other.api_contact_at).max();
         if process.is_standby
             && self.now >= process.lease_retry_at
             && last_renewal.is_none_or(|at| self.now - at >= ticks(LEASE_DURATION_MS))
@@ -113,19 +113,19 @@ impl World {
             self.wake();
         } else if !process.is_standby
             && process.worker.is_some()
-            && last_renewal.is_some_and(|at| at - process.api_at >= ticks(LEASE_DURATION_MS))
+            && last_renewal.is_some_and(|at| at - process.api_contact_at >= ticks(LEASE_DURATION_MS))
         {
             // The process has lost the Lease, so it exits and restarts as a standby.
             let ended = std::mem::take(&mut self.operators[number]);
-            self.operators[number] = self.successor(number, ended);
+            self.operators[number] = self.restart_operator(number, ended);
             self.processes[number].is_standby = true;
         }
-        self.processes[number].api_at = self.now;
+        self.processes[number].api_contact_at = self.now;
     }
 
     /// Whether a process can query a node, over either a new connection or its monitor's existing
     /// connection.
-    pub(crate) fn talks_to(&self, process: &Process, node: &Node) -> bool {
+    pub(crate) fn can_query(&self, process: &Process, node: &Node) -> bool {
         (self.now >= node.no_connections_until || process.links.contains(&node.uid))
             && !node.is_blocked()
             && self.reaches_worker(process, &node.worker)
@@ -133,7 +133,8 @@ impl World {
 
     /// Whether a process gets no response from a worker, not even a TCP reset.
     pub(crate) fn is_silent_to(&self, process: &Process, worker: &WorkerName) -> bool {
-        let is_reset = self.valkey.resets(worker, process.worker.as_ref()) && !self.kube.workers[worker].off;
+        let is_reset =
+            self.valkey.resets(worker, process.worker.as_ref()) && !self.kube.workers[worker].powered_off;
         !is_reset && !self.reaches_worker(process, worker)
     }
 
@@ -146,28 +147,28 @@ impl World {
 
     /// Whether a process's packets reach a worker.
     pub(crate) fn reaches_worker(&self, process: &Process, worker: &WorkerName) -> bool {
-        let from = process.worker.as_ref().filter(|own| self.valkey.cut.contains(own));
-        let is_hidden = self.valkey.hidden.contains(worker) && from.is_none();
-        let is_off = self.kube.workers.get(worker).is_some_and(|object| object.off);
-        self.valkey.reach(worker, from) && !is_hidden && !is_off
+        let from = process.worker.as_ref().filter(|own| self.valkey.partitioned.contains(own));
+        let is_hidden = self.valkey.hidden_from_operator.contains(worker) && from.is_none();
+        let is_off = self.kube.workers.get(worker).is_some_and(|object| object.powered_off);
+        self.valkey.can_reach(worker, from) && !is_hidden && !is_off
     }
 
     /// Closes an exiting process's connections, which disarms its fences. Unreachable nodes do not see
     /// the disconnect, so their fences stay armed.
     pub(crate) fn close_fence_connections(&mut self, number: usize) {
-        self.processes[number].orders.clear();
+        self.processes[number].fence_orders.clear();
         self.processes[number].contacts.clear();
         self.processes[number].links.clear();
-        self.disarm_without_order(number);
+        self.disarm_unrequested_fences(number);
     }
 
     /// Disarms the fences that the process's latest plan no longer requests.
-    pub(crate) fn disarm_without_order(&mut self, number: usize) {
+    pub(crate) fn disarm_unrequested_fences(&mut self, number: usize) {
         let process = &self.processes[number];
         let should_disarm = |id: &&NodeId| {
             let node = self.valkey.nodes.get(*id);
             node.is_none_or(|n| {
-                !process.orders.contains_key(&n.uid) && self.reaches_worker(process, &n.worker)
+                !process.fence_orders.contains_key(&n.uid) && self.reaches_worker(process, &n.worker)
             })
         };
         for id in process.fences.keys().filter(should_disarm).cloned().collect::<Vec<_>>() {
@@ -177,9 +178,9 @@ impl World {
 
     fn renew_fences(&mut self, number: usize) {
         let process = &self.processes[number];
-        let permitted_at = process.planned_without_lease_at.unwrap_or(process.api_at);
+        let permitted_at = process.planned_without_lease_at.unwrap_or(process.api_contact_at);
         let is_permitted = !process.is_standby && (self.now - permitted_at) * TICK_MS <= HOLD_MS;
-        if process.orders.is_empty()
+        if process.fence_orders.is_empty()
             || !is_permitted
             || !self.lost_hosts(process).is_subset(&process.known_lost)
         {
@@ -187,11 +188,11 @@ impl World {
         }
         let mut renewed = Vec::new();
         for node in self.valkey.nodes.values() {
-            let Some(FenceOrder::Arm(fence)) = process.orders.get(&node.uid) else { continue };
+            let Some(FenceOrder::Arm(fence)) = process.fence_orders.get(&node.uid) else { continue };
             let is_due = process.fences.get(&node.id).is_none_or(|armed| {
                 armed.fence != *fence || self.now - armed.renewed_at >= ticks(RENEWAL_MS.cast_signed())
             });
-            if is_due && self.now >= node.no_connections_until && self.talks_to(process, node) {
+            if is_due && self.now >= node.no_connections_until && self.can_query(process, node) {
                 renewed.push((node.id.clone(), ArmedFence { fence: *fence, renewed_at: self.now }));
             }
         }
@@ -231,7 +232,7 @@ impl World {
         }
         let is_waiting =
             |armed: &ArmedFence| self.now - armed.renewed_at < ticks(TRIPS_AFTER_MS.cast_signed());
-        let reached = self.valkey.nodes.values().filter(|node| self.talks_to(&self.processes[number], node));
+        let reached = self.valkey.nodes.values().filter(|node| self.can_query(&self.processes[number], node));
         let read = reached.map(|node| {
             let is_armed = self.processes.iter().any(|any| any.fences.get(&node.id).is_some_and(is_waiting));
             // A monitor cannot distinguish a client blocked in `BLPOP` from an armed fence.
@@ -249,7 +250,7 @@ impl World {
     /// reach.
     pub(crate) fn last_contacts(&self) -> BTreeMap<PodUid, LastContact> {
         let process = self.acting_process();
-        let is_lost = |name| self.process(name).is_none_or(|node| !self.talks_to(process, node));
+        let is_lost = |name| self.process(name).is_none_or(|node| !self.can_query(process, node));
         let lost = self.kube.pods.iter().filter(|(name, _)| is_lost(name)).map(|(_, object)| &object.pod.uid);
         lost.filter_map(|uid| Some((uid.clone(), *process.contacts.get(uid)?))).collect()
     }

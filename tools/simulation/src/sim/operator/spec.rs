@@ -18,9 +18,9 @@ impl World {
     /// Returns the state recorded in the status.
     pub(super) fn recorded_state(&self) -> RecordedState {
         RecordedState {
-            formation_started: self.resource.formed,
-            formation_complete: self.resource.whole,
-            shards_with_slots: self.resource.served.clone(),
+            formation_started: self.resource.formation_started,
+            formation_complete: self.resource.formation_complete,
+            shards_with_slots: self.resource.shards_with_slots.clone(),
             shape: self.resource.shape.clone(),
             ..self.resource.status.as_ref().map(recorded_state).unwrap_or_default()
         }

@@ -5,7 +5,7 @@ use rand::Rng;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 
-use crate::sim::run::script::{Action, When, Who};
+use crate::sim::run::script::{Action, TargetPod, When};
 use crate::sim::state::load::Load;
 use crate::sim::state::start::Start;
 
@@ -39,20 +39,23 @@ pub(super) fn random_load(rng: &mut StdRng) -> Load {
 /// Returns a random fault or planned operation that begins at tick `at`.
 pub(super) fn random_fault(rng: &mut StdRng, start: &Start, at: i64) -> Vec<(When, Action)> {
     let shard = rng.random_range(0..start.shards);
-    let (primary, replica) = (Who::Primary(shard), Who::Replica(shard));
+    let (primary, replica) = (TargetPod::Primary(shard), TargetPod::Replica(shard));
     let w = rng.random_range(1..=u16::try_from(start.workers).expect("few workers"));
     let seconds = rng.random_range(3..=10);
     let after = |ticks: i64| When::At(at + ticks);
     match rng.random_range(0..10) {
         0 => vec![(after(0), Action::Image("valkey:10".into()))],
         // Most of these scripts outlast the node timeout, but some do not.
-        1 => vec![(after(0), Action::Script(primary, seconds + 2))],
-        2 => vec![(after(0), Action::Script(replica, seconds))],
+        1 => vec![(after(0), Action::BlockWithScript(primary, seconds + 2))],
+        2 => vec![(after(0), Action::BlockWithScript(replica, seconds))],
         3 => {
             let kill = (after(rng.random_range(10..100)), Action::Kill(primary.clone()));
-            [(after(0), Action::Burst(primary))].into_iter().chain((seconds > 4).then_some(kill)).collect()
+            [(after(0), Action::OverflowBacklog(primary))]
+                .into_iter()
+                .chain((seconds > 4).then_some(kill))
+                .collect()
         }
-        4 => vec![(after(0), Action::Subscribers(primary, seconds))],
+        4 => vec![(after(0), Action::StallSubscribers(primary, seconds))],
         5 => vec![(after(0), Action::Drain(w)), (after(rng.random_range(50..400)), Action::Uncordon(w))],
         6 if seconds % 2 == 0 => {
             let freeze = (after(rng.random_range(15..60)), Action::FreezeGuards(seconds * 3));
@@ -62,7 +65,7 @@ pub(super) fn random_fault(rng: &mut StdRng, start: &Start, at: i64) -> Vec<(Whe
             // The drift gives the operator a step to execute, which triggers the crash.
             let during = after(rng.random_range(15..60));
             let restart = Action::Image("valkey:10".into());
-            vec![(after(0), restart), (during, Action::Crash(0)), (during, Action::Drift)]
+            vec![(after(0), restart), (during, Action::CrashOperator(0)), (during, Action::Drift)]
         }
         7 => {
             let shards = if rng.random_bool(0.5) { start.shards + 1 } else { start.shards - 1 };

@@ -4,7 +4,7 @@
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use crate::sim::run::script::{Action, When, Who};
+use crate::sim::run::script::{Action, TargetPod, When};
 use crate::sim::state::start::Start;
 
 /// The probability that a run with a load includes these evictions.
@@ -37,8 +37,8 @@ pub(super) fn random_events(start: &Start, span: i64) -> Vec<(When, Action)> {
         events.push((first, Action::Drain(drained)));
     } else {
         let shard = rng.random_range(0..start.shards);
-        events.push((first, Action::Evict(Who::Replica(shard))));
-        events.push((first + rng.random_range(0..40), Action::Evict(Who::Primary(shard))));
+        events.push((first, Action::Evict(TargetPod::Replica(shard))));
+        events.push((first + rng.random_range(0..40), Action::Evict(TargetPod::Primary(shard))));
     }
     events.push((first + OBSTACLE_TICKS, Action::Uncordon(drained)));
     events.into_iter().map(|(tick, action)| (When::At(tick), action)).collect()

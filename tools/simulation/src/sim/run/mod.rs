@@ -40,37 +40,37 @@ const DEFAULT_ROUND_START: i64 = 400;
 
 /// The result of a run.
 #[derive(Debug)]
-pub struct End {
+pub struct RunResult {
     /// The final state of the world.
     pub world: World,
     /// Why the run failed, or `None` if it passed.
     pub failure: Option<String>,
 }
 
-impl End {
+impl RunResult {
     /// Returns a one-line fingerprint for comparing two builds: the last tick, each event's tick, the
     /// next random number, and the members with their roles and slots.
     pub fn summary(&self) -> String {
         let world = &self.world;
         let random = rand::RngCore::next_u64(&mut world.rng.clone());
-        format!("{} {:?} {random:016x} {}", world.now, world.happened, world.state_text())
+        format!("{} {:?} {random:016x} {}", world.now, world.event_ticks, world.state_text())
     }
 }
 
 /// Runs a script.
-pub fn run_script(script: &Script, trace: Trace) -> End {
+pub fn run_script(script: &Script, trace: Trace) -> RunResult {
     run_script_with(script, trace, Mutant::None)
 }
 
 /// Runs a script with a mutant of the operator.
-pub fn run_script_with(script: &Script, trace: Trace, mutant: Mutant) -> End {
+pub fn run_script_with(script: &Script, trace: Trace, mutant: Mutant) -> RunResult {
     let mut world = World::new(&script.start, trace);
     world.mutant = mutant;
     continue_with(world, script)
 }
 
 /// Runs a script's events in an existing world.
-fn continue_with(mut world: World, script: &Script) -> End {
+fn continue_with(mut world: World, script: &Script) -> RunResult {
     let mut events = script.events.iter().peekable();
     let (mut quiet_since, mut last_event) = (world.now, world.now);
     let timeout = SETTLE_TIMEOUT_TICKS
@@ -82,7 +82,7 @@ fn continue_with(mut world: World, script: &Script) -> End {
             let due = match when {
                 When::At(tick) => *tick <= world.now,
                 When::Round(tick) => {
-                    world.watch.rounds.last_start.unwrap_or(DEFAULT_ROUND_START) + tick <= world.now
+                    world.checks.rounds.last_start.unwrap_or(DEFAULT_ROUND_START) + tick <= world.now
                 }
                 When::Quiet => is_quiet && last_event + QUIET_TICKS <= world.now,
             };
@@ -92,8 +92,8 @@ fn continue_with(mut world: World, script: &Script) -> End {
             if *when == When::Quiet {
                 world.finish_summary_part(Some(action));
             }
-            world.happen(action, script.gentle);
-            world.happened.push(world.now);
+            world.apply_action(action, script.survivable_only);
+            world.event_ticks.push(world.now);
             events.next();
             (quiet_since, last_event) = (world.now, world.now);
         }
@@ -109,7 +109,7 @@ fn continue_with(mut world: World, script: &Script) -> End {
         {
             quiet_since = world.now;
         }
-        if let Some((_, why)) = world.watch.first_violation.clone() {
+        if let Some((_, why)) = world.checks.first_violation.clone() {
             return end(world, Some(why));
         }
         if events.peek().is_none() && world.now - quiet_since >= 2 * QUIET_TICKS + world.measuring_ticks() {
@@ -125,7 +125,7 @@ fn continue_with(mut world: World, script: &Script) -> End {
             let why = if world.resource.desired.paused {
                 None
             } else {
-                let why = world.unfinished(&pass.plan, false).or_else(|| world.lasting_imbalance());
+                let why = world.spec_mismatch(&pass.plan, false).or_else(|| world.lasting_imbalance());
                 why.or_else(|| world.unfinished_restore()).map(|why| format!("quiet, and yet: {why}"))
             };
             let why = world.unrecovered_write().or(why);
@@ -134,8 +134,8 @@ fn continue_with(mut world: World, script: &Script) -> End {
         if world.now - last_event > timeout
             && !matches!(events.peek(), Some((When::At(t), _)) if *t > world.now)
         {
-            let shown = world.resource.status.as_ref().map_or("", |status| &status.message);
-            let why = format!("not quiet {} s after the last event: {shown}", timeout / 10);
+            let message = world.resource.status.as_ref().map_or("", |status| &status.message);
+            let why = format!("not quiet {} s after the last event: {message}", timeout / 10);
             return end(world, Some(why));
         }
     }
@@ -163,19 +163,21 @@ fn will_retry(world: &World, pass: &Pass) -> bool {
     is_backing_off && world.resource.desired.config.is_empty()
 }
 
-fn end(mut world: World, failure: Option<String>) -> End {
+fn end(mut world: World, failure: Option<String>) -> RunResult {
     let failure = failure.map(|why| why + &world.failed_remedies());
-    world.tally.one(tally::RUNS);
-    world.tally.many(tally::LOADED, world.valkey.load.is_some().into());
-    world.tally.many(tally::SECONDS, u64::try_from(world.now).unwrap_or(0) * TICK_MS.unsigned_abs() / 1000);
-    world.tally.many(tally::HAND_OVERS, world.watch.hand_overs.0 as u64);
-    world.tally.many(tally::WRITES, world.clients.acknowledged_writes);
+    world.tally.increment(tally::RUNS);
+    world.tally.increment_by(tally::LOADED, world.valkey.load.is_some().into());
+    world
+        .tally
+        .increment_by(tally::SECONDS, u64::try_from(world.now).unwrap_or(0) * TICK_MS.unsigned_abs() / 1000);
+    world.tally.increment_by(tally::HAND_OVERS, world.checks.hand_overs.0 as u64);
+    world.tally.increment_by(tally::WRITES, world.clients.acknowledged_writes);
     world.finish_summary_part(None);
     if let Some(why) = &failure {
         let line = format!("FAILED: {why}");
         world.note(&line);
     }
-    End { world, failure }
+    RunResult { world, failure }
 }
 
 impl World {
@@ -183,20 +185,20 @@ impl World {
     /// pass was busy.
     pub fn step(&mut self) -> bool {
         let pass = self.pass(0);
-        while self.operators[0].next_pass > self.now && self.watch.first_violation.is_none() {
+        while self.operators[0].next_pass > self.now && self.checks.first_violation.is_none() {
             self.tick();
         }
         is_busy(&pass)
     }
 
     /// Runs passes until the cluster settles, then checks the final state.
-    pub fn rest(&mut self) -> Result<(), String> {
+    pub fn run_until_settled(&mut self) -> Result<(), String> {
         let (began, mut quiet_since) = (self.now, self.now);
         while self.now - quiet_since < 2 * QUIET_TICKS {
             if self.step() {
                 quiet_since = self.now;
             }
-            if let Some((_, why)) = self.watch.first_violation.clone() {
+            if let Some((_, why)) = self.checks.first_violation.clone() {
                 return Err(why);
             }
             if self.now - began > SETTLE_TIMEOUT_TICKS {
@@ -204,6 +206,6 @@ impl World {
             }
         }
         let pass = self.pass(0);
-        self.unfinished(&pass.plan, false).map_or(Ok(()), |why| Err(format!("quiet, and yet: {why}")))
+        self.spec_mismatch(&pass.plan, false).map_or(Ok(()), |why| Err(format!("quiet, and yet: {why}")))
     }
 }

@@ -14,33 +14,33 @@ use rand::seq::SliceRandom;
 
 use crate::sim::faults::worker;
 use crate::sim::run::passing_faults::{Fault, sorted_with_cleanup};
-use crate::sim::run::script::{Action, Script, TransferAction, When, Who};
-use crate::sim::run::{End, continue_with, run_script};
+use crate::sim::run::script::{Action, Script, TargetPod, TransferAction, When};
+use crate::sim::run::{RunResult, continue_with, run_script};
 use crate::sim::state::trace::Trace;
 use crate::sim::ticks;
 use crate::sim::world::World;
 
 /// A fault's name, kind and target node. Worker-level faults hit that node's worker.
-type TargetedFault = (&'static str, Fault, Who);
+type TargetedFault = (&'static str, Fault, TargetPod);
 
 static FAULTS: [TargetedFault; 17] = [
-    ("kill-primary", Fault::Kill, Who::Primary(0)),
-    ("kill-replica", Fault::Kill, Who::Replica(0)),
-    ("stall-primary", Fault::Stall, Who::Primary(0)),
-    ("stall-replica", Fault::Stall, Who::Replica(0)),
-    ("cut-primary", Fault::Cut, Who::Primary(0)),
-    ("cut-replica", Fault::Cut, Who::Replica(0)),
-    ("reject-primary", Fault::Reject, Who::Primary(0)),
-    ("reject-replica", Fault::Reject, Who::Replica(0)),
-    ("reject-leader", Fault::Reject, Who::Primary(2)),
-    ("kill-other", Fault::Kill, Who::Primary(1)),
-    ("power-primary", Fault::Power, Who::Primary(0)),
-    ("maxclients", Fault::MaxClients, Who::Primary(0)),
-    ("no-operator", Fault::NoOperator, Who::Primary(0)),
-    ("leader-exit", Fault::LeaderExit, Who::Primary(0)),
-    ("no-api", Fault::NoApi, Who::Primary(0)),
-    ("storage", Fault::Storage, Who::Primary(0)),
-    ("key", Fault::Key, Who::Primary(0)),
+    ("kill-primary", Fault::Kill, TargetPod::Primary(0)),
+    ("kill-replica", Fault::Kill, TargetPod::Replica(0)),
+    ("stall-primary", Fault::Stall, TargetPod::Primary(0)),
+    ("stall-replica", Fault::Stall, TargetPod::Replica(0)),
+    ("cut-primary", Fault::Partition, TargetPod::Primary(0)),
+    ("cut-replica", Fault::Partition, TargetPod::Replica(0)),
+    ("reject-primary", Fault::Reject, TargetPod::Primary(0)),
+    ("reject-replica", Fault::Reject, TargetPod::Replica(0)),
+    ("reject-leader", Fault::Reject, TargetPod::Primary(2)),
+    ("kill-other", Fault::Kill, TargetPod::Primary(1)),
+    ("power-primary", Fault::PowerOff, TargetPod::Primary(0)),
+    ("maxclients", Fault::MaxClients, TargetPod::Primary(0)),
+    ("no-operator", Fault::NoOperator, TargetPod::Primary(0)),
+    ("leader-exit", Fault::LeaderExit, TargetPod::Primary(0)),
+    ("no-api", Fault::NoApi, TargetPod::Primary(0)),
+    ("storage", Fault::Storage, TargetPod::Primary(0)),
+    ("key", Fault::Key, TargetPod::Primary(0)),
 ];
 
 /// Ticks between two faults: before anything reacts, right after the operator's first pass, during its reaction, and
@@ -98,7 +98,8 @@ impl Pair {
         if !has_room && self.gap != LONGEST_GAP {
             return false;
         }
-        let hits_other_shard = self.faults.iter().any(|(.., who)| matches!(who, Who::Primary(1..)));
+        let hits_other_shard =
+            self.faults.iter().any(|(.., target_pod)| matches!(target_pod, TargetPod::Primary(1..)));
         if hits_other_shard && (size != (3, 1) || !has_room) {
             return false;
         }
@@ -109,9 +110,12 @@ impl Pair {
             return is_searched && has_room && !hits_storage && self.gap != AFTER_FIRST_PASS;
         }
         match size {
-            (_, 0) => hits_storage && self.faults.iter().all(|(.., who)| matches!(who, Who::Primary(_))),
+            (_, 0) => {
+                hits_storage
+                    && self.faults.iter().all(|(.., target_pod)| matches!(target_pod, TargetPod::Primary(_)))
+            }
             (1, 1) if has_room && mode == "safe" => true,
-            (3, 1) if !has_room => !hits_storage && matches!(first.2, Who::Replica(_)),
+            (3, 1) if !has_room => !hits_storage && matches!(first.2, TargetPod::Replica(_)),
             _ => !hits_storage,
         }
     }
@@ -159,15 +163,15 @@ pub struct PairRunner {
 
 impl PairRunner {
     /// Runs a pair until the cluster has recovered or an invariant is violated.
-    pub fn run(&mut self, pair: &Pair, trace: Trace) -> End {
+    pub fn run(&mut self, pair: &Pair, trace: Trace) -> RunResult {
         let mut world = self.settled.entry(pair.cluster).or_insert_with(|| settle(pair.cluster)).clone();
         world.trace = trace;
         let (mut events, second_at) = (Vec::new(), world.now + pair.gap);
         let first_seconds = if pair.gap == AFTER_FIRST_PASS { BRIEF_SECONDS } else { SECONDS };
         let times = [(world.now, first_seconds), (second_at, SECONDS)];
-        for ((_, fault, who), (at, seconds)) in pair.faults.into_iter().zip(times) {
-            let worker = worker_of(&world, who).expect("the cluster has that member");
-            events.extend(fault.events(who.clone(), worker, at, seconds));
+        for ((_, fault, target_pod), (at, seconds)) in pair.faults.into_iter().zip(times) {
+            let worker = worker_of(&world, target_pod).expect("the cluster has that member");
+            events.extend(fault.events(target_pod.clone(), worker, at, seconds));
         }
         run_events(world, sorted_with_cleanup(events, second_at + ticks((SECONDS + 5) * 1000)))
     }
@@ -181,8 +185,8 @@ fn settle(cluster: Cluster) -> World {
     let formed = run_script(&text.parse().expect("the script is valid"), Trace::default());
     assert_eq!(formed.failure, None, "{cluster:?} does not form");
     let world = formed.world;
-    let primary = worker_of(&world, &Who::Primary(0)).expect("it has formed");
-    let replica = worker_of(&world, &Who::Replica(0)).unwrap_or(primary % 3 + 1);
+    let primary = worker_of(&world, &TargetPod::Primary(0)).expect("it has formed");
+    let replica = worker_of(&world, &TargetPod::Replica(0)).unwrap_or(primary % 3 + 1);
     let third = (1..=3).find(|w| ![primary, replica].contains(w)).expect("there are three workers");
     let mut actions = vec![Action::PlaceOperators(third, replica), Action::BlockClients];
     if cluster.has_journal() {
@@ -196,19 +200,19 @@ fn settle(cluster: Cluster) -> World {
     let settled = run_events(world, actions.into_iter().map(|action| (When::At(0), action)).collect());
     assert_eq!(settled.failure, None, "{cluster:?} does not settle");
     assert_ne!(
-        settled.world.watch.guarantees.confirmed.is_empty(),
+        settled.world.checks.guarantees.confirmed.is_empty(),
         cluster.has_journal(),
         "{cluster:?}: confirmed writes"
     );
     settled.world
 }
 
-fn run_events(world: World, events: Vec<(When, Action)>) -> End {
-    let script = Script { start: world.start.clone(), events, gentle: false, cleanup: 0 };
+fn run_events(world: World, events: Vec<(When, Action)>) -> RunResult {
+    let script = Script { start: world.start.clone(), events, survivable_only: false, cleanup: 0 };
     continue_with(world, &script)
 }
 
-fn worker_of(world: &World, who: &Who) -> Option<u16> {
-    let node = world.process(&world.find(who)?)?;
+fn worker_of(world: &World, target_pod: &TargetPod) -> Option<u16> {
+    let node = world.process(&world.find(target_pod)?)?;
     (1..=3).find(|number| worker(*number) == node.worker)
 }

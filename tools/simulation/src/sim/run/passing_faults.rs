@@ -1,6 +1,6 @@
 //! The transient faults that the guarantees must withstand, and the events that begin and end them.
 
-use crate::sim::run::script::{Action, TransferAction, When, Who};
+use crate::sim::run::script::{Action, TargetPod, TransferAction, When};
 use crate::sim::ticks;
 
 /// A kind of fault.
@@ -8,9 +8,9 @@ use crate::sim::ticks;
 pub(super) enum Fault {
     Kill,
     Stall,
-    Cut,
+    Partition,
     Reject,
-    Power,
+    PowerOff,
     MaxClients,
     NoOperator,
     LeaderExit,
@@ -23,9 +23,9 @@ impl Fault {
     pub(super) const ALL: [Self; 11] = [
         Self::Kill,
         Self::Stall,
-        Self::Cut,
+        Self::Partition,
         Self::Reject,
-        Self::Power,
+        Self::PowerOff,
         Self::MaxClients,
         Self::NoOperator,
         Self::LeaderExit,
@@ -34,20 +34,26 @@ impl Fault {
         Self::Key,
     ];
 
-    /// Returns the fault's events with their ticks. Depending on its kind, it targets `who` or
+    /// Returns the fault's events with their ticks. Depending on its kind, it targets `target_pod` or
     /// `worker`.
-    pub(super) fn events(self, who: Who, worker: u16, at: i64, seconds: i64) -> Vec<(i64, Action)> {
+    pub(super) fn events(
+        self,
+        target_pod: TargetPod,
+        worker: u16,
+        at: i64,
+        seconds: i64,
+    ) -> Vec<(i64, Action)> {
         let end = at + ticks(seconds * 1000);
         match self {
-            Self::Kill => vec![(at, Action::Kill(who))],
-            Self::Stall => vec![(at, Action::Script(who, seconds))],
-            Self::Cut => vec![(at, Action::Cut(worker)), (end, Action::Heal(worker))],
+            Self::Kill => vec![(at, Action::Kill(target_pod))],
+            Self::Stall => vec![(at, Action::BlockWithScript(target_pod, seconds))],
+            Self::Partition => vec![(at, Action::Partition(worker)), (end, Action::Heal(worker))],
             Self::Reject => vec![(at, Action::Reject(worker)), (end, Action::Heal(worker))],
-            Self::Power => vec![(at, Action::Power(worker)), (end, Action::Boot(worker))],
-            Self::MaxClients => vec![(at, Action::MaxClients(who, seconds))],
+            Self::PowerOff => vec![(at, Action::PowerOff(worker)), (end, Action::Boot(worker))],
+            Self::MaxClients => vec![(at, Action::MaxClients(target_pod, seconds))],
             Self::NoOperator => vec![(at, Action::StopOperator), (end, Action::StartOperator)],
             Self::LeaderExit => vec![(at, Action::LeaderExits)],
-            Self::NoApi => vec![(at, Action::Api(false)), (end, Action::Api(true))],
+            Self::NoApi => vec![(at, Action::ApiReachable(false)), (end, Action::ApiReachable(true))],
             Self::Storage => vec![(at, Action::Transfer(TransferAction::MoveStorage))],
             Self::Key => vec![
                 (at, Action::Transfer(TransferAction::ReplaceKey)),
@@ -60,7 +66,7 @@ impl Fault {
 /// Returns the actions that clear any remaining faults in a three-worker cluster.
 pub(super) fn cleanup() -> Vec<Action> {
     let mut actions =
-        vec![Action::Api(true), Action::StartOperator, Action::Transfer(TransferAction::ReturnKeys)];
+        vec![Action::ApiReachable(true), Action::StartOperator, Action::Transfer(TransferAction::ReturnKeys)];
     for worker in 1..=3 {
         actions.extend([Action::Heal(worker), Action::Boot(worker), Action::Capacity(worker, 100)]);
     }

@@ -11,7 +11,7 @@ use crate::sim::run::hindered_evictions;
 use crate::sim::run::random_partitions;
 use crate::sim::run::random_rollouts;
 use crate::sim::run::run_script;
-use crate::sim::run::script::{Action, Command, Script, When, Who};
+use crate::sim::run::script::{Action, Command, Script, TargetPod, When};
 use crate::sim::state::start::Start;
 use crate::sim::state::trace::Trace;
 
@@ -19,7 +19,7 @@ use crate::sim::state::trace::Trace;
 pub fn random_script(seed: u64) -> Script {
     let mut load_rng = StdRng::seed_from_u64(seed ^ 0xF011);
     let mut rng = StdRng::seed_from_u64(seed);
-    let gentle = rng.random_bool(0.8);
+    let survivable_only = rng.random_bool(0.8);
     let sizes = [(1, 0), (1, 1), (2, 1), (3, 0), (3, 1), (3, 1), (3, 2), (4, 1)];
     let (shards, replicas) = sizes[rng.random_range(0..sizes.len())];
     let versions = [Version::new(8, 1, 1), Version::new(9, 1, 2)];
@@ -32,14 +32,14 @@ pub fn random_script(seed: u64) -> Script {
         workers,
         zones,
         // There must be at least as many workers as a shard can have copies.
-        strict: workers == 4 && extra_rng.random_bool(0.5),
+        strict_workers: workers == 4 && extra_rng.random_bool(0.5),
         // A required zone spread cannot schedule Pods on workers without a zone.
         strict_zones: zones > 0 && extra_rng.random_bool(0.2),
         version: versions[rng.random_range(0..2)],
         seed,
         reuse_addresses: rng.random_bool(0.6),
         pod_addresses: seed % 4 == 3,
-        brief: extra_rng.random_bool(0.4) || std::env::var_os("BRIEF").is_some(),
+        sampled_observations: extra_rng.random_bool(0.4) || std::env::var_os("BRIEF").is_some(),
         load: seed.is_multiple_of(5).then(|| full_nodes::random_load(&mut load_rng)),
     };
     // Half of the runs have their faults during formation, the others later.
@@ -65,14 +65,15 @@ pub fn random_script(seed: u64) -> Script {
     events.extend(operator_network_faults(&mut network_rng, &start, span));
     events.extend(address_changes(&mut StdRng::seed_from_u64(seed ^ 0xADD5), span));
     if shards == 1 {
-        events.extend(plain_clients(&mut StdRng::seed_from_u64(seed ^ 0xC11E)));
+        events.extend(standalone_client_events(&mut StdRng::seed_from_u64(seed ^ 0xC11E)));
     }
     events.extend(random_partitions::random_events(&start, span));
     if start.load.is_some() {
         events = on_full_nodes(&mut load_rng, &start, events, span);
     } else if load_rng.random_bool(0.1) {
-        let primary = Who::Primary(load_rng.random_range(0..shards));
-        events.push((When::At(FULL_AT + load_rng.random_range(0..span)), Action::Script(primary, 9)));
+        let primary = TargetPod::Primary(load_rng.random_range(0..shards));
+        events
+            .push((When::At(FULL_AT + load_rng.random_range(0..span)), Action::BlockWithScript(primary, 9)));
     }
     events.extend(random_rollouts::random_events(&start, span));
     events.sort_by_key(|(when, _)| match when {
@@ -103,8 +104,8 @@ pub fn random_script(seed: u64) -> Script {
         cleanup += 1;
     }
     // A gentle run never kills a primary whose only replica is stale, so make fewer loaded runs gentle.
-    let gentle = gentle && (start.load.is_none() || load_rng.random_bool(0.5));
-    Script { start, events, gentle, cleanup }
+    let survivable_only = survivable_only && (start.load.is_none() || load_rng.random_bool(0.5));
+    Script { start, events, survivable_only, cleanup }
 }
 
 /// Returns the events for a run with a load: memory-related faults, plus the `usual` events in half of
@@ -138,13 +139,13 @@ fn random_manual_command(rng: &mut StdRng, start: &Start) -> Action {
         6 => set("cluster-node-timeout", "15000"),
         _ => set("cluster-replica-no-failover", "yes"),
     };
-    Action::ByHand(rng.random_range(0..start.shards), command)
+    Action::ManualCommand(rng.random_range(0..start.shards), command)
 }
 
 /// Returns the cleanup actions, which clear all faults.
 pub(super) fn cleanup(start: &Start) -> Vec<Action> {
     let mut out = vec![
-        Action::Api(true),
+        Action::ApiReachable(true),
         Action::Operators(1),
         Action::Paused(false),
         Action::Quota(None),
@@ -152,7 +153,12 @@ pub(super) fn cleanup(start: &Start) -> Vec<Action> {
         Action::Config("maxmemory-policy".into(), None),
     ];
     for w in 1..=u16::try_from(start.workers).expect("few workers") {
-        out.extend([Action::Uncordon(w), Action::Capacity(w, 100), Action::Heal(w), Action::Show(w)]);
+        out.extend([
+            Action::Uncordon(w),
+            Action::Capacity(w, 100),
+            Action::Heal(w),
+            Action::RevealToOperator(w),
+        ]);
         out.push(Action::Boot(w));
     }
     out
@@ -164,21 +170,27 @@ pub(super) fn operator_network_faults(rng: &mut StdRng, start: &Start, span: i64
     let workers = u16::try_from(start.workers).expect("few workers");
     let mut out = Vec::new();
     if rng.random_bool(0.3) {
-        out.push((When::At(rng.random_range(0..span)), Action::Disrupted(rng.random_range(1..=3))));
+        out.push((When::At(rng.random_range(0..span)), Action::MaxDisruptedShards(rng.random_range(1..=3))));
     }
     if rng.random_bool(0.15) {
         let at = rng.random_range(0..span);
-        let back = at + rng.random_range(5..=300);
+        let healed_at = at + rng.random_range(5..=300);
         let all = rng.random_bool(0.3);
         let hidden = if all { 1..=workers } else { rng.random_range(1..=workers)..=workers };
         for w in hidden {
-            out.extend([(When::At(at), Action::Hide(w)), (When::At(back), Action::Show(w))]);
+            out.extend([
+                (When::At(at), Action::HideFromOperator(w)),
+                (When::At(healed_at), Action::RevealToOperator(w)),
+            ]);
         }
     }
     if rng.random_bool(0.15) {
         let at = rng.random_range(0..span);
-        let back = at + rng.random_range(5..=300);
-        out.extend([(When::At(at), Action::Api(false)), (When::At(back), Action::Api(true))]);
+        let healed_at = at + rng.random_range(5..=300);
+        out.extend([
+            (When::At(at), Action::ApiReachable(false)),
+            (When::At(healed_at), Action::ApiReachable(true)),
+        ]);
     }
     out
 }
@@ -202,12 +214,12 @@ fn certificates(rng: &mut StdRng, span: i64) -> Vec<(When, Action)> {
     out
 }
 
-fn random_member(rng: &mut StdRng, start: &Start) -> Who {
+fn random_member(rng: &mut StdRng, start: &Start) -> TargetPod {
     let shard = rng.random_range(0..start.shards);
     match rng.random_range(0..5) {
-        0 | 1 => Who::Primary(shard),
-        2 | 3 => Who::Replica(shard),
-        _ => Who::Pod(shard, rng.random_range(0..3)),
+        0 | 1 => TargetPod::Primary(shard),
+        2 | 3 => TargetPod::Replica(shard),
+        _ => TargetPod::Pod(shard, rng.random_range(0..3)),
     }
 }
 
@@ -222,47 +234,51 @@ pub(super) fn fault(rng: &mut StdRng, start: &Start, at: i64) -> Vec<(When, Acti
     let w = rng.random_range(1..=u16::try_from(start.workers).expect("few workers"));
     let later = at + rng.random_range(5..=120);
     let small = rng.random_range(0..6);
-    let both = |a: Action, b: Action| vec![(When::At(at), a), (When::At(later), b)];
-    let one = |a: Action| vec![(When::At(at), a)];
+    let with_recovery = |a: Action, b: Action| vec![(When::At(at), a), (When::At(later), b)];
+    let single = |a: Action| vec![(When::At(at), a)];
     match rng.random_range(0..38) {
-        0 | 1 => one(Action::Crash(small)),
-        2 => one(Action::Stale(rng.random_range(1..12), rng.random_range(1..8))),
-        3 => one(Action::StalePods(rng.random_range(1..12), rng.random_range(1..8))),
-        4 => one(Action::Refuse(rng.random_range(1..6))),
-        5 => one(Action::Lose(rng.random_range(1..6))),
-        6 => one(Action::Slow(rng.random_range(1..10))),
-        7 | 8 => one(Action::Kill(random_member(rng, start))),
-        9..=11 => one(Action::Delete(random_member(rng, start))),
-        12 => one(Action::ForceDelete(random_member(rng, start))),
-        13 => both(Action::Cordon(w), Action::Uncordon(w)),
-        14 => both(Action::Capacity(w, rng.random_range(0..3)), Action::Capacity(w, 100)),
-        15 => both(Action::Cut(w), Action::Heal(w)),
-        16 => both(Action::Operators(2), Action::Operators(1)),
-        17 | 18 => one(Action::Replicas(rng.random_range(0..=3))),
-        19 => one(Action::Config("maxmemory-policy".into(), Some("allkeys-lru".into()))),
+        0 | 1 => single(Action::CrashOperator(small)),
+        2 => single(Action::StaleSnapshots(rng.random_range(1..12), rng.random_range(1..8))),
+        3 => single(Action::StalePods(rng.random_range(1..12), rng.random_range(1..8))),
+        4 => single(Action::RejectSteps(rng.random_range(1..6))),
+        5 => single(Action::LoseResponses(rng.random_range(1..6))),
+        6 => single(Action::SlowPasses(rng.random_range(1..10))),
+        7 | 8 => single(Action::Kill(random_member(rng, start))),
+        9..=11 => single(Action::Delete(random_member(rng, start))),
+        12 => single(Action::ForceDelete(random_member(rng, start))),
+        13 => with_recovery(Action::Cordon(w), Action::Uncordon(w)),
+        14 => with_recovery(Action::Capacity(w, rng.random_range(0..3)), Action::Capacity(w, 100)),
+        15 => with_recovery(Action::Partition(w), Action::Heal(w)),
+        16 => with_recovery(Action::Operators(2), Action::Operators(1)),
+        17 | 18 => single(Action::Replicas(rng.random_range(0..=3))),
+        19 => single(Action::Config("maxmemory-policy".into(), Some("allkeys-lru".into()))),
         20 => {
             let bad = if rng.random_bool(0.5) { "missing" } else { "crashing" };
-            both(Action::Image(bad.into()), Action::Image("valkey:9".into()))
+            with_recovery(Action::Image(bad.into()), Action::Image("valkey:9".into()))
         }
-        24 | 25 => one(Action::Image(another_image(start, at))),
-        21 => both(Action::Paused(true), Action::Paused(false)),
-        22 => one(Action::Stranger),
-        23 if small < 3 => both(Action::Quota(Some(small)), Action::Quota(None)),
-        26..=28 => one(Action::Shards(rng.random_range(1..=6))),
-        29 | 30 => both(Action::Power(w), Action::Boot(w)),
-        31 => one(match rng.random_range(0..3) {
+        24 | 25 => single(Action::Image(another_image(start, at))),
+        21 => with_recovery(Action::Paused(true), Action::Paused(false)),
+        22 => single(Action::StartForeignNodes),
+        23 if small < 3 => with_recovery(Action::Quota(Some(small)), Action::Quota(None)),
+        26..=28 => single(Action::Shards(rng.random_range(1..=6))),
+        29 | 30 => with_recovery(Action::PowerOff(w), Action::Boot(w)),
+        31 => single(match rng.random_range(0..3) {
             0 => Action::KillShard(rng.random_range(0..start.shards)),
             1 => Action::KillPrimaries(rng.random_range(1..=start.shards)),
             _ => Action::KillAll,
         }),
-        32 | 33 => one(Action::Rotate),
-        36 | 37 => one(Action::Purge(rng.random_bool(0.7))),
-        34 => both(Action::User("app".into(), Some("+get".into())), Action::User("app".into(), None)),
-        35 => both(
+        32 | 33 => single(Action::Rotate),
+        36 | 37 => single(Action::Purge(rng.random_bool(0.7))),
+        34 => {
+            with_recovery(Action::User("app".into(), Some("+get".into())), Action::User("app".into(), None))
+        }
+        35 => with_recovery(
             Action::User("app".into(), Some("+nonsense".into())),
             Action::User("app".into(), Some("+@read".into())),
         ),
-        _ => one(if rng.random_bool(0.5) { Action::Drift } else { Action::Shards(rng.random_range(1..=4)) }),
+        _ => {
+            single(if rng.random_bool(0.5) { Action::Drift } else { Action::Shards(rng.random_range(1..=4)) })
+        }
     }
 }
 
@@ -302,7 +318,7 @@ fn address_changes(rng: &mut StdRng, span: i64) -> Vec<(When, Action)> {
 }
 
 /// Randomly enables standalone client mode and kube-proxy lag.
-fn plain_clients(rng: &mut StdRng) -> Vec<(When, Action)> {
-    let actions = [Action::LateRoutes(rng.random_range(1..=10) * 1000), Action::StandaloneClients];
+fn standalone_client_events(rng: &mut StdRng) -> Vec<(When, Action)> {
+    let actions = [Action::KubeProxyLag(rng.random_range(1..=10) * 1000), Action::StandaloneClients];
     actions.into_iter().filter(|_| rng.random_bool(0.6)).map(|action| (When::At(0), action)).collect()
 }

@@ -4,7 +4,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use crate::sim::run::passing_faults::{Fault, cleanup, sorted_with_cleanup};
-use crate::sim::run::script::{Action, Script, Who};
+use crate::sim::run::script::{Action, Script, TargetPod};
 use crate::sim::ticks;
 
 /// The start of the seed range for these runs.
@@ -36,9 +36,10 @@ pub fn script_with_overlaps(seed: u64) -> Script {
         let longest_gap = if rng.random_bool(0.5) { 30 } else { 300 };
         at += rng.random_range(1..=longest_gap);
         let (shard, seconds) = (rng.random_range(0..shards), rng.random_range(2..=50));
-        let who = if rng.random_bool(0.5) { Who::Primary(shard) } else { Who::Replica(shard) };
+        let target_pod =
+            if rng.random_bool(0.5) { TargetPod::Primary(shard) } else { TargetPod::Replica(shard) };
         let fault = Fault::ALL[rng.random_range(0..Fault::ALL.len())];
-        events.extend(fault.events(who, rng.random_range(1..=3), at, seconds));
+        events.extend(fault.events(target_pod, rng.random_range(1..=3), at, seconds));
         end = end.max(at + ticks(seconds * 1000));
     }
     script.events.extend(sorted_with_cleanup(events, end + ticks(5000)));

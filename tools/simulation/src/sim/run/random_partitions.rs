@@ -35,15 +35,15 @@ pub(super) fn random_events(start: &Start, span: i64) -> Vec<(When, Action)> {
     let longest = if rng.random_bool(0.5) { 80 } else { 900 };
     let end = at + rng.random_range(5..=longest);
     match rng.random_range(0..8) {
-        0..=2 => events.extend([(at, Action::CutTogether(first, first)), (end, Action::Heal(first))]),
+        0..=2 => events.extend([(at, Action::PartitionTogether(first, first)), (end, Action::Heal(first))]),
         3 | 4 => {
-            let partition = (at, Action::CutTogether(first, second));
+            let partition = (at, Action::PartitionTogether(first, second));
             events.extend([partition, (end, Action::Heal(first)), (end, Action::Heal(second))]);
         }
-        5 => events.extend([(at, Action::Power(first)), (end, Action::Boot(first))]),
+        5 => events.extend([(at, Action::PowerOff(first)), (end, Action::Boot(first))]),
         6 => events.extend([
-            (at, Action::OneWayCut(first, second, true)),
-            (end, Action::OneWayCut(first, second, false)),
+            (at, Action::OneWayPartition(first, second, true)),
+            (end, Action::OneWayPartition(first, second, false)),
         ]),
         _ => events.push((at, Action::FreezeOperator((end - at).min(90) / 10 + 1))),
     }

@@ -4,7 +4,7 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
-use crate::sim::kubernetes::ResizeAnswer;
+use crate::sim::kubernetes::ResizeOutcome;
 use crate::sim::run::full_nodes::FULL_AT;
 use crate::sim::run::script::{Action, When};
 use crate::sim::state::start::Start;
@@ -26,11 +26,11 @@ pub(super) fn random_events(start: &Start, span: i64) -> Vec<(When, Action)> {
         let worker = rng.random_range(1..=u16::try_from(start.workers).expect("few workers"));
         events.push((
             When::At(at),
-            Action::Resizes(worker, *ResizeAnswer::ALL.choose(rng).expect("not empty")),
+            Action::Resizes(worker, *ResizeOutcome::ALL.choose(rng).expect("not empty")),
         ));
         events.push((When::At(at), Action::Memory(load.limit_mib * 2)));
         let next = [
-            Action::Resizes(worker, ResizeAnswer::Applied),
+            Action::Resizes(worker, ResizeOutcome::Applied),
             Action::Memory(load.limit_mib * 3),
             Action::RestartOperator,
         ];

@@ -11,7 +11,7 @@ use valkey_cluster_operator::model::balance::{BalanceSettings, Measure};
 use crate::sim::clients::written_slots;
 use crate::sim::run::full_nodes::{FULL_AT, random_load};
 use crate::sim::run::random::{cleanup, fault, operator_network_faults};
-use crate::sim::run::script::{Action, Script, When, Who, short_window};
+use crate::sim::run::script::{Action, Script, TargetPod, When, short_window};
 use crate::sim::state::demand::Demand;
 use crate::sim::state::load::Load;
 use crate::sim::state::start::Start;
@@ -61,7 +61,7 @@ pub fn script_with_rounds(seed: u64) -> Script {
     let follows_round = span < 100 || rng.random_bool(0.3);
     let shifted = |when| if follows_round { When::Round(tick(when)) } else { When::At(FULL_AT + tick(when)) };
     events.extend(faults.into_iter().map(|(when, action)| (shifted(when), action)));
-    Script { start, events, gentle: rng.random_bool(0.8), cleanup }
+    Script { start, events, survivable_only: rng.random_bool(0.8), cleanup }
 }
 
 /// Returns a run that removes `spec.balance` after a round has spread out the large slots. By then the
@@ -83,12 +83,12 @@ fn balance_removed(rng: &mut StdRng, start: &Start) -> Script {
     let at = When::Round(400 + rng.random_range(0..20));
     match rng.random_range(0..4) {
         0 | 1 => events.push((at, Action::RestartOperator)),
-        2 if start.replicas > 0 => events.push((at, Action::Delete(Who::Primary(0)))),
+        2 if start.replicas > 0 => events.push((at, Action::Delete(TargetPod::Primary(0)))),
         _ => {}
     }
     let remedy = if rng.random_bool(0.5) { balance } else { Action::Fill(first_fill / 2) };
     events.push((When::Round(700), remedy));
-    Script { start, events, gentle: true, cleanup: 1 }
+    Script { start, events, survivable_only: true, cleanup: 1 }
 }
 
 fn random_start(rng: &mut StdRng, seed: u64) -> Start {
@@ -105,7 +105,7 @@ fn random_start(rng: &mut StdRng, seed: u64) -> Start {
         replicas,
         workers: rng.random_range(3..=4),
         zones: 0,
-        strict: false,
+        strict_workers: false,
         strict_zones: false,
         version: match rng.random_range(0..12) {
             0 => Version::new(8, 0, 1),
@@ -115,7 +115,7 @@ fn random_start(rng: &mut StdRng, seed: u64) -> Start {
         seed,
         reuse_addresses: rng.random_bool(0.6),
         pod_addresses: seed % 4 == 3,
-        brief: rng.random_bool(0.3),
+        sampled_observations: rng.random_bool(0.3),
         load,
     }
 }
@@ -136,7 +136,7 @@ fn random_demand(rng: &mut StdRng) -> Demand {
 
 /// Returns a random event that affects rebalancing, sometimes followed by an event that reverts it.
 fn event(rng: &mut StdRng, start: &Start, at: i64) -> Vec<(When, Action)> {
-    let primary = Who::Primary(rng.random_range(0..start.shards));
+    let primary = TargetPod::Primary(rng.random_range(0..start.shards));
     let (first, second) = match rng.random_range(0..14) {
         0 | 1 => (Action::RestartOperator, None),
         2 | 3 => (Action::Kill(primary), None),

@@ -10,7 +10,7 @@ use std::collections::HashSet;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
-use crate::sim::run::script::{Action, Who};
+use crate::sim::run::script::{Action, TargetPod};
 use crate::sim::run::{QUIET_TICKS, SETTLE_TIMEOUT_TICKS};
 use crate::sim::state::start::Start;
 use crate::sim::state::trace::Trace;
@@ -18,7 +18,7 @@ use crate::sim::world::World;
 
 /// The result of a search.
 #[derive(Debug, Default)]
-pub struct Found {
+pub struct SearchResult {
     /// The number of states, indexed by the minimum number of faults needed to reach them.
     pub states: Vec<usize>,
     /// Number of runs.
@@ -33,7 +33,7 @@ pub struct Found {
 type Faults = fn(&World) -> Vec<Action>;
 
 /// Searches all states reachable with up to `max_faults` faults, stopping after `max_states` states.
-pub fn search_states(start: &Start, max_faults: usize, max_states: usize, faults: Faults) -> Found {
+pub fn search_states(start: &Start, max_faults: usize, max_states: usize, faults: Faults) -> SearchResult {
     let mut search = Search {
         converging: HashSet::new(),
         seen: vec![HashSet::new(); max_faults + 1],
@@ -44,7 +44,12 @@ pub fn search_states(start: &Start, max_faults: usize, max_states: usize, faults
     let world = World::new(start, Trace::default());
     let failure = search.explore(world, 0, &mut Vec::new()).err();
     let complete = failure.is_none() && search.states() < max_states;
-    Found { states: search.seen.iter().map(HashSet::len).collect(), runs: search.runs, complete, failure }
+    SearchResult {
+        states: search.seen.iter().map(HashSet::len).collect(),
+        runs: search.runs,
+        complete,
+        failure,
+    }
 }
 
 struct Search {
@@ -72,7 +77,7 @@ impl Search {
         let last = faults + 1 == self.seen.len();
         let (began, mut quiet_since, mut chain) = (world.now, world.now, Vec::new());
         loop {
-            let state = world.state();
+            let state = world.state_hash();
             world.rng = StdRng::seed_from_u64(state);
             let known = self.seen[..=faults].iter().any(|seen| seen.contains(&state));
             if known && self.converging.contains(&state) {
@@ -89,12 +94,12 @@ impl Search {
                 quiet_since = world.now;
             }
             let fail = |why: String| Err((path.clone(), why));
-            if let Some((_, why)) = world.watch.first_violation.clone() {
+            if let Some((_, why)) = world.checks.first_violation.clone() {
                 return fail(why);
             }
             if world.now - quiet_since >= 2 * QUIET_TICKS {
                 let pass = world.clone().pass(0);
-                match world.unfinished(&pass.plan, false) {
+                match world.spec_mismatch(&pass.plan, false) {
                     Some(why) => return fail(format!("quiet, and yet: {why}")),
                     None => break,
                 }
@@ -110,7 +115,7 @@ impl Search {
     fn branch(&mut self, world: &World, faults: usize, path: &mut Vec<String>) -> Result<(), Failure> {
         for action in (self.faults)(world) {
             let mut child = world.clone();
-            child.happen(&action, false);
+            child.apply_action(&action, false);
             path.push(format!("at {}.{} {action}", world.now / 10, world.now % 10));
             self.explore(child, faults + 1, path)?;
             path.pop();
@@ -125,23 +130,23 @@ impl Search {
 pub fn every_fault(world: &World) -> Vec<Action> {
     let mut out = Vec::new();
     let steps = world.clone().pass(0).plan.steps.len();
-    out.extend((0..steps).map(Action::Crash));
+    out.extend((0..steps).map(Action::CrashOperator));
     if steps > 0 {
         out.extend([
-            Action::Stale(3, 1),
+            Action::StaleSnapshots(3, 1),
             Action::StalePods(3, 1),
-            Action::Refuse(1),
-            Action::Lose(1),
-            Action::Slow(1),
+            Action::RejectSteps(1),
+            Action::LoseResponses(1),
+            Action::SlowPasses(1),
         ]);
     }
     for pod in world.kube.pods.values().map(|o| &o.pod) {
-        let who = Who::Pod(pod.shard.0, pod.index);
+        let target_pod = TargetPod::Pod(pod.shard.0, pod.index);
         if world.process(&pod.name).is_some() {
-            out.push(Action::Kill(who.clone()));
+            out.push(Action::Kill(target_pod.clone()));
         }
         if !pod.terminating {
-            out.push(Action::Delete(who));
+            out.push(Action::Delete(target_pod));
         }
     }
     for (i, worker) in (1..).zip(world.kube.workers.values()) {

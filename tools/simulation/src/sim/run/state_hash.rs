@@ -27,7 +27,7 @@ const MAX_AGE_TICKS: i64 = 450;
 
 impl World {
     /// Returns a hash that is equal for worlds that differ only in identifiers and absolute times.
-    pub(crate) fn state(&self) -> u64 {
+    pub(crate) fn state_hash(&self) -> u64 {
         let mut hasher = DefaultHasher::new();
         Canonicalizer::new(self).text().hash(&mut hasher);
         hasher.finish()
@@ -50,17 +50,17 @@ impl<'w> Canonicalizer<'w> {
     fn new(w: &'w World) -> Self {
         let nodes = || w.valkey.nodes.values();
         let mut ids: BTreeSet<&NodeId> = nodes().map(|n| &n.id).collect();
-        ids.extend(nodes().flat_map(|n| n.view.keys().chain(n.of.as_ref())));
+        ids.extend(nodes().flat_map(|n| n.peers.keys().chain(n.replica_of.as_ref())));
         // Number the node, Pod and peer list addresses in order of first appearance.
         let mut ips: BTreeMap<IpAddr, usize> = BTreeMap::new();
         let pods = w.kube.pods.values().filter_map(|o| o.pod.ip);
-        let listed = nodes().flat_map(|n| n.view.values()).filter_map(|e| e.ip);
+        let listed = nodes().flat_map(|n| n.peers.values()).filter_map(|e| e.ip);
         for ip in nodes().map(|n| n.ip).chain(pods).chain(listed) {
             let next = ips.len();
             ips.entry(ip).or_insert(next);
         }
         let epochs = nodes()
-            .flat_map(|n| n.view.values().map(|e| e.epoch).chain([n.epoch, n.current_epoch, n.last_vote]));
+            .flat_map(|n| n.peers.values().map(|e| e.epoch).chain([n.epoch, n.current_epoch, n.last_vote]));
         let mut epochs: BTreeSet<u64> = epochs.collect();
         epochs.insert(0);
         Self { w, ids: ranks(ids), ips, epochs: ranks(epochs), out: String::new() }
@@ -81,13 +81,13 @@ impl<'w> Canonicalizer<'w> {
         for node in self.w.valkey.nodes.values() {
             self.node(node);
         }
-        for t in &self.w.valkey.transfers {
+        for t in &self.w.valkey.migrations {
             let ends = (self.id(&t.source), self.id(&t.target));
             let times = (self.ago(t.ends_at), self.ago(t.moved_at));
             let _ = write!(self.out, "job {ends:?} {} {:?} {times:?};", t.slots, t.state);
         }
         self.operators();
-        let watch = (&self.w.watch.abandoned, self.w.clients.writing, &self.w.operator_faults);
+        let watch = (&self.w.checks.abandoned, self.w.clients.writing, &self.w.operator_faults);
         let _ = write!(self.out, "{watch:?}");
         self.out
     }
@@ -97,7 +97,11 @@ impl<'w> Canonicalizer<'w> {
         let d = &r.desired;
         let fields =
             (d.shards, d.replicas, &d.template.image, &d.config, d.paused, d.max_disrupted_shards, d.purge);
-        let _ = write!(self.out, "{fields:?}{}{}{:?}|", r.formed, r.whole, r.served);
+        let _ = write!(
+            self.out,
+            "{fields:?}{}{}{:?}|",
+            r.formation_started, r.formation_complete, r.shards_with_slots
+        );
         // The rebalancing cooldown is longer than any other timeout, so it needs its own cap.
         let pause_ms = d.balance.map_or(0, |settings| settings.pause_ms());
         let cooldown_elapsed = |at| self.w.moment().since(at).min(pause_ms);
@@ -109,9 +113,9 @@ impl<'w> Canonicalizer<'w> {
         let (now, kube) = (self.w.now, &self.w.kube);
         for w in kube.workers.values() {
             let lost = w.worker.unreachable_since.map(|m| self.ago(m.0 / crate::sim::TICK_MS));
-            let away = w.away_since.map(|t| self.ago(t));
+            let away = w.offline_since.map(|t| self.ago(t));
             let fields =
-                (w.worker.schedulable, w.worker.draining, w.worker.out_of_service, w.capacity, w.off);
+                (w.worker.schedulable, w.worker.draining, w.worker.out_of_service, w.capacity, w.powered_off);
             let shutdown_state = w.shutdown.map(|s| ((s.off_at - now).max(0), s.boots));
             let _ = write!(self.out, "{fields:?}{lost:?}{away:?}{shutdown_state:?}|");
         }
@@ -134,10 +138,13 @@ impl<'w> Canonicalizer<'w> {
                 p.role_label.map_or("", RoleLabel::as_str),
                 p.failures,
             );
-            let _ =
-                write!(self.out, "{fields:?}{}{due:?}{since:?}{ip:?}{process:?}{:?}|", p.revision, o.wanted);
+            let _ = write!(
+                self.out,
+                "{fields:?}{}{due:?}{since:?}{ip:?}{process:?}{:?}|",
+                p.revision, o.preferred_worker
+            );
         }
-        let unreachable = (&self.w.valkey.cut, &self.w.valkey.hidden, kube.unreachable);
+        let unreachable = (&self.w.valkey.partitioned, &self.w.valkey.hidden_from_operator, kube.unreachable);
         let _ = write!(self.out, "{:?}{unreachable:?}", kube.drifted);
         // The address of the next Pod matters, because a peer list may still contain it.
         let next = kube.free_addresses().map(|ip| self.ips.get(&ip).copied()).collect::<Vec<_>>();
@@ -166,9 +173,9 @@ impl<'w> Canonicalizer<'w> {
             pod,
             &n.worker,
             self.ips.get(&n.ip),
-            n.of.as_ref().map(|id| self.id(id)),
+            n.replica_of.as_ref().map(|id| self.id(id)),
         );
-        let open: Vec<_> = n.open.iter().map(|(s, (out, id))| (s, out, self.id(id))).collect();
+        let open: Vec<_> = n.open_slots.iter().map(|(s, (out, id))| (s, out, self.id(id))).collect();
         // A `CLUSTER FORGET` ban only matters for IDs that gossip could still reintroduce.
         let alive = |id: &&NodeId| self.ids.contains_key(id);
         let banned: Vec<_> =
@@ -190,20 +197,20 @@ impl<'w> Canonicalizer<'w> {
             .collect();
         let behind: Vec<(u16, bool)> =
             n.data.iter().map(|(slot, v)| (*slot, self.best(*slot) == *v)).collect();
-        let view: Vec<String> = n.view.iter().map(|(id, e)| self.entry(id, e)).collect();
+        let view: Vec<String> = n.peers.iter().map(|(id, e)| self.entry(id, e)).collect();
         let _ = write!(
             self.out,
             "{own:?}{}{open:?}{epochs:?}{banned:?}{link:?}{times:?}{dies:?}{same_lineage:?}{behind:?}{}{}{:?}{view:?}|",
-            n.slots, n.state_ok, n.admitted, n.config
+            n.slots, n.state_ok, n.replication_enabled, n.config
         );
     }
 
     fn entry(&self, id: &NodeId, e: &Entry) -> String {
-        let flags = (e.handshake, e.meets, e.suspected, e.failed, e.connected, e.answers());
+        let flags = (e.handshake, e.started_by_meet, e.suspected, e.failed, e.connected, e.answers());
         let ip = e.ip.and_then(|ip| self.ips.get(&ip));
         let times = (
             self.ago(e.since).min(60),
-            self.ago(e.heard),
+            self.ago(e.last_heard_at),
             if e.failed { self.ago(e.failed_at).min(60) } else { 0 },
         );
         let reports: Vec<_> = e.reports.iter().map(|(by, t)| (self.id(by), self.ago(*t).min(60))).collect();

@@ -112,7 +112,10 @@ impl World {
     }
 
     fn describe_losses(&self) -> String {
-        let losses = [(&self.clients.taken, "by faults"), (&self.clients.dropped, "as the spec asks")];
+        let losses = [
+            (&self.clients.slots_with_losses, "by faults"),
+            (&self.clients.purged_slots, "as the spec asks"),
+        ];
         let losses = losses.iter().filter(|(slots, _)| !slots.is_empty());
         let words: Vec<String> =
             losses.map(|(slots, why)| format!("{} counters {why}", slots.len())).collect();

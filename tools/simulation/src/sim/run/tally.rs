@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use crate::sim::run::script::{Action, Command, TransferAction, Who};
+use crate::sim::run::script::{Action, Command, TargetPod, TransferAction};
 
 /// Counts by kind. A fault without a target, or one that a gentle run skipped, is not counted.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -11,22 +11,22 @@ pub struct Tally(BTreeMap<&'static str, u64>);
 
 impl Tally {
     /// Counts one event.
-    pub fn one(&mut self, kind: &'static str) {
-        self.many(kind, 1);
+    pub fn increment(&mut self, kind: &'static str) {
+        self.increment_by(kind, 1);
     }
 
-    pub(crate) fn many(&mut self, kind: &'static str, count: u64) {
+    pub(crate) fn increment_by(&mut self, kind: &'static str, count: u64) {
         *self.0.entry(kind).or_default() += count;
     }
 
     /// Merges in another run's counts.
     pub fn add(&mut self, other: &Tally) {
         for (kind, count) in &other.0 {
-            self.many(kind, *count);
+            self.increment_by(kind, *count);
         }
     }
 
-    pub(crate) fn of(&self, kind: &str) -> u64 {
+    pub(crate) fn count(&self, kind: &str) -> u64 {
         self.0.get(kind).copied().unwrap_or(0)
     }
 }
@@ -72,59 +72,61 @@ pub(crate) fn kind_of(action: &Action) -> Option<&'static str> {
         Action::Canary(_) => "spec: canary",
         Action::Resizes(..) => "worker answers resizes differently",
         Action::AddWorker => "worker added",
-        Action::OneWayCut(.., true) => "one-way cut between two workers",
+        Action::OneWayPartition(.., true) => "one-way cut between two workers",
         Action::Rotate => "spec: new passwords",
         Action::Certificate(leaf, _) if leaf == "off" => "spec: plain text",
         Action::Certificate(leaf, _) if leaf == "spoilt" => "certificate that cannot be used",
         Action::Certificate(..) => "new certificate",
         Action::User(..) => "spec: users",
-        Action::Disrupted(_) => "spec: another budget of disruptions",
+        Action::MaxDisruptedShards(_) => "spec: another budget of disruptions",
         Action::Addresses(_) => "spec: addresses",
-        Action::LateRoutes(_) => "late routes",
+        Action::KubeProxyLag(_) => "late routes",
         Action::StandaloneClients => "spec: client mode",
         Action::DeleteServices(_) => "Services deleted",
         Action::Paused(true) => "spec: paused",
         Action::Paused(false) => "spec: not paused",
-        Action::Kill(who) => match who {
-            Who::Primary(_) => "process of a primary killed",
-            Who::Replica(_) => "process of a replica killed",
-            Who::Pod(..) => "process of any member killed",
+        Action::Kill(target_pod) => match target_pod {
+            TargetPod::Primary(_) => "process of a primary killed",
+            TargetPod::Replica(_) => "process of a replica killed",
+            TargetPod::Pod(..) => "process of any member killed",
         },
         Action::Delete(_) => "Pod deleted",
         Action::ForceDelete(_) => "Pod deleted by force",
         Action::Evict(_) => "eviction asked for",
         Action::Drain(_) => "worker drained",
-        Action::Script(..) => "node blocked by a script",
+        Action::BlockWithScript(..) => "node blocked by a script",
         Action::LargeSlots => "slots too large to roll back",
         Action::LargeKey(_) => "key too large to move",
         Action::FreezeGuards(_) => "guards of forks frozen",
-        Action::Subscribers(..) => "subscribers that do not read",
-        Action::Burst(_) => "replicas fallen out of the backlog",
-        Action::ByHand(_, Command::DeleteSlots) => "by hand: CLUSTER DELSLOTS",
-        Action::ByHand(_, Command::Reset) => "by hand: CLUSTER RESET",
-        Action::ByHand(_, Command::Set(..)) => "by hand: CONFIG SET",
-        Action::ByHand(_, Command::Reshard(_)) => "by hand: reshard",
+        Action::StallSubscribers(..) => "subscribers that do not read",
+        Action::OverflowBacklog(_) => "replicas fallen out of the backlog",
+        Action::ManualCommand(_, Command::DeleteSlots) => "by hand: CLUSTER DELSLOTS",
+        Action::ManualCommand(_, Command::Reset) => "by hand: CLUSTER RESET",
+        Action::ManualCommand(_, Command::Set(..)) => "by hand: CONFIG SET",
+        Action::ManualCommand(_, Command::Reshard(_)) => "by hand: reshard",
         Action::Cordon(_) => "worker cordoned",
         Action::Capacity(_, 0..100) => "worker without room",
         Action::Quota(Some(_)) => "quota of Pods",
-        Action::Cut(_) => "worker cut off",
-        Action::CutTogether(first, second) if first == second => "worker cut off, whatever the majority is",
-        Action::CutTogether(..) => "two workers cut off together",
+        Action::Partition(_) => "worker cut off",
+        Action::PartitionTogether(first, second) if first == second => {
+            "worker cut off, whatever the majority is"
+        }
+        Action::PartitionTogether(..) => "two workers cut off together",
         Action::PlaceOperators(..) => "leader and standby on workers",
         Action::FreezeOperator(_) => "operator frozen",
         Action::Failover(_) => "spec: failover",
-        Action::Hide(_) => "worker that the operator alone cannot reach",
-        Action::Api(false) => "API server away",
-        Action::Power(_) => "worker without power",
+        Action::HideFromOperator(_) => "worker that the operator alone cannot reach",
+        Action::ApiReachable(false) => "API server away",
+        Action::PowerOff(_) => "worker without power",
         Action::Shutdown(_) => "worker shut down by its kubelet",
-        Action::Fence(_) => "worker marked as out of service",
+        Action::TaintOutOfService(_) => "worker marked as out of service",
         Action::DeclareDead => "dead nodes declared by their ids",
         Action::HandOver(_) => "hand-over requested",
         Action::KillShard(_) => "every copy of a shard killed",
         Action::KillPrimaries(_) => "several primaries killed",
         Action::KillAll => "everything killed",
         Action::Operators(2..) => "two operators at once",
-        Action::Stranger => "process of another cluster at a free address",
+        Action::StartForeignNodes => "process of another cluster at a free address",
         Action::Drift => "object changed by another client",
         Action::Reject(_) => "worker that rejects connections",
         Action::BlockClients => "clients blocked in BLPOP",
@@ -140,18 +142,18 @@ pub(crate) fn kind_of(action: &Action) -> Option<&'static str> {
         | Action::Capacity(..)
         | Action::Quota(None)
         | Action::Heal(_)
-        | Action::Show(_)
-        | Action::Api(true)
+        | Action::RevealToOperator(_)
+        | Action::ApiReachable(true)
         | Action::Boot(_)
-        | Action::OneWayCut(.., false)
+        | Action::OneWayPartition(.., false)
         | Action::FollowAdvice(_)
-        | Action::Crash(_)
-        | Action::Stale(..)
+        | Action::CrashOperator(_)
+        | Action::StaleSnapshots(..)
         | Action::StalePods(..)
-        | Action::Refuse(_)
+        | Action::RejectSteps(_)
         | Action::RefuseLayouts(_)
-        | Action::Lose(_)
-        | Action::Slow(_) => return None,
+        | Action::LoseResponses(_)
+        | Action::SlowPasses(_) => return None,
     })
 }
 
@@ -171,7 +173,7 @@ pub(crate) const RESTORES: &str = "~ restores and refills loaded";
 pub(crate) const REMEDIES: &str = "~ remedies applied";
 pub(crate) const LOAD_SAMPLES: &str = "~ looks at the load";
 pub(crate) const PASSES: &str = "~ passes of the operator";
-pub(crate) const BRIEF: &str = "~ nodes looked at briefly";
+pub(crate) const SAMPLED_REPORTS: &str = "~ nodes looked at briefly";
 pub(crate) const STEPS: &str = "~ steps executed";
 pub(crate) const SECONDS: &str = "~ seconds simulated";
 pub(crate) const HAND_OVERS: &str = "~ hand-overs";

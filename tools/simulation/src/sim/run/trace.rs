@@ -95,7 +95,7 @@ impl World {
 
     fn node_text(&self, name: &valkey_cluster_operator::model::PodName) -> String {
         let Some(node) = self.process(name) else { return "gone".to_owned() };
-        let mut word = match &node.of {
+        let mut word = match &node.replica_of {
             None if node.slots.is_empty() => "empty".to_owned(),
             None => format!("PRIMARY {}", node.slots),
             Some(_) if node.repl.up => "replica".to_owned(),
@@ -103,10 +103,10 @@ impl World {
             Some(_) if node.repl.waits_since.is_some() => "waiting".to_owned(),
             Some(_) => "unlinked".to_owned(),
         };
-        if !node.admitted {
+        if !node.replication_enabled {
             word.push_str(" fenced");
         }
-        if node.retiring() {
+        if node.is_retiring() {
             word.push_str(" retired");
         }
         let _ = write!(word, " {}", node.id);

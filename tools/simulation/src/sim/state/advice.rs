@@ -7,11 +7,11 @@ use valkey_cluster_operator::report::types::Problem;
 
 /// The simulated user's state.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub(crate) struct Advised {
+pub(crate) struct AdviceFollower {
     /// The index of the suggested remedy to apply, modulo the number of suggestions.
     pub choice: usize,
     /// The problem in the status, and the tick at which it appeared.
-    pub shown: Option<(String, i64)>,
+    pub current_problem: Option<(String, i64)>,
     /// The problems handled so far, each with the remedy that was applied.
     pub remedied: Vec<(String, String)>,
 }

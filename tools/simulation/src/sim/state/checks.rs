@@ -15,7 +15,7 @@ pub(crate) struct CheckState {
     /// Slots whose dead owner was given up: no node lists them until they are assigned again.
     pub abandoned: Slots,
     /// Slots that an administrator has unassigned and that have no new owner yet.
-    pub given_up: Slots,
+    pub manually_unassigned: Slots,
     /// Whether the shard count or Pod template has changed since the keys were last purged.
     pub purgeable: bool,
     /// Whether the rolling update that triggered the purge is still in progress.
@@ -44,9 +44,9 @@ pub(crate) struct CheckState {
     /// The evicted members, and when they were evicted.
     pub evicted: BTreeMap<PodUid, i64>,
     /// The stale copies that the operator has had time to detect.
-    pub stale: BTreeMap<NodeId, Mark>,
+    pub stale: BTreeMap<NodeId, StaleCopyState>,
     pub rounds: Rounds,
-    pub cuts: Partitions,
+    pub partitions: Partitions,
     pub guarantees: Guarantees,
 }
 
@@ -105,10 +105,10 @@ pub(crate) struct Rounds {
 
 /// The state of a known stale copy.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub(crate) enum Mark {
+pub(crate) enum StaleCopyState {
     Known,
     /// It became the primary at this tick.
-    Leads(i64),
+    PrimarySince(i64),
     /// It is the primary, and the operator has accepted the loss.
     Accepted,
 }
@@ -118,15 +118,15 @@ impl CheckState {
         self.first_violation.get_or_insert((now, why));
     }
 
-    pub(crate) fn stranger(&mut self, id: NodeId) {
+    pub(crate) fn record_foreign_node(&mut self, id: NodeId) {
         self.foreign_nodes.insert(id);
     }
 
-    pub(crate) fn operator_deletes(&mut self, uid: PodUid) {
+    pub(crate) fn record_operator_deletion(&mut self, uid: PodUid) {
         self.deleted.insert(uid);
     }
 
-    pub(crate) fn hand_over(&mut self, done: bool) {
+    pub(crate) fn count_hand_over(&mut self, done: bool) {
         if done {
             self.hand_overs.0 += 1;
         } else {
@@ -141,7 +141,7 @@ impl CheckState {
 
 /// The operator that is executing the current step, and the step's reason.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub(crate) struct Acting {
+pub(crate) struct StepContext {
     pub operator: usize,
     /// Whether the operator's snapshot is from this tick.
     pub has_current_snapshot: bool,
@@ -160,7 +160,7 @@ pub(crate) struct InFlightFailover {
 /// The planned operations in progress.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct PlannedOperations {
-    pub acting: Option<Acting>,
+    pub current_step: Option<StepContext>,
     pub failovers: Vec<InFlightFailover>,
     /// The tick, operator and shard of the last replica removal.
     pub removed: Option<(i64, usize, Shard)>,

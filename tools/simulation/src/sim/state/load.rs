@@ -59,8 +59,8 @@ impl Load {
 
     /// Returns a weight proportional to the amount of data in these slots.
     pub(crate) fn data_share(self, slots: &Slots) -> u64 {
-        let below = |r: &SlotRange| (r.last + 1).min(LARGE_SLOTS).saturating_sub(r.first);
-        let large = u64::from(slots.ranges().iter().map(below).sum::<u16>());
+        let large_slots_in = |r: &SlotRange| (r.last + 1).min(LARGE_SLOTS).saturating_sub(r.first);
+        let large = u64::from(slots.ranges().iter().map(large_slots_in).sum::<u16>());
         large * self.data_share_of_slot(0)
             + (u64::from(slots.len()) - large) * self.data_share_of_slot(LARGE_SLOTS)
     }

@@ -11,9 +11,9 @@ pub(crate) struct MemoryUsage {
     /// Bytes of keys and values.
     pub data: u64,
     /// Bytes in the output buffers of stalled subscribers.
-    pub unread: u64,
+    pub subscriber_buffers: u64,
     /// The tick at which the subscribers resume reading.
-    pub unread_until: i64,
+    pub subscribers_resume_at: i64,
 }
 
 /// A position in a shard's replication stream.
@@ -28,11 +28,11 @@ pub(crate) struct Position {
 /// The primary's end of a replication link. It stays open for a while after the replica becomes
 /// unresponsive.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub(crate) struct Feed {
+pub(crate) struct ReplicaLink {
     pub ip: IpAddr,
     /// The offset from which the primary buffers writes for this replica.
     pub sent: u64,
-    pub heard: i64,
+    pub last_heard_at: i64,
 }
 
 /// The replication stream of a node.
@@ -41,10 +41,10 @@ pub(crate) struct Stream {
     pub at: Position,
     /// Where the stream of the previous primary ended on this node.
     pub branched: Position,
-    pub feeds: BTreeMap<NodeId, Feed>,
+    pub replica_links: BTreeMap<NodeId, ReplicaLink>,
     /// Identifies a write that was applied locally but never replicated, or 0 if there is none. Only a
     /// full sync removes or propagates it.
-    pub stray_write: i64,
+    pub unreplicated_write: i64,
     /// Number of full syncs that replicas have asked for (`sync_full`).
     pub full_syncs: u64,
     /// Number of forks (`total_forks`).
@@ -62,7 +62,7 @@ impl Stream {
 
     /// Returns the bytes buffered for the slowest replica. All replicas share one buffer.
     pub(crate) fn unsent_bytes(&self) -> u64 {
-        self.feeds.values().map(|feed| self.at.offset.saturating_sub(feed.sent)).max().unwrap_or(0)
+        self.replica_links.values().map(|feed| self.at.offset.saturating_sub(feed.sent)).max().unwrap_or(0)
     }
 }
 
@@ -76,7 +76,7 @@ pub(crate) struct Fork {
     /// The total bytes to send.
     pub size: u64,
     /// Whether compression uses as much extra memory as the data sent so far.
-    pub is_costly: bool,
+    pub has_compression_overhead: bool,
     /// The bytes sent so far.
     pub sent: u64,
     /// The child's latest progress report.
@@ -94,6 +94,6 @@ pub(crate) struct ChildReport {
 impl Fork {
     /// Returns the memory used by compression, in bytes.
     pub(crate) fn compression_bytes(&self) -> u64 {
-        if self.is_costly { self.sent } else { 0 }
+        if self.has_compression_overhead { self.sent } else { 0 }
     }
 }

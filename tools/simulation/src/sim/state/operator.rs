@@ -19,7 +19,7 @@ pub(crate) struct Operator {
     /// Whether the process started during an API server outage, and so has empty caches.
     pub has_empty_caches: bool,
     /// Earlier snapshots, which a stale cache may still return.
-    pub past: VecDeque<Arc<Snapshot>>,
+    pub old_snapshots: VecDeque<Arc<Snapshot>>,
     /// The load sampler, if `spec.balance` is set.
     pub load: Option<LoadWatch>,
     /// The slot size survey, while a slot migration may be needed.

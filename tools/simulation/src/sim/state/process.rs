@@ -16,7 +16,7 @@ pub(crate) struct Process {
     /// Whether the process is still waiting to acquire the Lease.
     pub is_standby: bool,
     /// The tick at which it last reached the API server.
-    pub api_at: i64,
+    pub api_contact_at: i64,
     /// The frozen watch caches, while the process's worker is partitioned.
     pub frozen_caches: Option<WatchCaches>,
     /// The tick until which the process is frozen. Its connections stay open.
@@ -26,7 +26,7 @@ pub(crate) struct Process {
     /// The earliest tick at which it tries to acquire the Lease.
     pub lease_retry_at: i64,
     /// The fences that the latest plan requested.
-    pub orders: BTreeMap<PodUid, FenceOrder>,
+    pub fence_orders: BTreeMap<PodUid, FenceOrder>,
     /// The tick of the latest plan, if it was made without holding the Lease.
     pub planned_without_lease_at: Option<i64>,
     /// The Pods that were known to be on lost workers when the latest plan was made.

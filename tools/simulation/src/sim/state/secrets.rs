@@ -13,7 +13,7 @@ pub(crate) struct SystemSecret {
     current: u64,
     former: Option<u64>,
     /// The number of rotations requested. A rotation is pending while this differs from `fulfilled`.
-    pub asked: u64,
+    pub requested: u64,
     fulfilled: u64,
 }
 
@@ -31,13 +31,15 @@ impl SystemSecret {
             exporter: digest("exporter", self.current),
             transfer: digest("transfer", self.current),
             exporter_since: Moment(0),
-            renew: (self.asked != self.fulfilled && self.former.is_none()).then(|| "asked for".to_owned()),
+            renew: (self.requested != self.fulfilled && self.former.is_none())
+                .then(|| "asked for".to_owned()),
         }
     }
 
     pub(crate) fn renew(&mut self) {
-        if self.asked != self.fulfilled && self.former.is_none() {
-            (self.former, self.current, self.fulfilled) = (Some(self.current), self.current + 1, self.asked);
+        if self.requested != self.fulfilled && self.former.is_none() {
+            (self.former, self.current, self.fulfilled) =
+                (Some(self.current), self.current + 1, self.requested);
         }
     }
 

@@ -16,12 +16,12 @@ pub(crate) struct Services {
     /// The number of Service writes so far, used to generate resource versions.
     pub writes: u32,
     /// The standalone (non-cluster) client.
-    pub client: PlainClient,
+    pub client: StandaloneClient,
 }
 
 /// A client of the primary Service that stays connected even when it gets errors.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub(crate) struct PlainClient {
+pub(crate) struct StandaloneClient {
     /// The lag of the client's kube-proxy, in ticks.
     pub lag: i64,
     /// The node to which the client's kube-proxy routes new connections.

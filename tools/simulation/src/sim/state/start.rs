@@ -16,7 +16,7 @@ pub struct Start {
     /// The number of zones, or 0 for none. Workers are assigned to zones round-robin.
     pub zones: usize,
     /// Whether copies of a shard must be on different workers.
-    pub strict: bool,
+    pub strict_workers: bool,
     /// Whether copies of a shard must be spread evenly over the zones.
     pub strict_zones: bool,
     /// The Valkey version.
@@ -28,7 +28,7 @@ pub struct Start {
     /// Whether the spec asks for Pod addresses instead of the default.
     pub pod_addresses: bool,
     /// Whether the operator uses sampled observations, as in large clusters.
-    pub brief: bool,
+    pub sampled_observations: bool,
     /// The memory limit and client load. With `None`, the nodes are nearly empty and have no limit.
     pub load: Option<Load>,
 }

@@ -80,7 +80,7 @@ pub(crate) struct Folder {
     /// The current cluster's journal segments.
     pub segments: Vec<Segment>,
     /// The name and time of every backup that the current cluster has made.
-    pub made: Vec<(String, Moment)>,
+    pub backup_history: Vec<(String, Moment)>,
 }
 
 /// The state of backups and restores.

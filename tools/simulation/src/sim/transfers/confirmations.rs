@@ -19,7 +19,7 @@ impl World {
             online: online
                 .map(|last| Replica { ip: last.ip, offset: last.offset, lag_s: lag_s(last.at) })
                 .collect(),
-            listed: primary.view.values().filter(|e| e.replica_of.as_ref() == Some(&primary.id)).count(),
+            listed: primary.peers.values().filter(|e| e.replica_of.as_ref() == Some(&primary.id)).count(),
             terms: Terms::in_settings(&primary.config),
             condition: WriteCondition::in_settings(&primary.config).expect("every node has these settings"),
         }
@@ -29,7 +29,7 @@ impl World {
     /// confirmed.
     pub(super) fn confirm(&mut self, id: &str, until: u64) -> bool {
         let mut nodes = self.valkey.nodes.values();
-        let Some(primary) = nodes.find(|n| n.of.is_none() && n.write_history.end.id == id) else {
+        let Some(primary) = nodes.find(|n| n.replica_of.is_none() && n.write_history.end.id == id) else {
             return false;
         };
         // No client can be waiting for a confirmation on a closed shard.

@@ -30,7 +30,8 @@ impl Node {
 impl World {
     /// Returns the primaries that own a task's slots, in slot order.
     fn primaries_for(&self, task: &Task) -> Result<Vec<&Node>, String> {
-        let serves = |node: &&Node| node.cluster == 0 && node.leads() && !self.valkey.is_absent(node);
+        let serves =
+            |node: &&Node| node.cluster == 0 && node.owns_slots() && !self.valkey.is_out_of_contact(node);
         let mut all: Vec<&Node> = self
             .valkey
             .nodes
@@ -52,9 +53,10 @@ impl World {
     fn migrated_counters(&self, primaries: &[&Node]) -> Result<Vec<(u16, u64)>, String> {
         let mut counters = Vec::new();
         for node in primaries {
-            for (slot, (is_source, other)) in &node.open {
+            for (slot, (is_source, other)) in &node.open_slots {
                 let expected = (!is_source, node.id.clone());
-                let agrees = |end: &&Node| end.of.is_none() && end.open.get(slot) == Some(&expected);
+                let agrees =
+                    |end: &&Node| end.replica_of.is_none() && end.open_slots.get(slot) == Some(&expected);
                 let end = self.valkey.nodes.get(other).filter(agrees).ok_or("slots are moving")?;
                 counters.extend(end.data.get(slot).filter(|_| *is_source).map(|counter| (*slot, *counter)));
             }
@@ -79,7 +81,7 @@ impl World {
             snapshots: self.snapshots_of(&primaries),
             key: self.transfers.key,
         };
-        self.tally.one(tally::BACKUPS);
+        self.tally.increment(tally::BACKUPS);
         Ok(TransferResult::BackedUp(self.store_backup(task, keep, backup)))
     }
 
@@ -109,21 +111,22 @@ impl World {
         let owners = fingerprint_of_owners(primaries.iter().map(|node| (&node.id, &node.slots)));
         let Some((source, mut backup)) = backup else {
             self.check_empty_start(&task.slots);
-            self.empty(&ids);
+            self.flush_primaries(&ids);
             let warning = Some("the storage has no backup".to_owned());
             return Ok(TransferResult::Loaded(Loaded { owners, warning, ..Loaded::default() }));
         };
         if self.needs_unknown_key(self.folder_of(task), &source) {
             return Err(format!("{source} needs an encryption key that is not in the Secret"));
         }
-        let present: Vec<Slots> = primaries.iter().map(|node| node.slots.clone()).collect();
-        let maxmemory = primaries.iter().map(|node| node.size(MAXMEMORY)).filter(|bytes| *bytes > 0).min();
+        let current_layout: Vec<Slots> = primaries.iter().map(|node| node.slots.clone()).collect();
+        let maxmemory =
+            primaries.iter().map(|node| node.numeric_setting(MAXMEMORY)).filter(|bytes| *bytes > 0).min();
         let data =
             SourceData { bytes: backup.bytes.clone(), shards: backup.shards.clone(), largest_value: 0 };
-        match choose_layout(task, &present, maxmemory.unwrap_or(0), &data) {
-            LayoutChoice::Keep => self.empty(&ids),
+        match choose_layout(task, &current_layout, maxmemory.unwrap_or(0), &data) {
+            LayoutChoice::Keep => self.flush_primaries(&ids),
             LayoutChoice::Change(division) => {
-                self.empty(&ids);
+                self.flush_primaries(&ids);
                 return Ok(TransferResult::NeedsLayout(division));
             }
             LayoutChoice::TooLarge(why) => {
@@ -134,13 +137,13 @@ impl World {
         self.replay_journal(&source, task, until, &mut backup);
         let keys = ids.iter().map(|id| self.load_into(id, &backup)).sum();
         self.transfers.is_restore_pending = false;
-        self.tally.one(tally::RESTORES);
+        self.tally.increment(tally::RESTORES);
         Ok(TransferResult::Loaded(Loaded { source, keys, owners, is_complete: true, ..Loaded::default() }))
     }
 
     /// Runs `FLUSHALL` on these primaries. Discarding a client's write is a violation, unless the
     /// primary is being refilled because it lacks confirmed writes.
-    fn empty(&mut self, primaries: &[NodeId]) {
+    fn flush_primaries(&mut self, primaries: &[NodeId]) {
         for id in primaries {
             let is_replaced = self
                 .in_sync_sets()
@@ -149,7 +152,7 @@ impl World {
             for slot in self.valkey.drop_keys(id, self.now).iter() {
                 let written = self.clients.acknowledged.remove(&slot).unwrap_or(0);
                 if written > self.transfers.loaded.remove(&slot).unwrap_or(0) && !is_replaced {
-                    self.watch.record_violation(
+                    self.checks.record_violation(
                         self.now,
                         format!("a restore empties slot {slot}, which clients have written to"),
                     );

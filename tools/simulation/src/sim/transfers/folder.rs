@@ -58,7 +58,7 @@ impl World {
         // known to the operator start a new lineage.
         let (lineage, _) = folder.catalog.add(backup, &task.origin, false, &keep.released);
         folder.data.insert(name.clone(), data);
-        folder.made.push((name, now));
+        folder.backup_history.push((name, now));
         for name in folder.catalog.expired(&cluster, keep, Clocks { pod: now, operator: now, storage: now }) {
             folder.catalog.remove(&name);
             folder.data.remove(&name);
@@ -80,8 +80,8 @@ impl World {
         let Some(status) = &self.resource.status else { return };
         let (Some(loss), folder) = (&status.last_loss, self.transfers.folder(storage)) else { return };
         let lost_at_ms = loss.time.0.as_millisecond();
-        let kept = folder.made.iter().filter(|(name, _)| folder.data.contains_key(name));
-        let had_backup = folder.made.iter().any(|(_, at)| at.0 < lost_at_ms);
+        let kept = folder.backup_history.iter().filter(|(name, _)| folder.data.contains_key(name));
+        let had_backup = folder.backup_history.iter().any(|(_, at)| at.0 < lost_at_ms);
         // Status timestamps are truncated to seconds.
         let has_backup = kept.into_iter().any(|(_, at)| at.0 < lost_at_ms + 1000);
         let has_named = loss
@@ -89,7 +89,7 @@ impl World {
             .as_ref()
             .is_none_or(|name| self.transfers.folders.values().any(|any| any.data.contains_key(name)));
         if (had_backup && !has_backup) || !has_named {
-            self.watch
+            self.checks
                 .record_violation(self.now, "the last backup from before a loss was deleted".to_owned());
         }
     }

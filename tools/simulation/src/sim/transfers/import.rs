@@ -56,7 +56,7 @@ impl World {
     pub(super) fn load_external_data(&mut self, task: &Task) -> Result<TransferResult, String> {
         let result = self.restore(task, &self.user_backup_choice(), false)?;
         if self.transfers.source_has_writers && matches!(result, TransferResult::Loaded(_)) {
-            self.watch
+            self.checks
                 .record_violation(self.now, "an import ends while its source is being written to".to_owned());
         }
         Ok(result)

@@ -61,14 +61,14 @@ impl World {
             let has_room =
                 self.now >= node.no_connections_until || process.linked.contains(&node.write_history.end.id);
             node.cluster == 0
-                && node.of.is_none()
+                && node.replica_of.is_none()
                 && has_user
                 && has_room
-                && self.valkey.replies(node, Some(&process.worker))
+                && self.valkey.responds_to(node, Some(&process.worker))
         };
         let primary = |node: &Node| {
             let (mut outgoing, mut incoming) = (BTreeMap::<NodeId, Slots>::new(), Slots::none());
-            for (slot, (is_outgoing, other)) in &node.open {
+            for (slot, (is_outgoing, other)) in &node.open_slots {
                 let group =
                     if *is_outgoing { outgoing.entry(other.clone()).or_default() } else { &mut incoming };
                 *group = group.or(&[*slot].into_iter().collect());
@@ -82,10 +82,10 @@ impl World {
                 backlog_from: Some(0),
                 epoch: node.epoch,
                 slots: node.slots.clone(),
-                is_empty: node.slots.is_empty() && node.data.is_empty() && node.open.is_empty(),
+                is_empty: node.slots.is_empty() && node.data.is_empty() && node.open_slots.is_empty(),
                 outgoing,
                 incoming,
-                maxmemory: node.size(MAXMEMORY),
+                maxmemory: node.numeric_setting(MAXMEMORY),
                 used_memory: node.memory.data,
                 confirmable: replicas.confirmable(&process.storage_id),
                 waived: replicas.terms.and_then(|terms| terms.waived),
@@ -144,7 +144,7 @@ impl World {
             != (JournalReport { windows, confirmed, restorable: report.restorable.clone(), at, ..before })
             || !report.is_whole
         {
-            self.watch.rounds.busy_at = self.now;
+            self.checks.rounds.busy_at = self.now;
             self.wake();
         }
         process.report = Some(report);
@@ -160,7 +160,7 @@ impl World {
     pub(super) fn snapshots_of(&self, primaries: &[&Node]) -> Vec<Snapshot> {
         let snapshot = |(shard, node): (usize, &&Node)| {
             let incoming =
-                node.open.iter().filter(|(_, (is_outgoing, _))| !is_outgoing).map(|(slot, _)| *slot);
+                node.open_slots.iter().filter(|(_, (is_outgoing, _))| !is_outgoing).map(|(slot, _)| *slot);
             Some(Snapshot {
                 shard,
                 position: self.end_of(node)?,

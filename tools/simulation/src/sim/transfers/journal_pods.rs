@@ -34,7 +34,8 @@ impl World {
     pub(super) fn run_journal_pods(&mut self) {
         let (pods, workers) = (&self.transfers.pods, &self.kube.workers);
         self.transfers.journal.processes.retain(|uid, process| {
-            !workers[&process.worker].off && pods.all().any(|pod| pod.uid == *uid && pod.result().is_none())
+            !workers[&process.worker].powered_off
+                && pods.all().any(|pod| pod.uid == *uid && pod.result().is_none())
         });
         if self.kube.unreachable {
             return;
@@ -44,7 +45,8 @@ impl World {
             if pod.worker.is_none() {
                 pod.worker = self.worker_for_journal(&pod);
             }
-            let has_kubelet = pod.worker.as_ref().is_some_and(|w| self.kube.workers[w].away_since.is_none());
+            let has_kubelet =
+                pod.worker.as_ref().is_some_and(|w| self.kube.workers[w].offline_since.is_none());
             let journal = &self.transfers.journal;
             let runs = journal.processes.contains_key(&pod.uid);
             match pod.state {
@@ -71,7 +73,8 @@ impl World {
     /// `NotReady`.
     fn worker_for_journal(&self, pod: &TransferPod) -> Option<WorkerName> {
         let preferred = self.transfers.journal.preferred_worker.as_ref();
-        let open = self.kube.workers.iter().filter(|(_, worker)| worker.is_open()).map(|(name, _)| name);
+        let open =
+            self.kube.workers.iter().filter(|(_, worker)| worker.is_schedulable()).map(|(name, _)| name);
         let avoided = &pod.task.as_ref()?.order.avoided_workers;
         open.min_by_key(|name| (avoided.contains(*name), Some(*name) != preferred)).cloned()
     }
@@ -109,7 +112,7 @@ impl World {
             return;
         }
         let leaders = self.processes.iter().filter(|process| !process.is_standby);
-        let leader = leaders.max_by_key(|process| process.api_at).unwrap_or(&self.processes[0]);
+        let leader = leaders.max_by_key(|process| process.api_contact_at).unwrap_or(&self.processes[0]);
         self.transfers.pods.contact = Some(match self.transfers.journal.processes.get(&pod.uid) {
             // A rejecting firewall only affects Valkey's ports.
             Some(process) if !self.is_silent_to(leader, &process.worker) => {

@@ -78,12 +78,12 @@ impl World {
             let Some(pod) = self.transfers.pods.of(kind) else { continue };
             if matches!(kind, TransferKind::Journal(_)) {
                 if !matches!(pod.state, TransferState::Running(_)) {
-                    self.watch.rounds.busy_at = self.now;
+                    self.checks.rounds.busy_at = self.now;
                 }
                 continue;
             }
             // A running backup updates the status even though the plan is quiet.
-            self.watch.rounds.busy_at = self.now;
+            self.checks.rounds.busy_at = self.now;
             if self.transfers.due.get(&kind).is_none_or(|due| *due > self.now) {
                 continue;
             }
@@ -151,7 +151,7 @@ impl World {
             "the rewind has not ended with a backup"
         } else if self.transfers.pods.restore.is_some() {
             "the Pod of the restore is left"
-        } else if self.valkey.nodes.values().any(|node| node.leads() && node.is_closed()) {
+        } else if self.valkey.nodes.values().any(|node| node.owns_slots() && node.is_closed()) {
             "a shard is closed to users"
         } else {
             self.unfinished_journal()?

@@ -15,7 +15,8 @@ impl World {
             return;
         }
         let now = self.moment();
-        for end in self.valkey.nodes.values().filter(|node| node.leads()).map(|node| &node.write_history.end)
+        for end in
+            self.valkey.nodes.values().filter(|node| node.owns_slots()).map(|node| &node.write_history.end)
         {
             self.transfers.journal.ends.entry(end.id.clone()).or_default().insert(now, end.offset);
         }

@@ -37,7 +37,7 @@ impl World {
                 self.transfers.key += 1;
                 self.transfers.oldest_key = self.transfers.key;
                 self.transfers.key_secret_version += 1;
-                self.watch.guarantees.ticks_with_key = 0;
+                self.checks.guarantees.ticks_with_key = 0;
             }
             TransferAction::ReturnKeys => {
                 self.transfers.key_secret_version += u32::from(self.transfers.oldest_key > 0);
@@ -103,7 +103,8 @@ impl World {
         let fresh = World::new(&self.start, std::mem::take(&mut self.trace));
         let old = std::mem::replace(self, fresh);
         (self.now, self.rng, self.tally, self.mutant) = (old.now, old.rng, old.tally, old.mutant);
-        (self.happened, self.advised, self.first_capacity) = (old.happened, old.advised, old.first_capacity);
+        (self.event_ticks, self.advice_follower, self.initial_capacity) =
+            (old.event_ticks, old.advice_follower, old.initial_capacity);
         (self.valkey.load, self.valkey.demand) = (old.valkey.load, old.valkey.demand);
         self.valkey.clock_ms = old.valkey.clock_ms;
         self.resource.desired = old.resource.desired;
@@ -111,7 +112,7 @@ impl World {
         self.resource.desired.restore = Some(RestoreSettings { work, follow, pod: PodSettings::default() });
         let TransferWorld { mut folders, moves, key, oldest_key, deleted_clusters, .. } = old.transfers;
         for folder in folders.values_mut() {
-            folder.made.clear();
+            folder.backup_history.clear();
             folder.segments.clear();
         }
         self.transfers = TransferWorld {

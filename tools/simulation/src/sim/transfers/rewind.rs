@@ -54,14 +54,14 @@ impl World {
     }
 
     /// Checks a `status.rewind` update that is about to be written.
-    pub(crate) fn accept_rewind(&mut self, next: Option<&RewindStatus>) {
+    pub(crate) fn check_rewind_update(&mut self, next: Option<&RewindStatus>) {
         let Some(next) = next else { return };
         let was_loading = self.rewind_status().is_some_and(|last| last.phase == RewindState::Loading);
         let is_loading = next.phase == RewindState::Loading;
         if is_loading && !was_loading {
             self.transfers.discarded = std::mem::take(&mut self.clients.acknowledged);
-            self.watch.guarantees.confirmed.clear();
-            self.watch.guarantees.missing.clear();
+            self.checks.guarantees.confirmed.clear();
+            self.checks.guarantees.missing.clear();
         }
         let mut violation = None;
         if self.rewind_status() != Some(next) {
@@ -74,7 +74,7 @@ impl World {
             violation = violation.or_else(|| self.wrong_counter(next));
         }
         if let Some(why) = violation {
-            self.watch.record_violation(self.now, format!("rewind: {why}"));
+            self.checks.record_violation(self.now, format!("rewind: {why}"));
         }
     }
 
@@ -99,8 +99,11 @@ impl World {
     /// Checks that the shards reopen with exactly the data that they had at the target time.
     fn wrong_counter(&self, rewind: &RewindStatus) -> Option<String> {
         let expected = self.counters_at(Moment::from_rfc_3339(&rewind.to)?).ok()?;
-        let owners =
-            self.valkey.nodes.values().filter(|n| n.cluster == 0 && n.leads() && !self.valkey.is_absent(n));
+        let owners = self
+            .valkey
+            .nodes
+            .values()
+            .filter(|n| n.cluster == 0 && n.owns_slots() && !self.valkey.is_out_of_contact(n));
         for node in owners {
             if !expected.iter().filter(|(slot, _)| node.slots.contains(**slot)).eq(&node.data) {
                 return Some(format!("{} opens with data from another time", node.id));

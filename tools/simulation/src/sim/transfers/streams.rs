@@ -15,7 +15,9 @@ impl World {
         if !self.wants_journal() {
             return;
         }
-        for node in self.valkey.nodes.values_mut().filter(|node| node.cluster == 0 && node.of.is_none()) {
+        for node in
+            self.valkey.nodes.values_mut().filter(|node| node.cluster == 0 && node.replica_of.is_none())
+        {
             let states = self.transfers.journal.streams.entry(node.write_history.end.id.clone()).or_default();
             match states.last_key_value() {
                 Some((_, data)) if *data == node.data => continue,

@@ -19,13 +19,13 @@ use crate::sim::valkey::Node;
 use crate::sim::world::World;
 
 /// Ticks until a kubelet's periodic sync refreshes mounted files.
-const LATE: std::ops::RangeInclusive<i64> = 100..=900;
+const PERIODIC_SYNC_TICKS: std::ops::RangeInclusive<i64> = 100..=900;
 /// Ticks until a kubelet refreshes mounted files after a Pod update.
-const SOON: std::ops::RangeInclusive<i64> = 5..=20;
+const POD_UPDATE_SYNC_TICKS: std::ops::RangeInclusive<i64> = 5..=20;
 
 impl Secrets {
     /// Returns the certificates that a node uses, according to its settings.
-    fn runs_with(&self, node: &Node) -> Option<&CertificateSet> {
+    fn certificates_used_by(&self, node: &Node) -> Option<&CertificateSet> {
         let same = |t: &&CertificateSet| {
             let wanted = secret::certificate_settings(t);
             [CA_FILE, CERT_FILE].iter().all(|k| wanted.get(*k) == node.config.get(*k))
@@ -42,18 +42,18 @@ fn trusts(a: &CertificateSet, b: &CertificateSet) -> bool {
 impl World {
     /// Writes these CAs, and a certificate signed by the first CA, to the spec's TLS Secret. Two `leaf`
     /// values are special: "spoilt" makes the Secret invalid, and "off" removes TLS from the spec.
-    pub(crate) fn issue(&mut self, authorities: &[String], leaf: &str) {
-        let before = self.asks_for_tls();
+    pub(crate) fn issue_certificate(&mut self, authorities: &[String], leaf: &str) {
+        let before = self.tls_state();
         if leaf == "off" {
             self.resource.desired.template.tls = None;
         } else {
             self.write_secret(authorities, leaf);
         }
         // Turning TLS on or off changes the Pod spec.
-        if before != self.asks_for_tls() {
+        if before != self.tls_state() {
             self.resource.desired.generation += 1;
-            self.watch.invalidated_at = self.now;
-            self.watch.purgeable = true;
+            self.checks.invalidated_at = self.now;
+            self.checks.purgeable = true;
         }
     }
 
@@ -69,7 +69,7 @@ impl World {
             Some(TlsSettings { secret: Some("certs".into()), client_auth: ClientAuth::Optional });
         let secrets = &mut self.kube.secrets;
         match &mut secrets.certificates {
-            Some(there) => there.wanted = wanted,
+            Some(existing) => existing.wanted = wanted,
             none => {
                 *none = Some(Certificates {
                     wanted,
@@ -84,34 +84,34 @@ impl World {
     }
 
     /// Whether the spec asks for TLS, and whether the Secret is usable.
-    fn asks_for_tls(&self) -> (bool, bool) {
+    fn tls_state(&self) -> (bool, bool) {
         let usable = self.kube.secrets.certificates.as_ref().is_some_and(|c| c.wanted.is_ok());
         (self.resource.desired.template.tls.is_some(), usable)
     }
 
     /// Publishes certificates in the operator's own Secret. The kubelets update the files later.
-    pub(crate) fn publish_certificates(&mut self, given: &PublishedCertificates) {
+    pub(crate) fn publish_certificates(&mut self, bundle: &PublishedCertificates) {
         let Some(certificates) = &mut self.kube.secrets.certificates else { return };
-        certificates.published = Some(given.clone());
-        self.kube.secrets.known.extend([given.current.clone()]);
+        certificates.published = Some(bundle.clone());
+        self.kube.secrets.known.extend([bundle.current.clone()]);
         let pods: Vec<PodUid> = self.kube.secrets.mounted.keys().cloned().collect();
         for uid in pods {
-            let at = self.now + self.rng.random_range(LATE);
+            let at = self.now + self.rng.random_range(PERIODIC_SYNC_TICKS);
             self.kube.secrets.due.insert(uid, at);
         }
     }
 
     /// Annotates the Pod, so that its kubelet updates the files soon.
-    pub(crate) fn notify_kubelet(&mut self, name: &PodName, of: &Fingerprint) {
-        let at = self.now + self.rng.random_range(SOON);
+    pub(crate) fn notify_kubelet(&mut self, name: &PodName, fingerprint: &Fingerprint) {
+        let at = self.now + self.rng.random_range(POD_UPDATE_SYNC_TICKS);
         if let Some(object) = self.kube.pods.get_mut(name) {
-            object.pod.notified_certificates = Some(of.clone());
+            object.pod.notified_certificates = Some(fingerprint.clone());
             self.kube.secrets.due.insert(object.pod.uid.clone(), at);
         }
     }
 
     pub(crate) fn refresh_mounted_certificates(&mut self) {
-        let Some(given) = self.kube.secrets.certificates.as_ref().and_then(|c| c.published.clone()) else {
+        let Some(bundle) = self.kube.secrets.certificates.as_ref().and_then(|c| c.published.clone()) else {
             return;
         };
         let (secrets, now) = (&mut self.kube.secrets, self.now);
@@ -119,7 +119,7 @@ impl World {
             secrets.due.iter().filter(|(_, at)| **at <= now).map(|(u, _)| u.clone()).collect();
         for uid in due {
             secrets.due.remove(&uid);
-            secrets.mounted.insert(uid, given.clone());
+            secrets.mounted.insert(uid, bundle.clone());
         }
     }
 
@@ -128,13 +128,13 @@ impl World {
         if !self.kube.pods.values().any(|o| o.pod.uid == *uid && o.pod.has_certificates) {
             return BTreeMap::new();
         }
-        let Some(given) = self.kube.secrets.certificates.as_ref().and_then(|c| c.published.clone()) else {
+        let Some(bundle) = self.kube.secrets.certificates.as_ref().and_then(|c| c.published.clone()) else {
             return BTreeMap::new();
         };
-        let mut config = secret::certificate_settings(&given.current);
+        let mut config = secret::certificate_settings(&bundle.current);
         config.insert("tls-auth-clients".into(), "optional".into());
         config.extend(TlsMode::Tls.settings().map(|(key, value)| (key.to_owned(), value)));
-        self.kube.secrets.mounted.insert(uid.clone(), given);
+        self.kube.secrets.mounted.insert(uid.clone(), bundle);
         config
     }
 
@@ -160,9 +160,9 @@ impl World {
 
     /// Switches the nodes' TLS mode one at a time. Randomly fails partway, to simulate an operator
     /// crash.
-    pub(crate) fn switch(&mut self, on: &[Target], to: TlsMode) -> Result<(), String> {
+    pub(crate) fn switch_tls_mode(&mut self, on: &[Target], to: TlsMode) -> Result<(), String> {
         for target in on {
-            self.identity(target)?;
+            self.verified_facts(target)?;
         }
         for (i, target) in on.iter().enumerate() {
             if i > 0 && self.rng.random_bool(0.15) {
@@ -179,12 +179,12 @@ impl World {
         if !settings.contains_key(CA_FILE) {
             return Ok(());
         }
-        let has = self.kube.secrets.mounted.get(&on.uid).is_some_and(|given| {
-            let there = given.previous.iter().chain([&given.current]).map(secret::certificate_settings);
-            let all: BTreeSet<String> = there.flat_map(BTreeMap::into_values).collect();
+        let has_files = self.kube.secrets.mounted.get(&on.uid).is_some_and(|bundle| {
+            let existing = bundle.previous.iter().chain([&bundle.current]).map(secret::certificate_settings);
+            let all: BTreeSet<String> = existing.flat_map(BTreeMap::into_values).collect();
             settings.iter().filter(|(k, _)| *k != "tls-auth-clients").all(|(_, file)| all.contains(file))
         });
-        if has { Ok(()) } else { Err("Unable to update TLS configuration".to_owned()) }
+        if has_files { Ok(()) } else { Err("Unable to update TLS configuration".to_owned()) }
     }
 
     /// Returns an error if a TLS node does not trust another node's certificate, since any two nodes
@@ -193,20 +193,22 @@ impl World {
     pub(crate) fn untrusted_certificate(&self) -> Option<String> {
         self.kube.secrets.certificates.as_ref()?;
         let has_pod = |n: &Node| self.kube.pods.values().any(|o| o.process.as_ref() == Some(&n.id));
-        let is_relevant = |n: &Node| has_pod(n) || (n.leads() && !self.superseded(n));
+        let is_relevant = |n: &Node| has_pod(n) || (n.owns_slots() && !self.is_superseded(n));
         let all = || self.valkey.nodes.values().filter(|n| n.cluster == 0 && n.config.contains_key(CA_FILE));
-        let runs: Vec<(&Node, Option<&CertificateSet>)> =
-            all().filter(|n| is_relevant(n)).map(|n| (n, self.kube.secrets.runs_with(n))).collect();
-        if let Some((node, _)) = runs.iter().find(|(_, t)| t.is_none()) {
+        let in_use: Vec<(&Node, Option<&CertificateSet>)> = all()
+            .filter(|n| is_relevant(n))
+            .map(|n| (n, self.kube.secrets.certificates_used_by(n)))
+            .collect();
+        if let Some((node, _)) = in_use.iter().find(|(_, t)| t.is_none()) {
             return Some(format!("{} runs with certificates from no Secret", node.id));
         }
-        let runs: Vec<_> = runs.into_iter().filter(|(n, _)| n.speaks_tls()).collect();
-        let pairs = runs.iter().flat_map(|a| runs.iter().map(move |b| (a, b)));
-        let meet = |x: &Node, y: &Node| {
-            (has_pod(x) && has_pod(y)) || x.view.contains_key(&y.id) || y.view.contains_key(&x.id)
+        let in_use: Vec<_> = in_use.into_iter().filter(|(n, _)| n.uses_tls()).collect();
+        let pairs = in_use.iter().flat_map(|a| in_use.iter().map(move |b| (a, b)));
+        let may_connect = |x: &Node, y: &Node| {
+            (has_pod(x) && has_pod(y)) || x.peers.contains_key(&y.id) || y.peers.contains_key(&x.id)
         };
         let found = pairs
-            .filter(|((x, _), (y, _))| meet(x, y))
+            .filter(|((x, _), (y, _))| may_connect(x, y))
             .filter_map(|((x, a), (y, b))| Some((x, (*a)?, y, (*b)?)))
             .find(|(_, a, _, b)| !trusts(a, b));
         found.map(|(x, _, y, _)| format!("{} does not trust the certificate of {}", x.id, y.id))
@@ -216,16 +218,16 @@ impl World {
     pub(crate) fn wrong_certificates(&self, allow_in_progress: bool) -> Option<String> {
         let leaves =
             |n: &Node| allow_in_progress && self.kube.by_uid(&n.uid).is_none_or(PodObject::is_leaving);
-        let mut ours = self.valkey.nodes.values().filter(|n| n.cluster == 0 && !leaves(n));
+        let mut cluster_nodes = self.valkey.nodes.values().filter(|n| n.cluster == 0 && !leaves(n));
         if self.resource.desired.template.tls.is_none() {
-            let other = ours.find(|n| n.config.contains_key(CA_FILE))?;
+            let other = cluster_nodes.find(|n| n.config.contains_key(CA_FILE))?;
             return Some(format!("{} still has certificates", other.id));
         }
         let wanted = self.kube.secrets.certificates.as_ref()?.wanted.as_ref().ok()?;
-        if let Some(n) = ours.clone().find(|n| !n.speaks_tls()) {
+        if let Some(n) = cluster_nodes.clone().find(|n| !n.uses_tls()) {
             return Some(format!("{} speaks plain text", n.id));
         }
-        let other = ours.find(|n| self.kube.secrets.runs_with(n) != Some(wanted))?;
+        let other = cluster_nodes.find(|n| self.kube.secrets.certificates_used_by(n) != Some(wanted))?;
         Some(format!("{} runs with other certificates", other.id))
     }
 }

@@ -22,7 +22,7 @@ struct Packet {
     from: NodeId,
     ip: std::net::IpAddr,
     announced: Option<std::net::IpAddr>,
-    of: Option<NodeId>,
+    replica_of: Option<NodeId>,
     slots: Slots,
     epoch: u64,
     current_epoch: u64,
@@ -35,7 +35,7 @@ type Update = (NodeId, u64, Slots);
 
 impl Valkey {
     /// Runs the cluster bus for one tick.
-    pub(crate) fn bus(&mut self, now: i64, rng: &mut StdRng) {
+    pub(crate) fn run_cluster_bus(&mut self, now: i64, rng: &mut StdRng) {
         let mut order: Vec<NodeId> =
             self.nodes.values().filter(|n| !n.is_blocked()).map(|n| n.id.clone()).collect();
         order.shuffle(rng);
@@ -54,9 +54,9 @@ impl Valkey {
         let node = self.get_mut(id);
         node.banned.retain(|_, until| *until > now);
         let handshake_timeout = ticks(node.timeout_ms().max(1000));
-        node.view.retain(|_, e| !e.handshake || now - e.since <= handshake_timeout);
+        node.peers.retain(|_, e| !e.handshake || now - e.since <= handshake_timeout);
         let open: Vec<(NodeId, Entry)> =
-            node.view.iter().filter(|(_, e)| e.handshake).map(|(i, e)| (i.clone(), e.clone())).collect();
+            node.peers.iter().filter(|(_, e)| e.handshake).map(|(i, e)| (i.clone(), e.clone())).collect();
         for (placeholder, entry) in open {
             if rng.random_bool(0.6) {
                 self.complete_handshake(id, &placeholder, &entry, now, rng);
@@ -75,25 +75,25 @@ impl Valkey {
         rng: &mut StdRng,
     ) {
         let (worker, my_ip) = (self.nodes[id].worker.clone(), self.nodes[id].ip);
-        let Some(other) = entry.ip.and_then(|ip| self.listening(ip, Some(&worker))).map(|n| n.id.clone())
+        let Some(other) = entry.ip.and_then(|ip| self.node_at(ip, Some(&worker))).map(|n| n.id.clone())
         else {
             return;
         };
-        if self.nodes[&other].speaks_tls() != self.nodes[id].speaks_tls() {
+        if self.nodes[&other].uses_tls() != self.nodes[id].uses_tls() {
             return;
         }
-        if entry.meets && other != *id {
+        if entry.started_by_meet && other != *id {
             self.receive_meet(&other, id, my_ip, now, rng);
         }
         let mut pong = self.packet(&other, rng);
         pong.slots = Slots::none();
         let node = self.get_mut(id);
-        node.view.remove(placeholder);
+        node.peers.remove(placeholder);
         if other != *id && !node.knows(&other) {
             node.banned.remove(&other);
-            node.view.insert(other.clone(), Entry { epoch: 0, ..Entry::new(pong.ip, now) });
+            node.peers.insert(other.clone(), Entry { epoch: 0, ..Entry::new(pong.ip, now) });
             self.receive(id, &pong, now);
-        } else if let Some(known) = node.view.get_mut(&other) {
+        } else if let Some(known) = node.peers.get_mut(&other) {
             known.ip = Some(pong.ip);
         }
     }
@@ -104,9 +104,9 @@ impl Valkey {
         let packet = self.packet(from, rng);
         let placeholder = self.fresh_id(rng);
         let node = self.get_mut(at);
-        if !node.knows(from) && !node.view.values().any(|e| e.handshake && e.ip == Some(ip)) {
+        if !node.knows(from) && !node.peers.values().any(|e| e.handshake && e.ip == Some(ip)) {
             let entry = Entry { handshake: true, ..Entry::new(ip, now) };
-            node.view.insert(NodeId::new(format!("?{placeholder}")), entry);
+            node.peers.insert(NodeId::new(format!("?{placeholder}")), entry);
         }
         self.gossip(at, &packet, now);
     }
@@ -116,16 +116,16 @@ impl Valkey {
     fn bus_links(&mut self, id: &NodeId) {
         let node = &self.nodes[id];
         let link = |(peer, e): (&NodeId, &Entry)| {
-            let listener = e.ip.and_then(|ip| self.listening(ip, Some(&node.worker)));
+            let listener = e.ip.and_then(|ip| self.node_at(ip, Some(&node.worker)));
             let is_open = match listener {
-                Some(listener) => listener.id == *peer && listener.speaks_tls() == node.speaks_tls(),
+                Some(listener) => listener.id == *peer && listener.uses_tls() == node.uses_tls(),
                 None if e.ip.is_some_and(|ip| self.resets_at(ip, Some(&node.worker))) => false,
                 None => e.ip.is_some_and(|ip| !self.refuses(ip)) && !e.suspected && !e.failed,
             };
             (is_open, if listener.is_some() { 0 } else { e.silent_ticks + 1 })
         };
-        let links: Vec<(bool, i64)> = node.view.iter().map(link).collect();
-        for (entry, link) in self.get_mut(id).view.values_mut().zip(links) {
+        let links: Vec<(bool, i64)> = node.peers.iter().map(link).collect();
+        for (entry, link) in self.get_mut(id).peers.values_mut().zip(links) {
             (entry.connected, entry.silent_ticks) = link;
         }
     }
@@ -138,7 +138,7 @@ impl Valkey {
     fn packet(&self, from: &NodeId, rng: &mut StdRng) -> Packet {
         let node = &self.nodes[from];
         let mut known: Vec<(NodeId, std::net::IpAddr, bool)> = node
-            .view
+            .peers
             .iter()
             .filter(|(_, e)| !e.handshake)
             .filter_map(|(id, e)| Some((id.clone(), e.ip?, e.suspected || e.failed)))
@@ -147,12 +147,12 @@ impl Valkey {
         let gossip_count = 3.max(known.len() / 10);
         let (mut gossip, rest) =
             (known.iter().take(gossip_count).cloned().collect::<Vec<_>>(), known.iter().skip(gossip_count));
-        gossip.extend(rest.filter(|(_, _, gone)| *gone).cloned());
+        gossip.extend(rest.filter(|(_, _, failing)| *failing).cloned());
         Packet {
             from: from.clone(),
             ip: node.ip,
             announced: address_in(&node.config),
-            of: node.of.clone(),
+            replica_of: node.replica_of.clone(),
             slots: node.slots.clone(),
             epoch: node.epoch,
             current_epoch: node.current_epoch,
@@ -165,9 +165,9 @@ impl Valkey {
         // Ping less often than a real small cluster does, so that nodes disagree for longer.
         let idle = ticks((node.timeout_ms() / 2).min(1000));
         let peers: Vec<NodeId> = node
-            .view
+            .peers
             .iter()
-            .filter(|(_, e)| !e.handshake && (now - e.heard >= idle || rng.random_bool(0.15)))
+            .filter(|(_, e)| !e.handshake && (now - e.last_heard_at >= idle || rng.random_bool(0.15)))
             .map(|(i, _)| i.clone())
             .collect();
         for peer in peers {
@@ -178,20 +178,20 @@ impl Valkey {
     /// Sends a ping and receives the pong.
     pub(crate) fn ping(&mut self, id: &NodeId, peer: &NodeId, now: i64, rng: &mut StdRng) {
         let node = &self.nodes[id];
-        let Some((ip, since)) = node.view.get(peer).and_then(|e| Some((e.ip?, e.since))) else { return };
+        let Some((ip, since)) = node.peers.get(peer).and_then(|e| Some((e.ip?, e.since))) else { return };
         let (worker, my_ip) = (node.worker.clone(), node.ip);
-        let Some(listener) = self.listening(ip, Some(&worker)).map(|n| n.id.clone()) else { return };
+        let Some(listener) = self.node_at(ip, Some(&worker)).map(|n| n.id.clone()) else { return };
         if listener != *peer {
             // Another node has this address now. The old id loses its address and (8.1 and newer)
             // is marked as failed.
-            let entry = self.get_mut(id).view.get_mut(peer).expect("it was just read");
+            let entry = self.get_mut(id).peers.get_mut(peer).expect("it was just read");
             (entry.ip, entry.failed, entry.failed_at) = (None, true, now);
             return;
         }
-        if self.nodes[peer].speaks_tls() != self.nodes[id].speaks_tls() {
+        if self.nodes[peer].uses_tls() != self.nodes[id].uses_tls() {
             // Nodes with different TLS modes exchange no pings, and do not suspect each other
             // either (measured for 45 s on 8.0.1, 8.1.1 and 9.1.2).
-            self.get_mut(id).view.get_mut(peer).expect("it was just read").heard = now;
+            self.get_mut(id).peers.get_mut(peer).expect("it was just read").last_heard_at = now;
             return;
         }
         if self.nodes[peer].knows(id) {
@@ -208,8 +208,8 @@ impl Valkey {
         self.gossip(id, &pong, now);
         self.apply_updates(peer, updates, now);
         let fail_undo_ticks = ticks(2 * self.nodes[id].timeout_ms());
-        if let Some(entry) = self.get_mut(id).view.get_mut(peer) {
-            entry.heard = now;
+        if let Some(entry) = self.get_mut(id).peers.get_mut(peer) {
+            entry.last_heard_at = now;
             entry.suspected = false;
             let stays_failed =
                 entry.failed && !entry.slots.is_empty() && now - entry.failed_at <= fail_undo_ticks;
@@ -221,18 +221,18 @@ impl Valkey {
     fn receive(&mut self, at: &NodeId, p: &Packet, now: i64) -> Vec<Update> {
         let node = self.get_mut(at);
         node.current_epoch = node.current_epoch.max(p.current_epoch);
-        let Some(entry) = node.view.get_mut(&p.from) else { return Vec::new() };
+        let Some(entry) = node.peers.get_mut(&p.from) else { return Vec::new() };
         (entry.ip, entry.announced) = (Some(p.ip), p.announced);
         entry.epoch = entry.epoch.max(p.epoch);
-        entry.replica_of.clone_from(&p.of);
-        if p.of.is_some() {
+        entry.replica_of.clone_from(&p.replica_of);
+        if p.replica_of.is_some() {
             entry.slots = Slots::none();
             return Vec::new();
         }
         if entry.slots != p.slots || !entry.unclaimed.is_empty() {
             node.claim(&p.from, p.epoch, &p.slots, now);
         }
-        if node.of.is_none() && node.epoch == p.epoch && node.id < p.from && !p.slots.is_empty() {
+        if node.replica_of.is_none() && node.epoch == p.epoch && node.id < p.from && !p.slots.is_empty() {
             node.current_epoch += 1;
             node.epoch = node.current_epoch;
         }
@@ -243,7 +243,7 @@ impl Valkey {
         let Some(node) = self.nodes.get_mut(sender) else { return };
         for (owner, epoch, slots) in updates {
             if owner != node.id && node.knows(&owner) {
-                if let Some(entry) = node.view.get_mut(&owner) {
+                if let Some(entry) = node.peers.get_mut(&owner) {
                     entry.epoch = entry.epoch.max(epoch);
                     entry.replica_of = None;
                 }
@@ -253,24 +253,24 @@ impl Valkey {
     }
 
     fn gossip(&mut self, at: &NodeId, p: &Packet, now: i64) {
-        let trusted_voter = p.of.is_none() && !p.slots.is_empty();
+        let trusted_voter = p.replica_of.is_none() && !p.slots.is_empty();
         let node = self.get_mut(at);
-        for (id, ip, gone) in &p.gossip {
+        for (id, ip, failing) in &p.gossip {
             if *id == node.id {
                 continue;
             }
-            match node.view.get_mut(id) {
-                Some(entry) if trusted_voter && *gone => {
+            match node.peers.get_mut(id) {
+                Some(entry) if trusted_voter && *failing => {
                     entry.reports.insert(p.from.clone(), now);
                 }
                 Some(entry) => {
                     entry.reports.remove(&p.from);
-                    if entry.ip.is_none() && !gone {
+                    if entry.ip.is_none() && !failing {
                         entry.ip = Some(*ip);
                     }
                 }
                 None if !node.banned.contains_key(id) => {
-                    node.view.insert(id.clone(), Entry::new(*ip, now));
+                    node.peers.insert(id.clone(), Entry::new(*ip, now));
                 }
                 None => {}
             }
@@ -281,30 +281,30 @@ impl Valkey {
     /// owners suspects a node, it is marked as failed on all nodes.
     fn suspect(&mut self, id: &NodeId, now: i64) {
         let node = self.get_mut(id);
-        let (timeout, quorum, me) =
-            (ticks(node.timeout_ms()), node.voters() / 2 + 1, usize::from(node.leads()));
+        let (timeout, quorum, own_vote) =
+            (ticks(node.timeout_ms()), node.voters() / 2 + 1, usize::from(node.owns_slots()));
         let voters: Vec<NodeId> =
-            node.view.iter().filter(|(_, e)| !e.slots.is_empty()).map(|(i, _)| i.clone()).collect();
+            node.peers.iter().filter(|(_, e)| !e.slots.is_empty()).map(|(i, _)| i.clone()).collect();
         let mut failed = Vec::new();
-        for (peer, entry) in node.view.iter_mut().filter(|(_, e)| !e.handshake) {
+        for (peer, entry) in node.peers.iter_mut().filter(|(_, e)| !e.handshake) {
             entry.reports.retain(|by, at| now - *at <= 2 * timeout && voters.contains(by));
-            if entry.ip.is_some() && now - entry.heard > timeout {
+            if entry.ip.is_some() && now - entry.last_heard_at > timeout {
                 entry.suspected = true;
             }
-            if entry.suspected && !entry.failed && entry.reports.len() + me >= quorum {
+            if entry.suspected && !entry.failed && entry.reports.len() + own_vote >= quorum {
                 (entry.failed, entry.failed_at) = (true, now);
                 failed.push(peer.clone());
             }
         }
-        let (worker, peer_ids) = (node.worker.clone(), node.view.keys().cloned().collect::<Vec<_>>());
-        for gone in failed {
+        let (worker, peer_ids) = (node.worker.clone(), node.peers.keys().cloned().collect::<Vec<_>>());
+        for failing in failed {
             for peer_id in &peer_ids {
                 let reached = self
                     .nodes
                     .get(peer_id)
-                    .is_some_and(|n| self.reach(&n.worker, Some(&worker)) && n.knows(id));
+                    .is_some_and(|n| self.can_reach(&n.worker, Some(&worker)) && n.knows(id));
                 if let Some(entry) =
-                    self.nodes.get_mut(peer_id).filter(|_| reached).and_then(|n| n.view.get_mut(&gone))
+                    self.nodes.get_mut(peer_id).filter(|_| reached).and_then(|n| n.peers.get_mut(&failing))
                     && !entry.failed
                 {
                     (entry.failed, entry.failed_at) = (true, now);
@@ -317,12 +317,12 @@ impl Valkey {
     /// `clamp(timeout, 500, 5000)` ms after it was last in a minority.
     fn update_state(&mut self, id: &NodeId, now: i64) {
         let node = self.get_mut(id);
-        let primary = node.of.is_none();
+        let primary = node.replica_of.is_none();
         if primary && !node.state_ok && now - node.started < ticks(2000) {
             return;
         }
-        let alive = node.view.values().filter(|e| !e.slots.is_empty() && !e.failed && !e.suspected).count();
-        let reachable = alive + usize::from(node.leads());
+        let alive = node.peers.values().filter(|e| !e.slots.is_empty() && !e.failed && !e.suspected).count();
+        let reachable = alive + usize::from(node.owns_slots());
         if reachable < node.voters() / 2 + 1 {
             node.minority_at = now;
             node.state_ok = false;
@@ -341,43 +341,43 @@ impl Node {
     pub(crate) fn claim(&mut self, by: &NodeId, epoch: u64, slots: &Slots, now: i64) {
         let mut gained = Slots::none();
         let mut lost_by_primary = Slots::none();
-        let owned = self.view.iter().fold(self.slots.clone(), |all, (_, e)| all.or(&e.slots));
+        let owned = self.peers.iter().fold(self.slots.clone(), |all, (_, e)| all.or(&e.slots));
         gained = gained.or(&slots.minus(&owned));
-        for (id, entry) in self.view.iter_mut().filter(|(id, _)| *id != by) {
+        for (id, entry) in self.peers.iter_mut().filter(|(id, _)| *id != by) {
             let open = if entry.epoch < epoch { slots } else { &entry.unclaimed.and(slots) };
             let taken = entry.slots.and(open);
             if !taken.is_empty() {
                 entry.slots = entry.slots.minus(&taken);
                 gained = gained.or(&taken);
-                if self.of.as_ref() == Some(id) && entry.slots.is_empty() {
+                if self.replica_of.as_ref() == Some(id) && entry.slots.is_empty() {
                     lost_by_primary = taken;
                 }
             }
         }
-        let mine = self.slots.and(slots);
-        let lose = !mine.is_empty() && self.epoch < epoch;
-        if lose {
-            self.slots = self.slots.minus(&mine);
-            gained = gained.or(&mine);
+        let contested = self.slots.and(slots);
+        let loses_slots = !contested.is_empty() && self.epoch < epoch;
+        if loses_slots {
+            self.slots = self.slots.minus(&contested);
+            gained = gained.or(&contested);
         }
-        if let Some(entry) = self.view.get_mut(by) {
+        if let Some(entry) = self.peers.get_mut(by) {
             entry.slots = entry.slots.or(&gained);
             entry.unclaimed = entry.slots.minus(slots);
         }
-        if (lose && self.slots.is_empty() && mine == *slots)
+        if (loses_slots && self.slots.is_empty() && contested == *slots)
             || (!lost_by_primary.is_empty() && lost_by_primary == *slots)
         {
             self.follow(by.clone(), now);
-        } else if lose {
+        } else if loses_slots {
             // A node deletes the keys in slots that it lost.
-            self.data.retain(|slot, _| !mine.contains(*slot));
+            self.data.retain(|slot, _| !contested.contains(*slot));
         }
     }
 
     /// Returns updates for a packet's slot claims that this node knows to be outdated.
     fn updates_for(&self, p: &Packet) -> Vec<Update> {
         let mut out: Vec<Update> = self
-            .view
+            .peers
             .iter()
             .filter(|(id, e)| **id != p.from && e.outranks(&p.slots, p.epoch))
             .map(|(id, e)| (id.clone(), e.epoch, e.slots.minus(&e.unclaimed)))

@@ -10,7 +10,7 @@ use crate::sim::valkey::{Node, Replication, Valkey};
 
 impl Valkey {
     /// Advances all elections by one tick.
-    pub(crate) fn elections(&mut self, now: i64, rng: &mut StdRng) {
+    pub(crate) fn run_elections(&mut self, now: i64, rng: &mut StdRng) {
         let ids: Vec<NodeId> = self.nodes.keys().cloned().collect();
         for id in ids {
             if !self.may_start_election(&id, now) {
@@ -35,10 +35,10 @@ impl Valkey {
     /// replica is not retired, and its data is not too old.
     fn may_start_election(&self, id: &NodeId, now: i64) -> bool {
         let node = &self.nodes[id];
-        let Some(primary) = node.of.as_ref().and_then(|p| node.view.get(p)) else { return false };
+        let Some(primary) = node.replica_of.as_ref().and_then(|p| node.peers.get(p)) else { return false };
         let age = if node.repl.up { 0 } else { now - node.repl.down_since };
         let limit = ticks(node.timeout_ms() * 10 + 2000);
-        let is_eligible = !node.retiring() && !node.is_blocked() && node.repl.synced && age <= limit;
+        let is_eligible = !node.is_retiring() && !node.is_blocked() && node.repl.synced && age <= limit;
         primary.failed && !primary.slots.is_empty() && is_eligible
     }
 
@@ -49,7 +49,7 @@ impl Valkey {
         let amount = |n: &Node| n.data.values().sum::<u64>();
         self.nodes
             .values()
-            .filter(|n| n.of == node.of && n.id != *id && n.repl.synced && !n.retiring())
+            .filter(|n| n.replica_of == node.replica_of && n.id != *id && n.repl.synced && !n.is_retiring())
             .filter(|n| amount(n) > amount(node) || (amount(n) == amount(node) && n.id < *id))
             .count()
     }
@@ -58,15 +58,15 @@ impl Valkey {
         let node = self.get_mut(id);
         node.current_epoch += 1;
         let (epoch, worker, needed) = (node.current_epoch, node.worker.clone(), node.voters() / 2 + 1);
-        let Some(primary) = node.of.clone() else { return };
-        let Some(entry) = node.view.get(&primary) else { return };
+        let Some(primary) = node.replica_of.clone() else { return };
+        let Some(entry) = node.peers.get(&primary) else { return };
         let (slots, slots_epoch) = (entry.slots.clone(), entry.epoch);
         let electorate: Vec<NodeId> =
-            node.view.iter().filter(|(_, e)| !e.slots.is_empty()).map(|(i, _)| i.clone()).collect();
+            node.peers.iter().filter(|(_, e)| !e.slots.is_empty()).map(|(i, _)| i.clone()).collect();
         let retry = ticks((node.timeout_ms() * 4).max(4000));
         let mut granted = 0;
         for voter in electorate {
-            let reachable = self.nodes.get(&voter).is_some_and(|v| self.replies(v, Some(&worker)));
+            let reachable = self.nodes.get(&voter).is_some_and(|v| self.responds_to(v, Some(&worker)));
             if reachable && self.vote(&voter, id, &primary, epoch, (&slots, slots_epoch), false) {
                 granted += 1;
             }
@@ -81,7 +81,7 @@ impl Valkey {
 
     fn promote(&mut self, id: &NodeId, epoch: u64, slots: &Slots, now: i64, rng: &mut StdRng) {
         let node = self.get_mut(id);
-        let old = node.of.take();
+        let old = node.replica_of.take();
         node.epoch = epoch;
         node.slots = slots.clone();
         node.repl = Replication {
@@ -93,18 +93,18 @@ impl Valkey {
         node.branch_history(epoch);
         node.elected_at = None;
         node.election_at = None;
-        if let Some(entry) = old.as_ref().and_then(|p| node.view.get_mut(p)) {
+        if let Some(entry) = old.as_ref().and_then(|p| node.peers.get_mut(p)) {
             entry.slots = Slots::none();
         }
         if let Some(old) = &old {
             self.point_to_new_primary(old, id);
-            let is_isolated_mid_migration = |o: &&Node| self.is_absent(o) && !o.open.is_empty();
-            self.left_behind
+            let is_isolated_mid_migration = |o: &&Node| self.is_out_of_contact(o) && !o.open_slots.is_empty();
+            self.deposed_mid_migration
                 .extend(self.nodes.get(old).filter(is_isolated_mid_migration).map(|o| o.id.clone()));
         }
         let node = self.get_mut(id);
         // The new primary notifies all nodes immediately.
-        let peer_ids: Vec<NodeId> = node.view.keys().cloned().collect();
+        let peer_ids: Vec<NodeId> = node.peers.keys().cloned().collect();
         for peer_id in peer_ids {
             self.ping(id, &peer_id, now, rng);
         }
@@ -113,20 +113,20 @@ impl Valkey {
     /// `CLUSTER FAILOVER FORCE`: needs a majority of votes, but neither a failed primary nor a
     /// completed sync. Measured on 9.1.2: a replica that had never synced won in 2 ms, and its
     /// running primary lost all data.
-    pub(crate) fn force(&mut self, id: &NodeId, now: i64, rng: &mut StdRng) -> Result<(), String> {
+    pub(crate) fn force_failover(&mut self, id: &NodeId, now: i64, rng: &mut StdRng) -> Result<(), String> {
         let node = self.get_mut(id);
-        let primary = node.of.clone().ok_or("You should send CLUSTER FAILOVER to a replica")?;
-        let Some(entry) = node.view.get(&primary) else {
+        let primary = node.replica_of.clone().ok_or("You should send CLUSTER FAILOVER to a replica")?;
+        let Some(entry) = node.peers.get(&primary) else {
             return Err("Replica is not aware of its master".to_owned());
         };
         let (slots, slots_epoch) = (entry.slots.clone(), entry.epoch);
         node.current_epoch += 1;
         let (epoch, worker, needed) = (node.current_epoch, node.worker.clone(), node.voters() / 2 + 1);
         let electorate: Vec<NodeId> =
-            node.view.iter().filter(|(_, e)| !e.slots.is_empty()).map(|(i, _)| i.clone()).collect();
+            node.peers.iter().filter(|(_, e)| !e.slots.is_empty()).map(|(i, _)| i.clone()).collect();
         let mut granted = 0;
         for voter in electorate {
-            let reachable = self.nodes.get(&voter).is_some_and(|v| self.replies(v, Some(&worker)));
+            let reachable = self.nodes.get(&voter).is_some_and(|v| self.responds_to(v, Some(&worker)));
             if reachable && self.vote(&voter, id, &primary, epoch, (&slots, slots_epoch), true) {
                 granted += 1;
             }
@@ -141,9 +141,9 @@ impl Valkey {
     /// `CLUSTER FAILOVER TAKEOVER`: needs no votes.
     pub(crate) fn take_over(&mut self, id: &NodeId, now: i64, rng: &mut StdRng) -> Result<(), String> {
         let node = self.get_mut(id);
-        let primary = node.of.clone().ok_or("You should send CLUSTER FAILOVER to a replica")?;
-        let slots = node.view.get(&primary).map(|e| e.slots.clone()).unwrap_or_default();
-        let highest = node.view.values().map(|e| e.epoch).max().unwrap_or(0).max(node.current_epoch);
+        let primary = node.replica_of.clone().ok_or("You should send CLUSTER FAILOVER to a replica")?;
+        let slots = node.peers.get(&primary).map(|e| e.slots.clone()).unwrap_or_default();
+        let highest = node.peers.values().map(|e| e.epoch).max().unwrap_or(0).max(node.current_epoch);
         node.current_epoch = highest + 1;
         self.promote(id, highest + 1, &slots, now, rng);
         Ok(())
@@ -155,22 +155,23 @@ impl Valkey {
     /// This also applies to a primary without slots. Retired replicas are eligible, since only
     /// automatic elections exclude them (both observed on 9.1.2).
     pub(crate) fn hand_over(&mut self, id: &NodeId, now: i64, rng: &mut StdRng) {
-        let primary = |n: &&Node| n.of.is_none() && !n.is_blocked() && n.version >= Version::new(9, 0, 0);
+        let primary =
+            |n: &&Node| n.replica_of.is_none() && !n.is_blocked() && n.version >= Version::new(9, 0, 0);
         let Some(node) = self.nodes.get(id).filter(primary) else {
             return;
         };
         let (slots, needed) = (node.slots.clone(), node.voters() / 2 + 1);
-        let reached = |n: &&Node| self.replies(n, Some(&node.worker));
-        let replica = self
-            .nodes
-            .values()
-            .filter(reached)
-            .find(|n| n.repl.up && n.repl.partner.as_ref() == Some(id) && n.of.as_ref() == Some(id));
+        let reached = |n: &&Node| self.responds_to(n, Some(&node.worker));
+        let replica =
+            self.nodes.values().filter(reached).find(|n| {
+                n.repl.up && n.repl.partner.as_ref() == Some(id) && n.replica_of.as_ref() == Some(id)
+            });
         let Some(replica) = replica.map(|n| n.id.clone()) else { return };
-        let sees =
-            |n: &&Node| n.leads() && n.view.get(&replica).is_some_and(|e| e.replica_of.as_ref() == Some(id));
+        let can_vote = |n: &&Node| {
+            n.owns_slots() && n.peers.get(&replica).is_some_and(|e| e.replica_of.as_ref() == Some(id))
+        };
         // The primary's own vote does not count, because it exits before the replica requests votes.
-        if self.nodes.values().filter(reached).filter(sees).filter(|n| n.id != *id).count() < needed {
+        if self.nodes.values().filter(reached).filter(can_vote).filter(|n| n.id != *id).count() < needed {
             return;
         }
         let epoch = self.nodes.values().map(|n| n.current_epoch).max().unwrap_or(0) + 1;
@@ -184,8 +185,8 @@ impl Valkey {
         let Some(primary) = self.nodes.get(id).filter(|node| !node.is_blocked()) else { return };
         let is_candidate = |node: &&Node| {
             node.repl.up
-                && node.of.as_ref() == Some(id)
-                && self.replies(node, Some(&primary.worker))
+                && node.replica_of.as_ref() == Some(id)
+                && self.responds_to(node, Some(&primary.worker))
                 && node.users.get(REPLICATION_USER).is_some_and(|rules| rules.contains(HAND_OVER_PERMISSION))
         };
         let replicas: Vec<NodeId> =
@@ -202,19 +203,20 @@ impl Valkey {
     /// the failover times out and nothing changes.
     pub(crate) fn failover(&mut self, id: &NodeId, now: i64, rng: &mut StdRng) -> Result<bool, String> {
         let node = &self.nodes[id];
-        let Some(primary) = node.of.clone() else {
+        let Some(primary) = node.replica_of.clone() else {
             return Err("You should send CLUSTER FAILOVER to a replica".to_owned());
         };
-        let entry = node.view.get(&primary).filter(|e| !e.failed && !e.suspected);
+        let entry = node.peers.get(&primary).filter(|e| !e.failed && !e.suspected);
         let Some(old) = entry.and(self.nodes.get(&primary)) else {
             return Err("Master is down or failed, please use CLUSTER FAILOVER FORCE".to_owned());
         };
         let linked = node.repl.up && node.repl.partner.as_ref() == Some(&primary);
-        let reached = |n: &&Node| self.replies(n, Some(&node.worker));
-        let sees =
-            |n: &&Node| n.leads() && n.view.get(id).is_some_and(|e| e.replica_of.as_ref() == Some(&primary));
-        let votes = self.nodes.values().filter(reached).filter(sees).count();
-        if !linked || !self.replies(old, Some(&node.worker)) || votes < node.voters() / 2 + 1 {
+        let reached = |n: &&Node| self.responds_to(n, Some(&node.worker));
+        let can_vote = |n: &&Node| {
+            n.owns_slots() && n.peers.get(id).is_some_and(|e| e.replica_of.as_ref() == Some(&primary))
+        };
+        let votes = self.nodes.values().filter(reached).filter(can_vote).count();
+        if !linked || !self.responds_to(old, Some(&node.worker)) || votes < node.voters() / 2 + 1 {
             return Ok(false);
         }
         let old = old.clone();
@@ -238,12 +240,12 @@ impl Valkey {
         forced: bool,
     ) -> bool {
         let v = self.get_mut(voter);
-        let sees_replica = v.view.get(candidate).is_some_and(|e| e.replica_of.as_ref() == Some(primary));
-        let sees_failure = forced || v.view.get(primary).is_some_and(|e| e.failed);
-        let newer_owner = v.view.values().any(|e| e.outranks(claim.0, claim.1));
+        let sees_replica = v.peers.get(candidate).is_some_and(|e| e.replica_of.as_ref() == Some(primary));
+        let sees_failure = forced || v.peers.get(primary).is_some_and(|e| e.failed);
+        let newer_owner = v.peers.values().any(|e| e.outranks(claim.0, claim.1));
         let fresh = v.last_vote < epoch && v.current_epoch <= epoch;
         v.current_epoch = v.current_epoch.max(epoch);
-        let is_granted = v.leads() && sees_replica && sees_failure && !newer_owner && fresh;
+        let is_granted = v.owns_slots() && sees_replica && sees_failure && !newer_owner && fresh;
         if is_granted {
             v.last_vote = epoch;
         }

@@ -8,8 +8,8 @@ use valkey_cluster_operator::model::valkey_config::{COMPRESSION, SYNC_DELAY, SYN
 use valkey_cluster_operator::model::{FullSyncs, MigrationState, NodeId};
 
 use crate::sim::state::load::{Load, MIB};
-use crate::sim::state::memory::{ChildReport, Feed, Fork};
-use crate::sim::valkey::{Node, Transfer, Valkey};
+use crate::sim::state::memory::{ChildReport, Fork, ReplicaLink};
+use crate::sim::valkey::{Migration, Node, Valkey};
 use crate::sim::{TICK_MS, ticks};
 
 /// The `ends_at` value of a slot migration that is still waiting for its fork.
@@ -24,7 +24,7 @@ const COSTLY_VALUES: std::ops::RangeInclusive<u64> = 8000..=30_000;
 
 impl Valkey {
     /// Advances the forks by one tick, ending forks without receivers and starting any that are due.
-    pub(crate) fn forks(&mut self, load: Load, now: i64) {
+    pub(crate) fn run_forks(&mut self, load: Load, now: i64) {
         for id in self.nodes.keys().cloned().collect::<Vec<_>>() {
             if self.nodes[&id].fork.is_some() {
                 self.send(&id, load, now);
@@ -39,15 +39,16 @@ impl Valkey {
     /// Otherwise, forks for the oldest queued slot migration.
     fn fork_if_due(&mut self, id: &NodeId, load: Load, now: i64) {
         let node = &self.nodes[id];
-        let delay = node.size(SYNC_DELAY).cast_signed() * 1000 / TICK_MS;
-        let is_costly = node.is_set(COMPRESSION, "yes") && COSTLY_VALUES.contains(&load.value_bytes);
+        let delay = node.numeric_setting(SYNC_DELAY).cast_signed() * 1000 / TICK_MS;
+        let has_compression_overhead =
+            node.is_set(COMPRESSION, "yes") && COSTLY_VALUES.contains(&load.value_bytes);
         let is_next =
-            |t: &&mut Transfer| t.source == *id && t.state == MigrationState::Running && t.ends_at == QUEUED;
+            |t: &&mut Migration| t.source == *id && t.state == MigrationState::Running && t.ends_at == QUEUED;
         let end_of = |size| now + ticks(load.copy_ms(size));
         let mut size = node.memory.data;
         if self.waiting_for(id).filter_map(|n| n.repl.waits_since).any(|since| now - since >= delay) {
             self.begin_full_sync(id, end_of(size), now);
-        } else if let Some(transfer) = self.transfers.iter_mut().rev().find(is_next) {
+        } else if let Some(transfer) = self.migrations.iter_mut().rev().find(is_next) {
             size = node.bytes_in(&transfer.slots, load);
             transfer.ends_at = end_of(size);
         } else {
@@ -56,7 +57,7 @@ impl Valkey {
         let report = ChildReport::default();
         self.get_mut(id).stream.forks += 1;
         self.get_mut(id).fork =
-            Some(Fork { began: now, copied_on_write: 0, size, is_costly, sent: 0, report });
+            Some(Fork { began: now, copied_on_write: 0, size, has_compression_overhead, sent: 0, report });
     }
 
     /// Returns what a node reports about the full syncs that it serves.
@@ -72,7 +73,7 @@ impl Valkey {
 
     /// Whether a slot migration from this node is running or queued.
     pub(crate) fn is_exporting(&self, source: &NodeId) -> bool {
-        self.transfers.iter().any(|t| t.source == *source && t.state == MigrationState::Running)
+        self.migrations.iter().any(|t| t.source == *source && t.state == MigrationState::Running)
     }
 
     /// Cancels a node's migrations. Also kills its child process, if any, and disconnects the replicas
@@ -85,7 +86,7 @@ impl Valkey {
             }
         }
         for t in
-            self.transfers.iter_mut().filter(|t| t.source == *source && t.state == MigrationState::Running)
+            self.migrations.iter_mut().filter(|t| t.source == *source && t.state == MigrationState::Running)
         {
             (t.state, t.moved_at) = (MigrationState::Failed, now);
         }
@@ -110,8 +111,8 @@ impl Valkey {
         for id in self.waiting_for(source).map(|n| n.id.clone()).collect::<Vec<_>>() {
             let replica = self.get_mut(&id);
             (replica.repl.waits_since, replica.repl.sync_until) = (None, Some(until));
-            let feed = Feed { ip: replica.ip, sent, heard: now };
-            self.get_mut(source).stream.feeds.insert(id, feed);
+            let feed = ReplicaLink { ip: replica.ip, sent, last_heard_at: now };
+            self.get_mut(source).stream.replica_links.insert(id, feed);
         }
     }
 
@@ -131,8 +132,8 @@ impl Valkey {
             }
         }
         let migrates =
-            |t: &Transfer| t.source == *source && t.state == MigrationState::Running && t.ends_at != QUEUED;
-        if self.receiving_from(source).next().is_none() && !self.transfers.iter().any(migrates) {
+            |t: &Migration| t.source == *source && t.state == MigrationState::Running && t.ends_at != QUEUED;
+        if self.receiving_from(source).next().is_none() && !self.migrations.iter().any(migrates) {
             self.get_mut(source).fork = None;
         }
     }

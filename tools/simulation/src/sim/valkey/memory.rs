@@ -112,18 +112,18 @@ impl Valkey {
 impl Node {
     /// Returns the bytes available for keys and values: `maxmemory` minus the backlog.
     pub(crate) fn capacity(&self) -> u64 {
-        self.size(MAXMEMORY).saturating_sub(self.size(BACKLOG))
+        self.numeric_setting(MAXMEMORY).saturating_sub(self.numeric_setting(BACKLOG))
     }
 
     /// Returns a breakdown of the container's memory usage.
     pub(crate) fn footprint(&self) -> Footprint {
-        let backlog = self.size(BACKLOG).min(self.stream.at.offset);
+        let backlog = self.numeric_setting(BACKLOG).min(self.stream.at.offset);
         Footprint {
             data: self.memory.data,
             backlog,
             // The backlog shares the replication buffer, so do not count it twice.
             replica_buffers: self.stream.unsent_bytes().saturating_sub(backlog),
-            client_buffers: self.memory.unread,
+            client_buffers: self.memory.subscriber_buffers,
             copy_on_write: self.fork.map_or(0, |fork| fork.copied_on_write),
             compression: self.fork.map_or(0, |fork| fork.compression_bytes()),
             received: self.repl.received,
@@ -134,14 +134,20 @@ impl Node {
     pub(crate) fn reported_memory(&self, load: Option<Load>) -> Memory {
         let data = if load.is_some() { self.memory.data } else { KEY_BYTES * self.data.len() as u64 };
         let used = EMPTY_NODE_BYTES + data + self.footprint().backlog;
-        Memory { used, data, limit: self.size(MAXMEMORY), evicts: self.evicts(), ..Memory::default() }
+        Memory {
+            used,
+            data,
+            limit: self.numeric_setting(MAXMEMORY),
+            evicts: self.evicts(),
+            ..Memory::default()
+        }
     }
 
     /// Returns the key count, including the counters and the load's keys. A node with an unreplicated
     /// write has at least one key.
     pub(crate) fn key_count(&self, load: Option<Load>) -> u64 {
         let keys = self.data.len() as u64 + load.map_or(0, |load| self.memory.data / load.value_bytes);
-        keys.max(u64::from(self.stream.stray_write != 0))
+        keys.max(u64::from(self.stream.unreplicated_write != 0))
     }
 
     /// Returns the size of the data in a subset of the node's slots, in bytes.
@@ -163,16 +169,16 @@ impl Node {
         let words = self.config.get(BUFFER_LIMITS).map_or("", String::as_str).split(' ');
         let hard = words.skip_while(|class| !["replica", "slave"].contains(class)).nth(1);
         let hard = hard.and_then(setting_values::parse_bytes).filter(|bytes| *bytes > 0);
-        hard.unwrap_or(u64::MAX).max(self.size(BACKLOG))
+        hard.unwrap_or(u64::MAX).max(self.numeric_setting(BACKLOG))
     }
 
     /// Returns the combined limit on all client buffers, in bytes.
     pub(crate) fn client_buffer_limit(&self) -> u64 {
-        Some(self.size(CLIENT_MEMORY)).filter(|bytes| *bytes > 0).unwrap_or(u64::MAX)
+        Some(self.numeric_setting(CLIENT_MEMORY)).filter(|bytes| *bytes > 0).unwrap_or(u64::MAX)
     }
 
     /// Returns a size or numeric setting, or 0 if it is not set.
-    pub(crate) fn size(&self, key: &str) -> u64 {
+    pub(crate) fn numeric_setting(&self, key: &str) -> u64 {
         self.config.get(key).and_then(|value| setting_values::parse_bytes(value)).unwrap_or(0)
     }
 

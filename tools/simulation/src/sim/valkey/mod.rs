@@ -31,7 +31,7 @@ use crate::sim::state::memory::{Fork, MemoryUsage, Stream};
 /// Who terminated a process. Data loss is tolerated if the environment did, but not if the operator
 /// did.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Cause {
+pub(crate) enum ExitCause {
     Environment,
     Operator,
 }
@@ -52,7 +52,7 @@ pub struct Entry {
     /// Whether the handshake is still in progress, in which case the ID is a placeholder.
     pub(crate) handshake: bool,
     /// Whether the handshake was started by `CLUSTER MEET` on this node.
-    pub(crate) meets: bool,
+    pub(crate) started_by_meet: bool,
     pub(crate) suspected: bool,
     pub(crate) failed: bool,
     pub(crate) failed_at: i64,
@@ -61,7 +61,7 @@ pub struct Entry {
     /// The number of consecutive ticks for which the peer has been unresponsive.
     pub(crate) silent_ticks: i64,
     pub(crate) since: i64,
-    pub(crate) heard: i64,
+    pub(crate) last_heard_at: i64,
     /// The slot owners that reported the node as failed, and when.
     pub(crate) reports: BTreeMap<NodeId, i64>,
 }
@@ -81,14 +81,14 @@ impl Entry {
             unclaimed: Slots::none(),
             epoch: 0,
             handshake: false,
-            meets: false,
+            started_by_meet: false,
             suspected: false,
             failed: false,
             failed_at: 0,
             connected: true,
             silent_ticks: 0,
             since: now,
-            heard: now,
+            last_heard_at: now,
             reports: BTreeMap::new(),
         }
     }
@@ -144,23 +144,23 @@ pub struct Node {
     /// The Valkey version.
     pub version: Version,
     /// The id of its primary; `None` on a primary.
-    pub of: Option<NodeId>,
+    pub replica_of: Option<NodeId>,
     /// The slots that it owns.
     pub slots: Slots,
     /// Half-migrated slots: whether they are outgoing, and the node at the other end.
-    pub(crate) open: BTreeMap<u16, (bool, NodeId)>,
+    pub(crate) open_slots: BTreeMap<u16, (bool, NodeId)>,
     pub(crate) epoch: u64,
     pub(crate) current_epoch: u64,
     pub(crate) last_vote: u64,
     /// The other nodes in its `CLUSTER NODES`.
-    pub view: BTreeMap<NodeId, Entry>,
+    pub peers: BTreeMap<NodeId, Entry>,
     /// Forgotten node IDs, each with the tick until which gossip cannot re-add it.
     pub(crate) banned: BTreeMap<NodeId, i64>,
     pub(crate) state_ok: bool,
     pub(crate) minority_at: i64,
     /// The node's settings, keyed by their `CONFIG GET` names.
     pub config: BTreeMap<String, String>,
-    pub(crate) admitted: bool,
+    pub(crate) replication_enabled: bool,
     /// The output of `ACL LIST`.
     pub users: AclList,
     /// The password for the connection to its primary.
@@ -199,7 +199,7 @@ pub struct Node {
     /// When the current `CLIENT PAUSE WRITE` expires, in milliseconds.
     pub(crate) paused_until_ms: i64,
     pub(crate) election_at: Option<i64>,
-    pub(crate) dies_at: Option<(i64, Cause)>,
+    pub(crate) dies_at: Option<(i64, ExitCause)>,
 }
 
 impl Node {
@@ -207,7 +207,7 @@ impl Node {
         self.config.get("cluster-node-timeout").and_then(|v| v.parse().ok()).unwrap_or(15_000)
     }
 
-    pub(crate) fn retiring(&self) -> bool {
+    pub(crate) fn is_retiring(&self) -> bool {
         self.config.get("cluster-replica-no-failover").is_some_and(|v| v == "yes")
     }
 
@@ -218,23 +218,23 @@ impl Node {
 
     /// Whether the cluster bus and replication use TLS. Nodes with different modes cannot
     /// communicate.
-    pub(crate) fn speaks_tls(&self) -> bool {
+    pub(crate) fn uses_tls(&self) -> bool {
         self.config.get("tls-cluster").is_some_and(|v| v == "yes")
     }
 
     /// Whether it is a primary with slots.
-    pub fn leads(&self) -> bool {
-        self.of.is_none() && !self.slots.is_empty()
+    pub fn owns_slots(&self) -> bool {
+        self.replica_of.is_none() && !self.slots.is_empty()
     }
 
     /// Whether the node has completed a handshake with this peer.
     pub(crate) fn knows(&self, id: &NodeId) -> bool {
-        self.view.get(id).is_some_and(|e| !e.handshake)
+        self.peers.get(id).is_some_and(|e| !e.handshake)
     }
 
     /// Returns the number of voters, which are the known slot owners, including this node.
     pub(crate) fn voters(&self) -> usize {
-        self.view.values().filter(|e| !e.slots.is_empty()).count() + usize::from(self.leads())
+        self.peers.values().filter(|e| !e.slots.is_empty()).count() + usize::from(self.owns_slots())
     }
 }
 
@@ -243,7 +243,7 @@ impl Node {
 pub struct Valkey {
     /// All processes by node id.
     pub nodes: BTreeMap<NodeId, Node>,
-    pub(crate) cut: BTreeSet<WorkerName>,
+    pub(crate) partitioned: BTreeSet<WorkerName>,
     /// The partitioned workers that respond with TCP resets and can still reach the API server.
     pub(crate) rejecting: BTreeSet<WorkerName>,
     /// Whether a client waits in `BLPOP` on every node.
@@ -254,13 +254,13 @@ pub struct Valkey {
     /// works.
     pub(crate) one_way_partitions: BTreeSet<(WorkerName, WorkerName)>,
     /// Workers that only the operator cannot reach.
-    pub(crate) hidden: BTreeSet<WorkerName>,
+    pub(crate) hidden_from_operator: BTreeSet<WorkerName>,
     /// When the last partition ended.
     pub(crate) healed_at: i64,
     /// Partitioned primaries with half-migrated slots that have just been replaced by a replica.
-    pub(crate) left_behind: Vec<NodeId>,
+    pub(crate) deposed_mid_migration: Vec<NodeId>,
     /// Slot migrations, the newest first.
-    pub(crate) transfers: Vec<Transfer>,
+    pub(crate) migrations: Vec<Migration>,
     /// The slot that has a key too large for a key-by-key migration.
     pub(crate) large_key: Option<u16>,
     /// Whether half-migrated slots have too many keys on their target to be rolled back.
@@ -281,7 +281,7 @@ pub(crate) type Refusal = String;
 
 /// A migration started by `CLUSTER MIGRATESLOTS`.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct Transfer {
+pub(crate) struct Migration {
     pub source: NodeId,
     pub target: NodeId,
     pub slots: Slots,
@@ -301,18 +301,18 @@ impl Valkey {
 
     /// Returns the node that listens on `ip`, if it is reachable from the worker `from`. `None` stands
     /// for the operator and the clients.
-    pub(crate) fn listening(&self, ip: IpAddr, from: Option<&WorkerName>) -> Option<&Node> {
-        self.nodes.values().find(|n| n.ip == ip).filter(|n| self.replies(n, from))
+    pub(crate) fn node_at(&self, ip: IpAddr, from: Option<&WorkerName>) -> Option<&Node> {
+        self.nodes.values().find(|n| n.ip == ip).filter(|n| self.responds_to(n, from))
     }
 
     /// Whether a node responds to requests from the given worker.
-    pub(crate) fn replies(&self, node: &Node, from: Option<&WorkerName>) -> bool {
-        !node.is_blocked() && self.reach(&node.worker, from)
+    pub(crate) fn responds_to(&self, node: &Node, from: Option<&WorkerName>) -> bool {
+        !node.is_blocked() && self.can_reach(&node.worker, from)
     }
 
     /// Whether a running node is out of contact with its peers, because it is partitioned or blocked.
-    pub(crate) fn is_absent(&self, node: &Node) -> bool {
-        !self.replies(node, None)
+    pub(crate) fn is_out_of_contact(&self, node: &Node) -> bool {
+        !self.responds_to(node, None)
     }
 
     /// Whether client writes are paused on a node.
@@ -320,16 +320,16 @@ impl Valkey {
         self.clock_ms < node.paused_until_ms
     }
 
-    pub(crate) fn reach(&self, to: &WorkerName, from: Option<&WorkerName>) -> bool {
-        let Some(from) = from else { return !self.cut.contains(to) };
-        let is_on_same_side = (!self.cut.contains(from) && !self.cut.contains(to))
+    pub(crate) fn can_reach(&self, to: &WorkerName, from: Option<&WorkerName>) -> bool {
+        let Some(from) = from else { return !self.partitioned.contains(to) };
+        let is_on_same_side = (!self.partitioned.contains(from) && !self.partitioned.contains(to))
             || (self.partitioned_together.contains(from) && self.partitioned_together.contains(to));
         from == to || (is_on_same_side && !self.one_way_partitions.iter().any(|(a, b)| a == from && b == to))
     }
 
     /// Whether all packets to and from a worker are dropped, including those of its kubelet.
     pub(crate) fn drops_packets(&self, worker: &WorkerName) -> bool {
-        self.cut.contains(worker) && !self.rejecting.contains(worker)
+        self.partitioned.contains(worker) && !self.rejecting.contains(worker)
     }
 
     /// Whether a firewall resets the connections between two workers.
@@ -349,13 +349,13 @@ impl Valkey {
     }
 
     /// Whether a node can reach the majority of the slot owners that it knows.
-    pub(crate) fn hears_majority(&self, id: &NodeId) -> bool {
+    pub(crate) fn reaches_majority(&self, id: &NodeId) -> bool {
         let node = &self.nodes[id];
-        let owners = node.view.iter().filter(|(_, e)| !e.slots.is_empty());
+        let owners = node.peers.iter().filter(|(_, e)| !e.slots.is_empty());
         let reached = |(peer, e): &(&NodeId, &Entry)| {
-            e.ip.and_then(|ip| self.listening(ip, Some(&node.worker))).is_some_and(|n| n.id == **peer)
+            e.ip.and_then(|ip| self.node_at(ip, Some(&node.worker))).is_some_and(|n| n.id == **peer)
         };
-        owners.filter(reached).count() + usize::from(node.leads()) > node.voters() / 2
+        owners.filter(reached).count() + usize::from(node.owns_slots()) > node.voters() / 2
     }
 
     pub(crate) fn get_mut(&mut self, id: &NodeId) -> &mut Node {
@@ -367,20 +367,20 @@ impl Valkey {
     pub(crate) fn meet(&mut self, on: &NodeId, ip: IpAddr, now: i64, rng: &mut StdRng) {
         let placeholder = self.fresh_id(rng);
         let node = self.get_mut(on);
-        if node.ip == ip || node.view.values().any(|e| e.handshake && e.ip == Some(ip)) {
+        if node.ip == ip || node.peers.values().any(|e| e.handshake && e.ip == Some(ip)) {
             return;
         }
-        let entry = Entry { handshake: true, meets: true, ..Entry::new(ip, now) };
-        node.view.insert(NodeId::new(format!("?{placeholder}")), entry);
+        let entry = Entry { handshake: true, started_by_meet: true, ..Entry::new(ip, now) };
+        node.peers.insert(NodeId::new(format!("?{placeholder}")), entry);
     }
 
     pub(crate) fn add_slots(&mut self, on: &NodeId, slots: &Slots) -> Result<(), Refusal> {
         let node = self.get_mut(on);
-        let busy = node.view.values().fold(node.slots.clone(), |all, e| all.or(&e.slots)).and(slots);
+        let busy = node.peers.values().fold(node.slots.clone(), |all, e| all.or(&e.slots)).and(slots);
         if !busy.is_empty() {
             return Err(format!("Slot {} is already busy", busy.ranges()[0].first));
         }
-        if node.of.is_some() {
+        if node.replica_of.is_some() {
             return Err("a replica owns no slots".to_owned());
         }
         node.slots = node.slots.or(slots);
@@ -389,7 +389,7 @@ impl Valkey {
 
     pub(crate) fn set_config_epoch(&mut self, on: &NodeId, epoch: u64) -> Result<(), Refusal> {
         let node = self.get_mut(on);
-        if !node.view.is_empty() {
+        if !node.peers.is_empty() {
             return Err(
                 "The user can assign a config epoch only when the node does not know any other node".into()
             );
@@ -404,16 +404,16 @@ impl Valkey {
 
     pub(crate) fn replicate(&mut self, on: &NodeId, primary: &NodeId, now: i64) -> Result<(), Refusal> {
         let node = self.get_mut(on);
-        let Some(entry) = node.view.get(primary).filter(|e| !e.handshake) else {
+        let Some(entry) = node.peers.get(primary).filter(|e| !e.handshake) else {
             return Err(format!("Unknown node {primary}"));
         };
         if entry.replica_of.is_some() {
             return Err("I can only replicate a master, not a replica.".into());
         }
-        if node.of.is_none() && (!node.slots.is_empty() || !node.data.is_empty()) {
+        if node.replica_of.is_none() && (!node.slots.is_empty() || !node.data.is_empty()) {
             return Err("To set a master the node must be empty and without assigned slots.".into());
         }
-        if node.of.as_ref() != Some(primary) {
+        if node.replica_of.as_ref() != Some(primary) {
             node.follow(primary.clone(), now);
         }
         Ok(())
@@ -424,21 +424,21 @@ impl Valkey {
         if node.id == *id {
             return Err("I tried hard but I can't forget myself...".into());
         }
-        if node.of.as_ref() == Some(id) {
+        if node.replica_of.as_ref() == Some(id) {
             return Err("Can't forget my master!".into());
         }
-        if !node.view.contains_key(id) && !node.banned.contains_key(id) {
+        if !node.peers.contains_key(id) && !node.banned.contains_key(id) {
             return Err(format!("Unknown node {id}"));
         }
         node.drop_entry(id, now);
         // Gossip propagates the ban (7.2 and newer), so all nodes remove the ID within a second.
         let peer_ids: Vec<NodeId> =
-            node.view.iter().filter(|(_, e)| !e.handshake).map(|(i, _)| i.clone()).collect();
+            node.peers.iter().filter(|(_, e)| !e.handshake).map(|(i, _)| i.clone()).collect();
         for peer_id in peer_ids {
             if let Some(other) = self.nodes.get_mut(&peer_id)
                 && other.knows(on)
                 && other.id != *id
-                && other.of.as_ref() != Some(id)
+                && other.replica_of.as_ref() != Some(id)
             {
                 other.drop_entry(id, now);
             }
@@ -449,7 +449,7 @@ impl Valkey {
     /// Sets an epoch above all epochs that the node knows.
     pub(crate) fn bump_epoch(&mut self, on: &NodeId) {
         let node = self.get_mut(on);
-        let highest = node.view.values().map(|e| e.epoch).max().unwrap_or(0).max(node.current_epoch);
+        let highest = node.peers.values().map(|e| e.epoch).max().unwrap_or(0).max(node.current_epoch);
         if node.epoch == 0 || node.epoch < highest {
             node.current_epoch = highest + 1;
             node.epoch = node.current_epoch;
@@ -464,13 +464,13 @@ impl Valkey {
         if value == "nonsense" {
             return Err(format!("CONFIG SET failed (possibly related to argument '{key}')"));
         }
-        node.config.insert(key.to_owned(), as_shown_by_server(value));
+        node.config.insert(key.to_owned(), normalize_config_value(value));
         Ok(())
     }
 }
 
 /// Normalizes a value as `CONFIG GET` does, by converting sizes to bytes.
-pub(crate) fn as_shown_by_server(value: &str) -> String {
+pub(crate) fn normalize_config_value(value: &str) -> String {
     match value.strip_suffix("mb").map(str::parse::<u64>) {
         Some(Ok(n)) => (n << 20).to_string(),
         Some(Err(_)) | None => value.to_owned(),
@@ -481,7 +481,7 @@ impl Node {
     /// Turns the node into a replica. The link restarts, and the data stays until a sync replaces
     /// it.
     pub(crate) fn follow(&mut self, primary: NodeId, now: i64) {
-        self.of = Some(primary);
+        self.replica_of = Some(primary);
         self.slots = Slots::none();
         self.election_at = None;
         let synced = self.repl.synced;
@@ -490,14 +490,14 @@ impl Node {
 
     pub(crate) fn set_open(&mut self, slot: u16, state: Option<&(bool, NodeId)>) {
         match state {
-            Some(state) => drop(self.open.insert(slot, state.clone())),
-            None => drop(self.open.remove(&slot)),
+            Some(state) => drop(self.open_slots.insert(slot, state.clone())),
+            None => drop(self.open_slots.remove(&slot)),
         }
     }
 
     pub(crate) fn drop_entry(&mut self, id: &NodeId, now: i64) {
-        self.view.remove(id);
-        self.open.retain(|_, (_, other)| other != id);
+        self.peers.remove(id);
+        self.open_slots.retain(|_, (_, other)| other != id);
         self.banned.insert(id.clone(), now + crate::sim::ticks(60_000));
     }
 }

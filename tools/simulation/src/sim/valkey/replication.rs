@@ -9,9 +9,9 @@ use crate::sim::valkey::{Node, Replication, Valkey};
 
 impl Valkey {
     /// Runs all replication links for one tick.
-    pub(crate) fn replication(&mut self, now: i64, rng: &mut StdRng) {
+    pub(crate) fn run_replication(&mut self, now: i64, rng: &mut StdRng) {
         let replicas: Vec<NodeId> =
-            self.nodes.values().filter(|n| n.of.is_some()).map(|n| n.id.clone()).collect();
+            self.nodes.values().filter(|n| n.replica_of.is_some()).map(|n| n.id.clone()).collect();
         for id in replicas {
             match self.source(&id).map(|source| source.id.clone()) {
                 Some(source) => self.copy(&id, &source, now, rng),
@@ -23,16 +23,20 @@ impl Valkey {
     /// Returns the process at the other end of the replication link, if it accepts this replica.
     fn source(&self, id: &NodeId) -> Option<&Node> {
         let node = Some(&self.nodes[id]).filter(|n| !n.is_blocked())?;
-        let ip = node.view.get(node.of.as_ref()?)?.ip?;
-        let source = self.listening(ip, Some(&node.worker))?;
-        let serves = source.of.is_none() || source.repl.up;
+        let ip = node.peers.get(node.replica_of.as_ref()?)?.ip?;
+        let source = self.node_at(ip, Some(&node.worker))?;
+        let serves = source.replica_of.is_none() || source.repl.up;
         // An open link stays open when the password changes.
         let linked = node.repl.partner.as_ref() == Some(&source.id);
         let is_known = !node.is_marked_stale() && source.accepts_replica_password(&node.primary_password);
-        let is_accepted = linked || (is_known && source.speaks_tls() == node.speaks_tls());
+        let is_accepted = linked || (is_known && source.uses_tls() == node.uses_tls());
         // A node replies WRONGPASS or NOPERM if it has replication disabled or belongs to another
         // cluster.
-        (source.admitted && is_accepted && serves && source.cluster == node.cluster && source.id != *id)
+        (source.replication_enabled
+            && is_accepted
+            && serves
+            && source.cluster == node.cluster
+            && source.id != *id)
             .then_some(source)
     }
 
@@ -58,14 +62,14 @@ impl Valkey {
         node.repl.partner = Some(source.id.clone());
         // Without a load, full syncs are harmless, so a node that has never synced, such as a shard's
         // original primary, always does a full sync.
-        let may_continue = node.repl.synced || has_load || node.stream.stray_write != 0;
+        let may_continue = node.repl.synced || has_load || node.stream.unreplicated_write != 0;
         if may_continue && node.lineage == source.lineage && source.can_continue(node) {
             node.repl.sync_until = Some(now);
             return;
         }
         node.repl.is_full = true;
         source.stream.full_syncs += 1;
-        source.stream.feeds.remove(&node.id);
+        source.stream.replica_links.remove(&node.id);
         if has_load {
             node.repl.waits_since = Some(now);
             node.stale_since = node.stale_since.or((!node.data.is_empty()).then_some(now));
@@ -84,9 +88,9 @@ impl Node {
             Some(until) if until > now => self.repl.loading = until - now <= 2,
             Some(_) => {
                 self.lineage = source.lineage;
-                self.open.clone_from(&source.open);
+                self.open_slots.clone_from(&source.open_slots);
                 if self.repl.is_full {
-                    self.stream.stray_write = source.stream.stray_write;
+                    self.stream.unreplicated_write = source.stream.unreplicated_write;
                 }
                 let (partner, down_since) = (self.repl.partner.take(), self.repl.down_since);
                 self.repl =

@@ -25,7 +25,7 @@ impl Valkey {
             node.script_until = None;
             node.resumed_at = Some(now);
             if is_deposed {
-                node.stream.stray_write = now;
+                node.stream.unreplicated_write = now;
             }
         }
     }

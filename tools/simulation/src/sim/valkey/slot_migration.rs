@@ -11,7 +11,7 @@ use valkey_cluster_operator::model::{MigrationState, NodeId, OpenSlots, SlotMigr
 
 use crate::sim::TICK_MS;
 use crate::sim::valkey::forks::QUEUED;
-use crate::sim::valkey::{Node, Refusal, Transfer, Valkey};
+use crate::sim::valkey::{Migration, Node, Refusal, Valkey};
 
 /// Maximum number of slots that one call migrates.
 const MAX_SLOTS_PER_CALL: usize = 1500;
@@ -34,28 +34,29 @@ impl Valkey {
         if !slots.is_subset(&node.slots) {
             return Err("Requested slots span multiple shards".into());
         }
-        if !node.open.is_empty() || !target.open.is_empty() {
+        if !node.open_slots.is_empty() || !target.open_slots.is_empty() {
             return Err("Slots are being manually migrated".into());
         }
-        let running = |t: &&Transfer| t.state == MigrationState::Running && t.source == *on;
-        if self.transfers.iter().filter(running).any(|t| t.slots.overlaps(slots)) {
+        let running = |t: &&Migration| t.state == MigrationState::Running && t.source == *on;
+        if self.migrations.iter().filter(running).any(|t| t.slots.overlaps(slots)) {
             return Err("I am already migrating slot".into());
         }
         // The server takes one snapshot at a time; further migrations wait.
-        let begins = self.transfers.iter().filter(running).map(|t| t.ends_at).fold(now, i64::max);
+        let begins = self.migrations.iter().filter(running).map(|t| t.ends_at).fold(now, i64::max);
         let ends_at = if self.load.is_some() { QUEUED } else { begins + rng.random_range(1..=20) };
         let (source, target, slots, message) = (on.clone(), to.clone(), slots.clone(), String::new());
         let state = MigrationState::Running;
-        self.transfers.insert(0, Transfer { source, target, slots, ends_at, moved_at: now, state, message });
+        self.migrations
+            .insert(0, Migration { source, target, slots, ends_at, moved_at: now, state, message });
         Ok(())
     }
 
     /// Advances the slot migrations by one tick.
-    pub(crate) fn transfers(&mut self, now: i64, rng: &mut StdRng) {
+    pub(crate) fn run_migrations(&mut self, now: i64, rng: &mut StdRng) {
         // Migrations take far longer under load, so use a lower failure probability per tick.
         let risk = if self.load.is_some() { 0.001 } else { 0.01 };
-        for i in 0..self.transfers.len() {
-            let t = self.transfers[i].clone();
+        for i in 0..self.migrations.len() {
+            let t = self.migrations[i].clone();
             if t.state != MigrationState::Running {
                 continue;
             }
@@ -63,44 +64,46 @@ impl Valkey {
                 .failure_reason(&t)
                 .or_else(|| rng.random_bool(risk).then_some("the connection was lost"));
             if let Some(why) = failure_reason {
-                let t = &mut self.transfers[i];
+                let t = &mut self.migrations[i];
                 (t.state, t.moved_at, t.message) = (MigrationState::Failed, now, why.to_owned());
             } else if t.ends_at <= now {
                 self.hand_over_slots(&t, now, rng);
-                let t = &mut self.transfers[i];
+                let t = &mut self.migrations[i];
                 (t.state, t.moved_at) = (MigrationState::Done, now);
             }
         }
-        self.transfers.truncate(64);
+        self.migrations.truncate(64);
     }
 
-    fn failure_reason(&self, t: &Transfer) -> Option<&'static str> {
+    fn failure_reason(&self, t: &Migration) -> Option<&'static str> {
         let (Some(source), Some(target)) = (self.nodes.get(&t.source), self.nodes.get(&t.target)) else {
             return Some("the other end is gone");
         };
-        if source.of.is_some() || target.of.is_some() || !t.slots.is_subset(&source.slots) {
+        if source.replica_of.is_some() || target.replica_of.is_some() || !t.slots.is_subset(&source.slots) {
             return Some("a failover has taken place");
         }
         if self.overfills(t) && !target.evicts() {
             return Some("the target is out of memory");
         }
-        let is_disconnected = source.is_blocked() || !self.replies(target, Some(&source.worker));
-        (is_disconnected || !target.admitted || !source.admitted).then_some("the connection was lost")
+        let is_disconnected = source.is_blocked() || !self.responds_to(target, Some(&source.worker));
+        (is_disconnected || !target.replication_enabled || !source.replication_enabled)
+            .then_some("the connection was lost")
     }
 
     /// Whether the migrated data would push the target over its `maxmemory`.
-    fn overfills(&self, t: &Transfer) -> bool {
+    fn overfills(&self, t: &Migration) -> bool {
         let (source, target) = (&self.nodes[&t.source], &self.nodes[&t.target]);
-        self.load
-            .is_some_and(|load| target.memory.data + source.bytes_in(&t.slots, load) > target.size(MAXMEMORY))
+        self.load.is_some_and(|load| {
+            target.memory.data + source.bytes_in(&t.slots, load) > target.numeric_setting(MAXMEMORY)
+        })
     }
 
     /// Atomically moves the slots and their data to the target, which gets the highest epoch.
-    fn hand_over_slots(&mut self, t: &Transfer, now: i64, rng: &mut StdRng) {
+    fn hand_over_slots(&mut self, t: &Migration, now: i64, rng: &mut StdRng) {
         let epoch = self.nodes.values().map(|n| n.current_epoch.max(n.epoch)).max().unwrap_or(0) + 1;
         // The target does not replicate evictions during an import (before 9.0.7 and 9.1.3).
         if self.overfills(t) {
-            self.get_mut(&t.target).stream.stray_write = now;
+            self.get_mut(&t.target).stream.unreplicated_write = now;
         }
         let source = self.get_mut(&t.source);
         let mut data = source.data.clone();
@@ -114,7 +117,7 @@ impl Valkey {
     /// `FLUSHALL` on a primary: drops its keys and fails its migrations. Returns the affected
     /// slots.
     pub(crate) fn drop_keys(&mut self, id: &NodeId, now: i64) -> Slots {
-        for t in self.transfers.iter_mut().filter(|t| t.state == MigrationState::Running) {
+        for t in self.migrations.iter_mut().filter(|t| t.state == MigrationState::Running) {
             if t.source == *id || t.target == *id {
                 (t.state, t.moved_at, t.message) =
                     (MigrationState::Failed, now, "the data was flushed".to_owned());
@@ -133,13 +136,13 @@ impl Valkey {
         let node = self.get_mut(target);
         (node.epoch, node.current_epoch) = (epoch, epoch);
         node.slots = node.slots.or(slots);
-        for entry in node.view.values_mut() {
+        for entry in node.peers.values_mut() {
             entry.slots = entry.slots.minus(slots);
         }
     }
 
     fn announce(&mut self, id: &NodeId, now: i64, rng: &mut StdRng) {
-        let peer_ids: Vec<NodeId> = self.nodes[id].view.keys().cloned().collect();
+        let peer_ids: Vec<NodeId> = self.nodes[id].peers.keys().cloned().collect();
         for peer_id in peer_ids {
             self.ping(id, &peer_id, now, rng);
         }
@@ -166,8 +169,9 @@ impl Valkey {
         let times_out = rng.random_bool(0.02) && may_time_out;
         let selected: Vec<u16> = slots.iter().take(MAX_SLOTS_PER_CALL).collect();
         for group in selected.chunks(BATCH_SIZE) {
-            let is_open =
-                |slot: &u16| self.nodes[on].open.contains_key(slot) && self.nodes[to].open.contains_key(slot);
+            let is_open = |slot: &u16| {
+                self.nodes[on].open_slots.contains_key(slot) && self.nodes[to].open_slots.contains_key(slot)
+            };
             let (open, new): (Vec<u16>, Vec<u16>) = group.iter().copied().partition(is_open);
             let arriving = Some((false, on.clone()));
             if times_out && !new.is_empty() {
@@ -213,7 +217,7 @@ impl Valkey {
         self.take(to, &closed, epoch);
         let (source, id) = (self.get_mut(on), to.clone());
         source.slots = source.slots.minus(&closed);
-        if let Some(entry) = source.view.get_mut(&id) {
+        if let Some(entry) = source.peers.get_mut(&id) {
             entry.slots = entry.slots.or(&closed);
             entry.epoch = epoch;
         }
@@ -236,7 +240,8 @@ impl Valkey {
         }
         for slot in slots.iter() {
             if let Some(value) = self.get_mut(to).data.remove(&slot) {
-                let is_source_copy = |n: &&mut Node| n.id == *on || (n.of.as_ref() == Some(on) && n.repl.up);
+                let is_source_copy =
+                    |n: &&mut Node| n.id == *on || (n.replica_of.as_ref() == Some(on) && n.repl.up);
                 for node in self.nodes.values_mut().filter(is_source_copy) {
                     node.data.entry(slot).or_insert(value);
                 }
@@ -268,7 +273,7 @@ impl Valkey {
         }
         let node = self.get_mut(on);
         node.slots = node.slots.or(slots);
-        if let Some(entry) = node.view.get_mut(from) {
+        if let Some(entry) = node.peers.get_mut(from) {
             entry.slots = entry.slots.minus(slots);
         }
         self.bump_epoch(on);
@@ -276,7 +281,7 @@ impl Valkey {
     }
 
     fn set_slot_on_replicas(&mut self, id: &NodeId, slot: u16, state: Option<&(bool, NodeId)>) {
-        for copy in self.nodes.values_mut().filter(|n| n.of.as_ref() == Some(id) && n.repl.up) {
+        for copy in self.nodes.values_mut().filter(|n| n.replica_of.as_ref() == Some(id) && n.repl.up) {
             copy.set_open(slot, state);
         }
     }
@@ -284,7 +289,7 @@ impl Valkey {
     /// After a failover, makes the other ends of half-migrated slots refer to the new primary.
     pub(crate) fn point_to_new_primary(&mut self, old: &NodeId, new: &NodeId) {
         for node in self.nodes.values_mut().filter(|n| n.id != *new) {
-            for (_, other) in node.open.values_mut().filter(|(_, other)| other == old) {
+            for (_, other) in node.open_slots.values_mut().filter(|(_, other)| other == old) {
                 *other = new.clone();
             }
         }
@@ -294,7 +299,7 @@ impl Valkey {
 /// Returns the migrating and importing slots that a node reports.
 pub(crate) fn open_slots(node: &Node) -> OpenSlots {
     let mut out = OpenSlots::default();
-    for (slot, (outgoing, other)) in &node.open {
+    for (slot, (outgoing, other)) in &node.open_slots {
         let side = if *outgoing { &mut out.outgoing } else { &mut out.incoming };
         let all = side.entry(other.clone()).or_default();
         *all = all.or(&Slots::from_ranges([SlotRange { first: *slot, last: *slot }]));
@@ -304,17 +309,18 @@ pub(crate) fn open_slots(node: &Node) -> OpenSlots {
 
 /// Returns the slot migrations that a node reports.
 pub(crate) fn reported_migrations(valkey: &Valkey, node: &Node, now: i64) -> Vec<SlotMigration> {
-    let mine = valkey.transfers.iter().filter(|t| t.source == node.id || t.target == node.id);
-    mine.map(|t| {
-        let incoming = t.target == node.id;
-        SlotMigration {
-            incoming,
-            slots: t.slots.clone(),
-            other: Some(if incoming { t.source.clone() } else { t.target.clone() }),
-            state: t.state,
-            message: t.message.clone(),
-            age_ms: (now - t.moved_at) * TICK_MS,
-        }
-    })
-    .collect()
+    let own_migrations = valkey.migrations.iter().filter(|t| t.source == node.id || t.target == node.id);
+    own_migrations
+        .map(|t| {
+            let incoming = t.target == node.id;
+            SlotMigration {
+                incoming,
+                slots: t.slots.clone(),
+                other: Some(if incoming { t.source.clone() } else { t.target.clone() }),
+                state: t.state,
+                message: t.message.clone(),
+                age_ms: (now - t.moved_at) * TICK_MS,
+            }
+        })
+        .collect()
 }

@@ -22,7 +22,7 @@ impl Valkey {
         let Some(demand) = &self.demand else { return };
         for node in self.nodes.values_mut() {
             node.counters.follow(&node.slots);
-            if node.leads() && node.state_ok && !node.is_blocked() {
+            if node.owns_slots() && node.state_ok && !node.is_blocked() {
                 let has_statistics = node.has_statistics();
                 node.counters.count(demand, has_statistics);
             }

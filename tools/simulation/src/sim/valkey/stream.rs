@@ -6,7 +6,7 @@
 use valkey_cluster_operator::model::NodeId;
 use valkey_cluster_operator::model::valkey_config::BACKLOG;
 
-use crate::sim::state::memory::Feed;
+use crate::sim::state::memory::ReplicaLink;
 use crate::sim::ticks;
 use crate::sim::valkey::{Node, Valkey};
 
@@ -20,8 +20,8 @@ impl Node {
         let (own, requested) = (&self.stream, replica.stream.at);
         let is_prefix = requested.id == own.at.id
             || (requested.id == own.branched.id && requested.offset <= own.branched.offset);
-        let is_kept = requested.offset + self.size(BACKLOG) >= own.at.offset
-            || own.feeds.get(&replica.id).is_some_and(|feed| feed.sent <= requested.offset);
+        let is_kept = requested.offset + self.numeric_setting(BACKLOG) >= own.at.offset
+            || own.replica_links.get(&replica.id).is_some_and(|feed| feed.sent <= requested.offset);
         requested.offset.max(own.at.offset) == 0 || (is_prefix && is_kept)
     }
 }
@@ -30,27 +30,28 @@ impl Valkey {
     /// Records how far each replica has read, and disconnects replicas that are gone or have timed out.
     pub(crate) fn feed_replicas(&mut self, now: i64) {
         let reading = self.nodes.values().filter(|n| n.repl.up).filter_map(|n| {
-            let feed = Feed { ip: n.ip, sent: n.stream.at.offset, heard: now };
+            let feed = ReplicaLink { ip: n.ip, sent: n.stream.at.offset, last_heard_at: now };
             Some((n.repl.partner.clone()?, n.id.clone(), feed))
         });
         for (source, replica, feed) in reading.collect::<Vec<_>>() {
             if let Some(source) = self.nodes.get_mut(&source) {
-                source.stream.feeds.insert(replica, feed);
+                source.stream.replica_links.insert(replica, feed);
             }
         }
         self.close_links(|valkey, source, id, feed| match valkey.nodes.get(id) {
             Some(replica) if replica.repl.partner.as_ref() == Some(&source.id) => false,
-            _ if now - feed.heard > ticks(TIMEOUT_MS) => true,
-            Some(replica) => replica.of.as_ref() != Some(&source.id),
+            _ if now - feed.last_heard_at > ticks(TIMEOUT_MS) => true,
+            Some(replica) => replica.replica_of.as_ref() != Some(&source.id),
             None => !valkey.powered_off_ips.contains(&feed.ip),
         });
     }
 
-    fn close_links(&mut self, should_close: impl Fn(&Self, &Node, &NodeId, &Feed) -> bool) {
-        let all = self.nodes.values().flat_map(|n| n.stream.feeds.iter().map(move |(id, f)| (n, id, f)));
+    fn close_links(&mut self, should_close: impl Fn(&Self, &Node, &NodeId, &ReplicaLink) -> bool) {
+        let all =
+            self.nodes.values().flat_map(|n| n.stream.replica_links.iter().map(move |(id, f)| (n, id, f)));
         let over = all.filter(|(source, id, feed)| should_close(self, source, id, feed));
         for (source, id) in over.map(|(source, id, _)| (source.id.clone(), id.clone())).collect::<Vec<_>>() {
-            self.get_mut(&source).stream.feeds.remove(&id);
+            self.get_mut(&source).stream.replica_links.remove(&id);
         }
     }
 
@@ -58,7 +59,7 @@ impl Valkey {
     pub(crate) fn close_overflowing_links(&mut self, source: &NodeId, now: i64) {
         let node = self.get_mut(source);
         let oldest = node.stream.at.offset.saturating_sub(node.replica_buffer_limit());
-        let behind = node.stream.feeds.iter().filter(|(_, feed)| feed.sent < oldest);
+        let behind = node.stream.replica_links.iter().filter(|(_, feed)| feed.sent < oldest);
         for replica in behind.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
             self.get_mut(source).stream.overflows += 1;
             self.disconnect(source, &replica, now);
@@ -67,16 +68,16 @@ impl Valkey {
 
     /// Disconnects all of a primary's replicas and overflows its backlog with writes.
     pub(crate) fn burst(&mut self, source: &NodeId, now: i64) {
-        for replica in self.nodes[source].stream.feeds.keys().cloned().collect::<Vec<_>>() {
+        for replica in self.nodes[source].stream.replica_links.keys().cloned().collect::<Vec<_>>() {
             self.disconnect(source, &replica, now);
         }
         let node = self.get_mut(source);
-        node.stream.at.offset += 2 * node.size(BACKLOG);
+        node.stream.at.offset += 2 * node.numeric_setting(BACKLOG);
     }
 
     /// Closes a replication link at both ends.
     pub(crate) fn disconnect(&mut self, source: &NodeId, replica: &NodeId, now: i64) {
-        self.get_mut(source).stream.feeds.remove(replica);
+        self.get_mut(source).stream.replica_links.remove(replica);
         if let Some(node) = self.nodes.get_mut(replica).filter(|n| n.repl.partner.as_ref() == Some(source)) {
             node.link_lost(now);
         }

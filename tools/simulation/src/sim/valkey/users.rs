@@ -21,8 +21,8 @@ impl Node {
     }
 
     /// Enables the replication user, with the permissions that the version supports.
-    pub(crate) fn admit(&mut self) {
-        self.admitted = true;
+    pub(crate) fn enable_replication(&mut self) {
+        self.replication_enabled = true;
         let line = self.users.get(REPLICATION_USER).cloned().unwrap_or_default();
         let digests: Vec<&str> = password_digests(&line).collect();
         let rules =
@@ -34,7 +34,7 @@ impl Node {
 impl World {
     /// Sets or removes a user in the spec. The user has no password unless it is named `generated`. The
     /// server may reject the rule.
-    pub(crate) fn user(&mut self, name: &str, rule: Option<&str>) {
+    pub(crate) fn set_spec_user(&mut self, name: &str, rule: Option<&str>) {
         let desired = &mut self.resource.desired;
         match rule {
             Some(rule) => {
@@ -73,22 +73,25 @@ impl World {
     /// Returns an error if the operator cannot log in to a node any more.
     pub(crate) fn locked_out(&self) -> Option<String> {
         let with_pods: Vec<&NodeId> = self.kube.pods.values().filter_map(|o| o.process.as_ref()).collect();
-        let mut ours = self.valkey.nodes.values().filter(|n| with_pods.contains(&&n.id));
-        ours.find(|n| !self.system_secret.can_log_in(&n.users))
+        let mut nodes = self.valkey.nodes.values().filter(|n| with_pods.contains(&&n.id));
+        nodes
+            .find(|n| !self.system_secret.can_log_in(&n.users))
             .map(|n| format!("{} takes no password of the operator", n.id))
     }
 
     /// Returns an error if the users of a node differ from the spec, or if the node accepts or uses
     /// an old password.
-    pub(crate) fn users_unfinished(&self, node: &Node) -> Option<String> {
+    pub(crate) fn user_mismatch(&self, node: &Node) -> Option<String> {
         let accounts = self.system_secret.accounts();
-        let only = |user: &str, password: &String| {
+        let has_only_password = |user: &str, password: &String| {
             node.users.get(user).is_some_and(|line| password_digests(line).eq([password.as_str()]))
         };
-        if accounts.former || !only(OPERATOR_USER, &accounts.operator) {
+        if accounts.former || !has_only_password(OPERATOR_USER, &accounts.operator) {
             return Some(format!("{} takes a former password", node.id));
         }
-        if node.primary_password != accounts.replication || !only(REPLICATION_USER, &accounts.replication) {
+        if node.primary_password != accounts.replication
+            || !has_only_password(REPLICATION_USER, &accounts.replication)
+        {
             return Some(format!("{} replicates with a former password", node.id));
         }
         if refused_users(&node.users).next().is_some() {

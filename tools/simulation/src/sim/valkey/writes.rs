@@ -29,8 +29,8 @@ impl Valkey {
         }
         let is_closed = |primary: &Node, replica: &NodeId, ip| match self.nodes.get(replica) {
             Some(replica) if self.resets(&replica.worker, Some(&primary.worker)) => true,
-            Some(replica) => self.reach(&primary.worker, Some(&replica.worker)) && !replica.is_blocked(),
-            None => !self.powered_off_ips.contains(ip) && !self.cut.contains(&primary.worker),
+            Some(replica) => self.can_reach(&primary.worker, Some(&replica.worker)) && !replica.is_blocked(),
+            None => !self.powered_off_ips.contains(ip) && !self.partitioned.contains(&primary.worker),
         };
         let all =
             self.nodes.values().flat_map(|n| n.acknowledged.iter().map(move |(id, last)| (n, id, last)));
@@ -54,7 +54,11 @@ impl Node {
 
     /// Whether the node accepts writes to its slots, assuming that a client can reach it.
     pub(crate) fn accepts_writes(&self, now: i64) -> bool {
-        self.leads() && self.state_ok && !self.is_blocked() && !self.is_closed() && !self.lacks_replicas(now)
+        self.owns_slots()
+            && self.state_ok
+            && !self.is_blocked()
+            && !self.is_closed()
+            && !self.lacks_replicas(now)
     }
 
     /// Appends a write to its replication stream.

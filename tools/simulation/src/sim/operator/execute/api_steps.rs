@@ -12,23 +12,23 @@ use crate::sim::kubernetes::NewPod;
 use crate::sim::world::World;
 
 impl World {
-    pub(super) fn run_api_step(&mut self, step: &ApiStep, facts: &Snapshot) -> Result<(), StepError> {
-        let (stale, desired) = (StepError::Stale, &facts.desired);
+    pub(super) fn run_api_step(&mut self, step: &ApiStep, snapshot: &Snapshot) -> Result<(), StepError> {
+        let (stale, desired) = (StepError::Stale, &snapshot.desired);
         match step {
-            ApiStep::MarkFormed => self.resource.formed = true,
+            ApiStep::MarkFormed => self.resource.formation_started = true,
             ApiStep::RecordInSync(changes) => self.record_in_sync(changes)?,
-            ApiStep::Apply(Object::Budget) => self.kube.budgets = desired_budgets(facts),
+            ApiStep::Apply(Object::Budget) => self.kube.budgets = desired_budgets(snapshot),
             ApiStep::Apply(object) => {
                 self.kube.drifted.remove(object);
                 if *object == Object::ConfigMap {
-                    self.kube.config_file = Some(resources::valkey_conf::valkey_conf(&facts.desired));
+                    self.kube.config_file = Some(resources::valkey_conf::valkey_conf(&snapshot.desired));
                 }
             }
             ApiStep::ApplyService { target, known, route, .. } => {
                 self.apply_service(*target, *known, route.clone()).map_err(stale)?;
             }
             ApiStep::RouteService { target, route, .. } => {
-                self.route_service(*target, route.clone(), facts).map_err(stale)?;
+                self.route_service(*target, route.clone(), snapshot).map_err(stale)?;
             }
             ApiStep::PublishUnready { target, publish, .. } => {
                 self.services.all.entry(*target).and_modify(|service| service.publishes_unready = *publish);
@@ -37,16 +37,16 @@ impl World {
                 self.services.all.retain(|target, _| service_name(&desired.key.name, *target) != *name);
             }
             ApiStep::NotifyKubelet { pod, of } => self.notify_kubelet(&pod.name, of),
-            ApiStep::PublishCertificates(given) => {
-                self.all_seen(facts)?;
-                self.publish_certificates(given);
+            ApiStep::PublishCertificates(published) => {
+                self.check_all_pods_seen(snapshot)?;
+                self.publish_certificates(published);
             }
-            ApiStep::CreatePod { .. } => self.create(step, facts)?,
-            ApiStep::ResizePod { pod, from } => self.request_resize(pod, from, facts).map_err(stale)?,
-            ApiStep::CompleteResize { pod } => self.complete_resize(pod, facts).map_err(stale)?,
+            ApiStep::CreatePod { .. } => self.create(step, snapshot)?,
+            ApiStep::ResizePod { pod, from } => self.request_resize(pod, from, snapshot).map_err(stale)?,
+            ApiStep::CompleteResize { pod } => self.complete_resize(pod, snapshot).map_err(stale)?,
             ApiStep::DeletePod { pod: PodRef { name, uid, shard }, only_if } => {
                 self.may_delete(name, uid, *only_if).map_err(stale)?;
-                self.before_delete(name, uid, (*shard, *only_if), desired);
+                self.check_deletion(name, uid, (*shard, *only_if), desired);
                 if matches!(only_if, DeletionPrecondition::Retired { .. }) {
                     self.check_single_removal(uid, *shard);
                 }
@@ -98,19 +98,19 @@ impl World {
             }
             ApiStep::RotatePasswords => self.system_secret.renew(),
             ApiStep::DropPreviousPassword => {
-                self.all_seen(facts)?;
+                self.check_all_pods_seen(snapshot)?;
                 self.system_secret.settle();
             }
         }
         Ok(())
     }
 
-    fn all_seen(&self, facts: &Snapshot) -> Result<(), StepError> {
+    fn check_all_pods_seen(&self, snapshot: &Snapshot) -> Result<(), StepError> {
         let live = self.kube.pods.iter().map(|(name, o)| (name, &o.pod.uid));
-        self.apply_guard("all_seen", guard::check_all_pods_seen(&facts.kubernetes.pods, live), || ())
+        self.apply_guard("all_seen", guard::check_all_pods_seen(&snapshot.kubernetes.pods, live), || ())
     }
 
-    fn create(&mut self, step: &ApiStep, facts: &Snapshot) -> Result<(), StepError> {
+    fn create(&mut self, step: &ApiStep, snapshot: &Snapshot) -> Result<(), StepError> {
         let ApiStep::CreatePod { name, shard, index, worker, constraints, failures } = step else {
             return Ok(());
         };
@@ -123,8 +123,8 @@ impl World {
         } else {
             self.check_disruption(*shard);
         }
-        let desired = &facts.spec_of(*shard);
-        self.check_canary(*shard, &desired.template.image, facts);
+        let desired = &snapshot.spec_of(*shard);
+        self.check_canary(*shard, &desired.template.image, snapshot);
         let new = NewPod {
             name: name.clone(),
             shard: *shard,
@@ -133,8 +133,8 @@ impl World {
             image: desired.template.image.clone(),
             worker: worker.clone(),
             constraints: constraints.clone(),
-            strict: desired.template.scheduling.node.shard == SpreadMode::Required,
-            even: desired.template.scheduling.zone.shard == SpreadMode::Required,
+            strict_workers: desired.template.scheduling.node.shard == SpreadMode::Required,
+            strict_zones: desired.template.scheduling.zone.shard == SpreadMode::Required,
             failures: *failures,
             applied_metadata: resources::metadata::encode_added(&desired.template.metadata),
             encrypted: desired.template.tls.is_some(),

@@ -27,7 +27,7 @@ impl World {
             }
             change.apply_to(&mut sets, *shard);
             // If the API server's response is lost, the executor stops here.
-            if self.operator_faults.lose == 0 {
+            if self.operator_faults.responses_to_lose == 0 {
                 result = result.and(self.set_on_each(&change.relax).map_err(StepError::Stale));
             }
         }
@@ -38,11 +38,11 @@ impl World {
     fn prepare_for(&mut self, change: &SetChange) -> Result<(), String> {
         self.set_on_each(&change.tighten)?;
         let Some(primary) = &change.primary else { return Ok(()) };
-        if self.identity(primary)?.own.slots.is_empty() {
+        if self.verified_facts(primary)?.own.slots.is_empty() {
             return Err("it is no longer a primary".to_owned());
         }
         for joining in &change.joining {
-            self.identity(joining)?;
+            self.verified_facts(joining)?;
             let link = &self.valkey.nodes[&joining.node].repl;
             if !link.up || link.partner.as_ref() != Some(&primary.node) {
                 return Err("it is behind its primary".to_owned());
@@ -53,14 +53,14 @@ impl World {
 
     fn set_on_each(&mut self, nodes: &[NodeSettings]) -> Result<(), String> {
         for (on, settings) in nodes {
-            self.identity(on)?;
+            self.verified_facts(on)?;
             self.valkey.get_mut(&on.node).config.extend(settings.clone());
         }
         Ok(())
     }
 
     pub(super) fn hold_writes(&mut self, on: &Target, ms: u64) -> Result<(), StepError> {
-        self.identity(on).map_err(StepError::Stale)?;
+        self.verified_facts(on).map_err(StepError::Stale)?;
         let until = self.moment().0 + ms.cast_signed();
         let node = self.valkey.get_mut(&on.node);
         node.paused_until_ms = node.paused_until_ms.max(until);

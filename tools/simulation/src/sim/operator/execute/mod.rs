@@ -37,13 +37,13 @@ enum StepError {
 impl World {
     /// Executes a step. `facts` is the snapshot that it was planned from.
     pub(crate) fn execute(&mut self, step: &Step, facts: &Snapshot, applied: &mut Applied) -> Outcome {
-        if self.operator_faults.refuse > 0 {
-            self.operator_faults.refuse -= 1;
-            self.tally.one(tally::REFUSED);
+        if self.operator_faults.steps_to_reject > 0 {
+            self.operator_faults.steps_to_reject -= 1;
+            self.tally.increment(tally::REFUSED);
             return Outcome::Failed("refused by the world".to_owned());
         }
         let claim = claim_before(facts, step);
-        if self.without_api().is_some() && (matches!(step, Step::Api(_)) || claim.is_some()) {
+        if self.outage_caches().is_some() && (matches!(step, Step::Api(_)) || claim.is_some()) {
             return Outcome::Failed("the API server does not answer".to_owned());
         }
         let effect = claim.map_or(Ok(()), |claim| self.record_in_sync(&claim)).and_then(|()| match step {
@@ -55,9 +55,9 @@ impl World {
             Err(StepError::Stale(why)) => Outcome::Stale(why),
             Err(StepError::Failed(why)) => Outcome::Failed(why),
         };
-        if self.operator_faults.lose > 0 {
-            self.operator_faults.lose -= 1;
-            self.tally.one(tally::ANSWER_LOST);
+        if self.operator_faults.responses_to_lose > 0 {
+            self.operator_faults.responses_to_lose -= 1;
+            self.tally.increment(tally::ANSWER_LOST);
             return Outcome::Failed("the answer never came".to_owned());
         }
         outcome
@@ -83,7 +83,8 @@ impl World {
         let (stale, desired) = (StepError::Stale, &facts.desired);
         match step {
             NodeStep::MigrateSlots { on, to, slots } => {
-                let (source, target) = (self.identity(on).map_err(stale)?, self.identity(to).map_err(stale)?);
+                let (source, target) =
+                    (self.verified_facts(on).map_err(stale)?, self.verified_facts(to).map_err(stale)?);
                 let verdict = guard::check_migrate_slots(&source, &target, slots);
                 if let Some(left) = self.apply_guard("migrate", verdict, || Some(slots.clone()))? {
                     let (now, rng) = (self.now, &mut self.rng);
@@ -93,7 +94,8 @@ impl World {
                 }
             }
             NodeStep::MigrateSlotsByKey { on, to, slots } => {
-                let (source, target) = (self.identity(on).map_err(stale)?, self.identity(to).map_err(stale)?);
+                let (source, target) =
+                    (self.verified_facts(on).map_err(stale)?, self.verified_facts(to).map_err(stale)?);
                 let verdict = guard::check_migrate_by_key(&source, &target, slots);
                 if let Some(left) = self.apply_guard("move_slots", verdict, || Some(slots.clone()))? {
                     let (now, rng) = (self.now, &mut self.rng);
@@ -103,7 +105,8 @@ impl World {
                 }
             }
             NodeStep::RollBackSlots { on, to, slots, .. } => {
-                let (source, target) = (self.identity(on).map_err(stale)?, self.identity(to).map_err(stale)?);
+                let (source, target) =
+                    (self.verified_facts(on).map_err(stale)?, self.verified_facts(to).map_err(stale)?);
                 if let Some(left) = guard::check_migrate_by_key(&source, &target, slots).map_err(stale)? {
                     self.valkey.roll_back(&on.node, &to.node, &left).map_err(StepError::Failed)?;
                 }
@@ -112,16 +115,16 @@ impl World {
                 self.claim_imported_slots(on, from, *at, slots)?;
             }
             NodeStep::ClearMigrationState { on, slots } => {
-                let primary = self.identity(on).map_err(stale)?;
+                let primary = self.verified_facts(on).map_err(stale)?;
                 self.apply_guard("close", guard::check_clear_migration_state(&primary, slots), || ())?;
                 for slot in slots.iter() {
                     self.valkey.set_slot(&on.node, slot, None);
                 }
             }
             NodeStep::HoldWrites { on, ms } => self.hold_writes(on, *ms)?,
-            NodeStep::SwitchTlsMode { on, to } => self.switch(on, *to).map_err(StepError::Failed)?,
+            NodeStep::SwitchTlsMode { on, to } => self.switch_tls_mode(on, *to).map_err(StepError::Failed)?,
             NodeStep::Configure { on, settings, only_empty } => {
-                let facts = self.identity(on).map_err(stale)?;
+                let facts = self.verified_facts(on).map_err(stale)?;
                 self.apply_guard("configure", guard::check_configure(&facts, *only_empty), || ())?;
                 self.may_load(on, settings).map_err(StepError::Failed)?;
                 for (key, value) in settings {
@@ -129,50 +132,50 @@ impl World {
                         applied.insert((on.node.clone(), key.clone()), (value.clone(), encode_refusal(&why)));
                         return Err(StepError::Failed(why));
                     }
-                    let shown = self.valkey.nodes[&on.node].config[key].clone();
-                    applied.insert((on.node.clone(), key.clone()), (value.clone(), shown));
+                    let reported = self.valkey.nodes[&on.node].config[key].clone();
+                    applied.insert((on.node.clone(), key.clone()), (value.clone(), reported));
                 }
             }
             NodeStep::EnableReplication { on } => {
-                self.identity(on).map_err(stale)?;
+                self.verified_facts(on).map_err(stale)?;
                 self.check_join(&on.pod);
-                self.valkey.get_mut(&on.node).admit();
+                self.valkey.get_mut(&on.node).enable_replication();
             }
             NodeStep::SetUser { on, user, rules } => {
-                self.identity(on).map_err(stale)?;
+                self.verified_facts(on).map_err(stale)?;
                 self.set_user(&on.node, user, rules, applied).map_err(StepError::Failed)?;
             }
             NodeStep::RemoveUser { on, user } => {
-                self.identity(on).map_err(stale)?;
+                self.verified_facts(on).map_err(stale)?;
                 self.valkey.get_mut(&on.node).users.remove(user);
             }
             // Function libraries are not simulated.
-            NodeStep::Library { on, .. } => drop(self.identity(on).map_err(stale)?),
+            NodeStep::Library { on, .. } => drop(self.verified_facts(on).map_err(stale)?),
             NodeStep::UpdateReplicationPassword { on } => {
-                self.identity(on).map_err(stale)?;
+                self.verified_facts(on).map_err(stale)?;
                 let password = self.system_secret.accounts().replication;
                 self.valkey.get_mut(&on.node).primary_password = password;
             }
             NodeStep::AssignSlots { on, slots } => self.assign(on, slots)?,
             NodeStep::SetEpoch { on, epoch } => {
-                let facts = self.identity(on).map_err(stale)?;
+                let facts = self.verified_facts(on).map_err(stale)?;
                 let verdict = guard::check_set_epoch(&facts, *epoch);
                 if let Some(epoch) = self.apply_guard("epoch", verdict, || Some(*epoch))? {
                     self.valkey.set_config_epoch(&on.node, epoch).map_err(StepError::Failed)?;
                 }
             }
             NodeStep::KeepServing { on, settings } => {
-                self.identity(on).map_err(stale)?;
+                self.verified_facts(on).map_err(stale)?;
                 self.valkey.get_mut(&on.node).config.extend(settings.clone());
             }
             NodeStep::RaiseEpochs { on, above } => self.raise_epochs(on, *above)?,
             NodeStep::BumpEpoch { on } => {
-                guard::check_bump_epoch(&self.identity(on).map_err(stale)?).map_err(stale)?;
+                guard::check_bump_epoch(&self.verified_facts(on).map_err(stale)?).map_err(stale)?;
                 self.valkey.bump_epoch(&on.node);
             }
             NodeStep::Meet { on, with } => self.introduce(on, with)?,
             NodeStep::Replicate { on, primary } => {
-                let facts = self.identity(on).map_err(stale)?;
+                let facts = self.verified_facts(on).map_err(stale)?;
                 let verdict = guard::check_replicate(&facts, primary);
                 if self.apply_guard("replicate", verdict, || Some(()))?.is_some() {
                     if facts.keys == 0 {
@@ -184,7 +187,7 @@ impl World {
                 }
             }
             NodeStep::GuardFork { on, limits, sync } => {
-                self.identity(on).map_err(stale)?;
+                self.verified_facts(on).map_err(stale)?;
                 self.guard_fork(on, *limits, sync.clone()).map_err(|why| {
                     StepError::Failed(self.resource.suggestions.record_error(&why, why.remedy()))
                 })?;
@@ -199,22 +202,22 @@ impl World {
                 self.retire(on, false)?;
                 // The spec was reverted, so the replacement was placed for a final state that no longer
                 // applies.
-                self.watch.invalidated_at = self.now;
+                self.checks.invalidated_at = self.now;
             }
             NodeStep::HandOver { on, from } => self.hand_over(on, from, facts)?,
             NodeStep::AdmitClients { on } => {
-                self.identity(on).map_err(stale)?;
+                self.verified_facts(on).map_err(stale)?;
                 self.admit_clients(&on.node, facts);
             }
             NodeStep::CloseClients { on, .. } => {
-                self.identity(on).map_err(stale)?;
+                self.verified_facts(on).map_err(stale)?;
                 self.close_clients(&on.node);
             }
             NodeStep::AllowTermination { on, only_if } => self.release(on, *only_if, desired)?,
             NodeStep::ForceFailover { .. } => self.promote(step)?,
             NodeStep::ForgetLostPrimary { id, at, on } => self.forget_lost_primary(id, *at, on)?,
             NodeStep::ReassignLostSlots { on, slots } | NodeStep::RestoreSlots { on, slots } => {
-                let facts = self.identity(on).map_err(stale)?;
+                let facts = self.verified_facts(on).map_err(stale)?;
                 let verdict = failover_guard::check_reassign_lost_slots(&facts, slots);
                 let missing = self.apply_guard("restore", verdict, || slots.clone())?;
                 self.valkey.add_slots(&on.node, &missing).map_err(StepError::Stale)?;
@@ -222,7 +225,7 @@ impl World {
             }
             NodeStep::Forget { id, on } => {
                 for node in self.may_forget(id, on).map_err(stale)? {
-                    if self.valkey.nodes[&node].view.contains_key(id) {
+                    if self.valkey.nodes[&node].peers.contains_key(id) {
                         self.valkey.forget(&node, id, self.now).map_err(StepError::Failed)?;
                     }
                 }
@@ -234,7 +237,7 @@ impl World {
     /// Bumps the primaries' epochs in turn until they exceed `above`, gossiping after each bump.
     fn raise_epochs(&mut self, on: &[Target], above: u64) -> Result<(), StepError> {
         for target in on.iter().cycle().take(on.len() * EPOCH_ROUNDS) {
-            if self.identity(target).map_err(StepError::Stale)?.own.slots.is_empty() {
+            if self.verified_facts(target).map_err(StepError::Stale)?.own.slots.is_empty() {
                 return Err(StepError::Stale("it owns no slots".to_owned()));
             }
             if self.valkey.nodes[&target.node].epoch <= above {
@@ -257,33 +260,36 @@ impl World {
             self.apply_guard("purge: the spec is read again", verdict, || ())?;
         }
         for target in on {
-            let verdict = guard::check_purge_keys(&self.identity(target).map_err(StepError::Stale)?);
+            let verdict = guard::check_purge_keys(&self.verified_facts(target).map_err(StepError::Stale)?);
             self.apply_guard("drop_keys", verdict, || ())?;
         }
-        if !self.watch.purgeable {
-            self.watch
+        if !self.checks.purgeable {
+            self.checks
                 .record_violation(self.now, format!("keys are dropped for {shape}, and nothing has changed"));
         }
         let now = self.now;
         for target in on {
             let dropped = self.valkey.drop_keys(&target.node, now);
-            self.clients.purged(&dropped);
+            self.clients.record_purge(&dropped);
         }
         if self.rng.random_bool(0.1) {
             return Err(StepError::Failed("the status could not be written".to_owned()));
         }
         let before = self.resource.shape.replace(shape.clone());
-        self.watch.is_replacing_purged_pods |= before.is_some_and(|before| before.revision != shape.revision);
-        self.watch.purgeable = false;
+        self.checks.is_replacing_purged_pods |=
+            before.is_some_and(|before| before.revision != shape.revision);
+        self.checks.purgeable = false;
         Ok(())
     }
 
     fn promote(&mut self, step: &NodeStep) -> Result<(), StepError> {
         let NodeStep::ForceFailover { on, dead, at, by, offset, witnesses } = step else { return Ok(()) };
-        let scene = self.failover_facts(on, witnesses, *at, dead).map_err(StepError::Stale)?;
+        let failover_facts = self.failover_facts(on, witnesses, *at, dead).map_err(StepError::Stale)?;
         let claim = FailoverRequest { dead, by: *by, offset: *offset };
         if self
-            .apply_guard("promote", failover_guard::check_forced_failover(&scene, claim), || Some(()))?
+            .apply_guard("promote", failover_guard::check_forced_failover(&failover_facts, claim), || {
+                Some(())
+            })?
             .is_none()
         {
             return Ok(());
@@ -299,22 +305,22 @@ impl World {
         let is_rejected =
             at.is_some_and(|ip| self.valkey.resets_at(ip, self.acting_process().worker.as_ref()));
         if is_rejected && by == &FailoverBasis::WithoutVotes(DeathEvidence::Refused) {
-            self.mistakes_firewall_for_crash(dead, &on.node);
+            self.record_firewall_failover(dead, &on.node);
         }
         let may_be_alive =
             votes || is_rejected || is_given_up || matches!(by, FailoverBasis::WithoutMajority(_));
         self.check_promotion(on);
-        self.replaces(dead, *by);
+        self.record_takeover(dead, *by);
         if let Some(alive) = self.valkey.nodes.get(dead)
-            && (!may_be_alive || self.valkey.replies(alive, Some(&self.valkey.nodes[&on.node].worker)))
+            && (!may_be_alive || self.valkey.responds_to(alive, Some(&self.valkey.nodes[&on.node].worker)))
         {
-            self.watch.record_violation(
+            self.checks.record_violation(
                 self.now,
                 format!("{dead} is alive, and {} is to take its place ({by:?})", on.pod),
             );
         }
         let forced = if votes {
-            self.valkey.force(&on.node, self.now, &mut self.rng)
+            self.valkey.force_failover(&on.node, self.now, &mut self.rng)
         } else {
             self.valkey.take_over(&on.node, self.now, &mut self.rng)
         };
@@ -322,7 +328,7 @@ impl World {
             n.config.get(NODENAME).is_some_and(|mark| mark.starts_with(RELEASED))
         };
         if forced.is_ok() && self.valkey.nodes.get(&on.node).is_some_and(released) {
-            self.clients.last.insert(on.node.clone());
+            self.clients.doomed_nodes.insert(on.node.clone());
         }
         forced.map_err(StepError::Failed)
     }
@@ -333,27 +339,27 @@ impl World {
         at: Option<IpAddr>,
         on: &[Target],
     ) -> Result<(), StepError> {
-        let mut todo = Vec::new();
+        let mut pending = Vec::new();
         for target in on {
-            let facts = self.identity(target).map_err(StepError::Stale)?;
+            let facts = self.verified_facts(target).map_err(StepError::Stale)?;
             if self
                 .apply_guard("abandon", failover_guard::check_forget_lost_primary(&facts, id), || Some(()))?
                 .is_some()
             {
-                todo.push(facts.own.id);
+                pending.push(facts.own.id);
             }
         }
         let alive = at.and_then(|ip| self.reachable_node(ip)).is_some_and(|n| n.id == *id);
         let verdict = if alive { Err(format!("node {id} is alive")) } else { Ok(()) };
         self.apply_guard("abandon: it answers", verdict, || ())?;
         if self.valkey.nodes.get(id).is_some_and(|node| !self.may_give_up(node)) {
-            self.watch.record_violation(self.now, format!("{id} is alive and given up with its slots"));
+            self.checks.record_violation(self.now, format!("{id} is alive and given up with its slots"));
         }
-        self.gives_up(id);
-        let listed = self.valkey.nodes.values().filter_map(|n| n.view.get(id));
-        self.watch.abandoned = listed.fold(self.watch.abandoned.clone(), |all, e| all.or(&e.slots));
-        for node in todo {
-            if self.valkey.nodes[&node].view.contains_key(id) {
+        self.record_given_up(id);
+        let listed = self.valkey.nodes.values().filter_map(|n| n.peers.get(id));
+        self.checks.abandoned = listed.fold(self.checks.abandoned.clone(), |all, e| all.or(&e.slots));
+        for node in pending {
+            if self.valkey.nodes[&node].peers.contains_key(id) {
                 self.valkey.forget(&node, id, self.now).map_err(StepError::Failed)?;
             }
         }
@@ -367,7 +373,7 @@ impl World {
         at: Option<IpAddr>,
         slots: &Slots,
     ) -> Result<(), StepError> {
-        let facts = self.identity(on).map_err(StepError::Stale)?;
+        let facts = self.verified_facts(on).map_err(StepError::Stale)?;
         let missing =
             self.apply_guard("inherit", guard::check_claim_imported_slots(&facts, from, slots), || {
                 slots.clone()
@@ -380,8 +386,8 @@ impl World {
     }
 
     fn assign(&mut self, on: &Target, slots: &Slots) -> Result<(), StepError> {
-        let facts = self.identity(on).map_err(StepError::Stale)?;
-        self.restarts_formation(slots);
+        let facts = self.verified_facts(on).map_err(StepError::Stale)?;
+        self.record_formation_restart(slots);
         let verdict = guard::check_assign_slots(&facts, slots);
         match self.apply_guard("assign", verdict, || Some(slots.clone()))? {
             Some(missing) => self.valkey.add_slots(&on.node, &missing).map_err(StepError::Stale),
@@ -401,26 +407,28 @@ impl World {
     }
 
     /// Whether all of the node's slots are owned by other nodes with higher epochs.
-    pub(crate) fn superseded(&self, node: &crate::sim::valkey::Node) -> bool {
+    pub(crate) fn is_superseded(&self, node: &crate::sim::valkey::Node) -> bool {
         // A node without data has nothing to lose, regardless of epochs.
         let newer = |n: &&crate::sim::valkey::Node| n.epoch > node.epoch || node.data.is_empty();
-        let newer = self.valkey.nodes.values().filter(|n| n.leads() && n.id != node.id).filter(newer);
+        let newer = self.valkey.nodes.values().filter(|n| n.owns_slots() && n.id != node.id).filter(newer);
         newer.fold(node.slots.clone(), |left, n| left.minus(&n.slots)).is_empty()
     }
 
-    fn retire(&mut self, on: &Target, leave: bool) -> Result<(), StepError> {
-        let facts = self.identity(on).map_err(StepError::Stale)?;
-        if leave {
+    fn retire(&mut self, on: &Target, retired: bool) -> Result<(), StepError> {
+        let facts = self.verified_facts(on).map_err(StepError::Stale)?;
+        if retired {
             self.apply_guard("retire", guard::check_retire(&facts), || ())?;
             self.check_retirement(&facts.own.id);
         }
-        let value = if leave { "yes" } else { "no" };
+        let value = if retired { "yes" } else { "no" };
         self.valkey.config_set(&on.node, "cluster-replica-no-failover", value).map_err(StepError::Failed)
     }
 
     fn hand_over(&mut self, on: &Target, from: &Target, facts: &Snapshot) -> Result<(), StepError> {
-        let (replica, primary) =
-            (self.identity(on).map_err(StepError::Stale)?, self.identity(from).map_err(StepError::Stale)?);
+        let (replica, primary) = (
+            self.verified_facts(on).map_err(StepError::Stale)?,
+            self.verified_facts(from).map_err(StepError::Stale)?,
+        );
         self.apply_guard("hand_over", guard::check_hand_over(&replica, &primary), || ())?;
         if !self.valkey.nodes[&on.node].repl.up {
             return Err(StepError::Stale("its replication link is down".to_owned()));
@@ -433,8 +441,8 @@ impl World {
         if done && self.valkey.load.is_some() {
             self.valkey.get_mut(&on.node).paused_until_ms = self.valkey.clock_ms + RELINK_MS;
         }
-        self.begins_hand_over(on.shard, done);
-        self.watch.hand_over(done);
+        self.check_hand_over_start(on.shard, done);
+        self.checks.count_hand_over(done);
         Ok(())
     }
 
@@ -444,59 +452,59 @@ impl World {
         only_if: Option<DeletionPrecondition>,
         desired: &Desired,
     ) -> Result<(), StepError> {
-        let facts = self.identity(on).map_err(StepError::Stale)?;
+        let facts = self.verified_facts(on).map_err(StepError::Stale)?;
         if let Some(only_if) = only_if {
             self.check_removal(only_if, &facts).map_err(StepError::Stale)?;
-            self.before_delete(&on.pod, &on.uid, (on.shard, only_if), desired);
+            self.check_deletion(&on.pod, &on.uid, (on.shard, only_if), desired);
         }
         let mark = format!("{RELEASED}{}", on.uid);
         self.valkey.config_set(&on.node, NODENAME, &mark).map_err(StepError::Failed)
     }
 
     /// Reports a violation if a deletion is unsafe, regardless of what the guard decided.
-    fn before_delete(
+    fn check_deletion(
         &mut self,
         name: &PodName,
         uid: &PodUid,
-        about: (Shard, DeletionPrecondition),
+        deletion: (Shard, DeletionPrecondition),
         desired: &Desired,
     ) {
-        let (shard, only_if) = about;
-        self.watch.operator_deletes(uid.clone());
+        let (shard, only_if) = deletion;
+        self.checks.record_operator_deletion(uid.clone());
         let Some(node) = self.process(name) else { return };
         if only_if == DeletionPrecondition::Unresponsive && self.may_give_up(node) {
-            return self.gives_up(&node.id.clone());
+            return self.record_given_up(&node.id.clone());
         }
-        if self.watch.cuts.given_up.contains(&node.id) && self.valkey.is_absent(node) {
+        if self.checks.partitions.given_up.contains(&node.id) && self.valkey.is_out_of_contact(node) {
             return;
         }
         // An isolated node may still claim slots, so go by the other nodes' view.
-        let unheard = matches!(
+        let is_unreachable = matches!(
             only_if,
             DeletionPrecondition::Unreachable
                 | DeletionPrecondition::Unresponsive
                 | DeletionPrecondition::Isolated
         );
-        let believed = !unheard || !self.superseded(node);
-        if !node.slots.is_empty() && believed {
+        let is_claim_valid = !is_unreachable || !self.is_superseded(node);
+        if !node.slots.is_empty() && is_claim_valid {
             let why = format!("{name} owns slots {} and is deleted ({only_if:?})", node.slots);
-            self.watch.record_violation(self.now, why);
+            self.checks.record_violation(self.now, why);
             return;
         }
         let (before, after) = (self.in_sync(shard, None).len(), self.in_sync(shard, Some(name)).len());
         let floor = before.min(usize::from(desired.replicas));
         // A deletion based on a stale snapshot is harmless: the preStop hook keeps the server running
         // until other replicas are in sync, and the next pass re-evaluates it.
-        let held = self.watch.operations.acting.is_some_and(|a| !a.has_current_snapshot)
+        let held = self.checks.operations.current_step.is_some_and(|a| !a.has_current_snapshot)
             && matches!(only_if, DeletionPrecondition::Retired { .. });
         if after < floor && desired.wants(shard) && !held {
             let why = format!(
                 "deleting {name} leaves shard {shard} with {after} replicas in sync instead of {floor}"
             );
-            self.watch.record_violation(self.now, why);
+            self.checks.record_violation(self.now, why);
         }
         if let Some(why) = self.poor_spread_after_deletion(shard, name) {
-            self.watch.record_violation(self.now, why);
+            self.checks.record_violation(self.now, why);
         }
     }
 }

@@ -36,13 +36,13 @@ use valkey_cluster_operator::model::balance::{BalanceSettings, Measure};
 use valkey_cluster_operator::model::failover_settings::FailoverSettings;
 
 pub use self::transfer_action::TransferAction;
-use crate::sim::kubernetes::ResizeAnswer;
+use crate::sim::kubernetes::ResizeOutcome;
 use crate::sim::state::demand::Demand;
 use crate::sim::state::start::Start;
 
 /// The Pod that an event refers to.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Who {
+pub enum TargetPod {
     /// The shard's primary.
     Primary(u16),
     /// The shard's first replica.
@@ -100,18 +100,18 @@ pub enum Action {
     /// Sets `spec.networking.clientMode` to `Standalone`.
     StandaloneClients,
     /// Delays the standalone client's kube-proxy updates by this many milliseconds.
-    LateRoutes(i64),
+    KubeProxyLag(i64),
     /// Deletes the per-node Services and the primary Service. Their IPs remain allocated for this many
     /// milliseconds, as on a busy API server.
     DeleteServices(i64),
     /// Sets `spec.paused`.
     Paused(bool),
     /// Sets `spec.maxDisruptedShards`.
-    Disrupted(u16),
+    MaxDisruptedShards(u16),
     /// Sets `spec.canaryShards`.
     Canary(Option<u16>),
     /// Sets the outcome of Pod resize requests on this worker.
-    Resizes(u16, ResizeAnswer),
+    Resizes(u16, ResizeOutcome),
     /// Sets whether changing the shard count or image drops all keys.
     Purge(bool),
     /// Sets `spec.failoverPolicy`.
@@ -134,24 +134,24 @@ pub enum Action {
     /// Makes the API server reject this many changes to `status.balance`.
     RefuseLayouts(usize),
     /// Kills the server with SIGKILL.
-    Kill(Who),
+    Kill(TargetPod),
     /// `kubectl delete pod`.
-    Delete(Who),
+    Delete(TargetPod),
     /// `kubectl delete pod --force`: the object is removed immediately, and the process exits a few
     /// seconds later.
-    ForceDelete(Who),
+    ForceDelete(TargetPod),
     /// Evicts a Pod, retrying until the disruption budget allows it.
-    Evict(Who),
+    Evict(TargetPod),
     /// `kubectl drain`: cordons the worker and evicts its Pods.
     Drain(u16),
     /// Blocks a node for this many seconds with a script, which writes if the node is a primary.
-    Script(Who, i64),
+    BlockWithScript(TargetPod, i64),
     /// Publishes messages on a node whose subscribers stop reading for this many seconds.
-    Subscribers(Who, i64),
+    StallSubscribers(TargetPod, i64),
     /// Closes a node's replication links and overflows its backlog with writes.
-    Burst(Who),
+    OverflowBacklog(TargetPod),
     /// Runs a manual command on a shard's primary, if the cluster is healthy and idle.
-    ByHand(u16, Command),
+    ManualCommand(u16, Command),
     /// `kubectl cordon`.
     Cordon(u16),
     /// `kubectl uncordon`.
@@ -161,16 +161,16 @@ pub enum Action {
     /// Sets a `ResourceQuota` that allows this many additional Pods. `None` removes it.
     Quota(Option<usize>),
     /// Partitions the worker from the network. Its processes keep running.
-    Cut(u16),
+    Partition(u16),
     /// Partitions two workers from the rest of the network, but not from each other.
-    CutTogether(u16, u16),
+    PartitionTogether(u16, u16),
     /// Makes the worker's firewall reject Valkey traffic with TCP resets. The worker can still reach
     /// the API server.
     Reject(u16),
     /// From now on, a client waits in `BLPOP` on every node.
     BlockClients,
     /// Exhausts `maxclients` on a node for this many seconds.
-    MaxClients(Who, i64),
+    MaxClients(TargetPod, i64),
     /// Stops all operator processes cleanly.
     StopOperator,
     /// Restarts the stopped operator processes.
@@ -181,21 +181,21 @@ pub enum Action {
     Heal(u16),
     /// Makes the nodes on this worker unreachable for the operator only. They still reach each
     /// other, and clients reach them.
-    Hide(u16),
-    /// Ends [`Action::Hide`].
-    Show(u16),
+    HideFromOperator(u16),
+    /// Ends [`Action::HideFromOperator`].
+    RevealToOperator(u16),
     /// Makes the API server reachable (true) or unreachable.
-    Api(bool),
+    ApiReachable(bool),
     /// Powers off the worker: its processes die, connections to it time out, and its kubelet stops
     /// reporting.
-    Power(u16),
+    PowerOff(u16),
     /// Starts the worker again.
     Boot(u16),
     /// Shuts the worker down: the kubelet stops all Pods within a short grace period, without deleting
     /// them.
     Shutdown(u16),
     /// Applies the out-of-service taint to the worker.
-    Fence(u16),
+    TaintOutOfService(u16),
     /// Declares dead every node that has exited but is still listed by its peers.
     DeclareDead,
     /// Requests a planned failover by annotation. The value is a target Pod name or a shard number.
@@ -213,20 +213,20 @@ pub enum Action {
     /// Freezes the first operator for this many seconds. Its connections stay open.
     FreezeOperator(i64),
     /// Crashes the operator after this many steps of a pass, which loses its in-memory state.
-    Crash(usize),
+    CrashOperator(usize),
     /// Serves stale snapshots. The fields are the age in observations and the number of affected
     /// passes.
-    Stale(usize, usize),
-    /// Like [`Action::Stale`], but only the Pod cache is stale.
+    StaleSnapshots(usize, usize),
+    /// Like [`Action::StaleSnapshots`], but only the Pod cache is stale.
     StalePods(usize, usize),
     /// Rejects this many steps.
-    Refuse(usize),
+    RejectSteps(usize),
     /// Executes this many steps but loses their responses.
-    Lose(usize),
+    LoseResponses(usize),
     /// Makes this many passes take a tick for each step.
-    Slow(usize),
+    SlowPasses(usize),
     /// Starts two nodes of another cluster at the next free addresses.
-    Stranger,
+    StartForeignNodes,
     /// Modifies the ConfigMap and two Pods' labels behind the operator's back.
     Drift,
     /// Writes a certificate and a CA bundle to the spec's TLS Secret. The first CA signs the
@@ -241,7 +241,7 @@ pub enum Action {
     /// From now on, applies the suggested fix with this index to each problem in the status.
     FollowAdvice(usize),
     /// Drops (true) or allows the connections that the first worker opens to the second.
-    OneWayCut(u16, u16, bool),
+    OneWayPartition(u16, u16, bool),
     /// Requests new passwords for the system users.
     Rotate,
     /// Adds or updates a user in the spec with this ACL rule. `None` removes the user.
@@ -260,7 +260,7 @@ impl Action {
     pub(crate) fn keeps_ready(&self) -> bool {
         matches!(
             self,
-            Action::Demand(_) | Action::RestartOperator | Action::Crash(_) | Action::RefuseLayouts(_)
+            Action::Demand(_) | Action::RestartOperator | Action::CrashOperator(_) | Action::RefuseLayouts(_)
         )
     }
 
@@ -280,7 +280,7 @@ impl Action {
                 | Action::Replicas(1..)
                 | Action::Image(_)
                 | Action::Config(..)
-                | Action::Disrupted(_)
+                | Action::MaxDisruptedShards(_)
                 | Action::User(..)
                 | Action::Rotate
                 | Action::Transfer(
@@ -293,7 +293,7 @@ impl Action {
                 | Action::FollowAdvice(_)
                 | Action::HandOver(_)
                 | Action::Certificate(..)
-                | Action::Subscribers(..)
+                | Action::StallSubscribers(..)
                 | Action::Addresses(_)
                 | Action::StandaloneClients
                 | Action::Paused(_)
@@ -302,9 +302,9 @@ impl Action {
                 | Action::Failover(_)
                 | Action::Capacity(..)
                 | Action::Quota(_)
-                | Action::Api(true)
+                | Action::ApiReachable(true)
                 | Action::Heal(_)
-                | Action::Show(_)
+                | Action::RevealToOperator(_)
                 | Action::Boot(_)
         )
     }
@@ -329,17 +329,17 @@ pub struct Script {
     /// The events, in order.
     pub events: Vec<(When, Action)>,
     /// Whether processes are killed only if their shards survive it.
-    pub gentle: bool,
+    pub survivable_only: bool,
     /// The number of trailing cleanup events, which clear all faults. Shrinking never removes them.
     pub(crate) cleanup: usize,
 }
 
-impl fmt::Display for Who {
+impl fmt::Display for TargetPod {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Who::Primary(s) => write!(f, "primary {s}"),
-            Who::Replica(s) => write!(f, "replica {s}"),
-            Who::Pod(s, i) => write!(f, "pod {s}-{i}"),
+            TargetPod::Primary(s) => write!(f, "primary {s}"),
+            TargetPod::Replica(s) => write!(f, "replica {s}"),
+            TargetPod::Pod(s, i) => write!(f, "pod {s}-{i}"),
         }
     }
 }
@@ -354,7 +354,7 @@ impl fmt::Display for Action {
             Action::Config(k, None) => write!(f, "config {k}"),
             Action::Addresses(Addresses::Service) => write!(f, "addresses of services"),
             Action::Addresses(Addresses::Pod) => write!(f, "addresses of pods"),
-            Action::LateRoutes(ms) => write!(f, "routes are {ms} ms late"),
+            Action::KubeProxyLag(ms) => write!(f, "routes are {ms} ms late"),
             Action::StandaloneClients => write!(f, "standalone clients"),
             Action::DeleteServices(0) => write!(f, "delete the services"),
             Action::DeleteServices(ms) => write!(f, "delete the services within {ms} ms"),
@@ -365,7 +365,7 @@ impl fmt::Display for Action {
                 write!(f, "failover {}", if settings.is_safe { "safe" } else { fast })?;
                 settings.give_up_after_ms.map_or(Ok(()), |ms| write!(f, " give-up {}", ms / 1000))
             }
-            Action::CutTogether(first, second) => write!(f, "cut w{first} with w{second}"),
+            Action::PartitionTogether(first, second) => write!(f, "cut w{first} with w{second}"),
             Action::PlaceOperators(leader, standby) => write!(f, "leader on w{leader} standby on w{standby}"),
             Action::FreezeOperator(seconds) => write!(f, "freeze the operator for {seconds}"),
             Action::Balance(None) => write!(f, "balance off"),
@@ -381,62 +381,66 @@ impl fmt::Display for Action {
             Action::LargeKey(None) => write!(f, "large key off"),
             Action::RestartOperator => write!(f, "restart the operator"),
             Action::RefuseLayouts(n) => write!(f, "refuse-layouts {n}"),
-            Action::Kill(who) => write!(f, "kill {who}"),
-            Action::Delete(who) => write!(f, "delete {who}"),
-            Action::ForceDelete(who) => write!(f, "force-delete {who}"),
-            Action::Evict(who) => write!(f, "evict {who}"),
+            Action::Kill(target_pod) => write!(f, "kill {target_pod}"),
+            Action::Delete(target_pod) => write!(f, "delete {target_pod}"),
+            Action::ForceDelete(target_pod) => write!(f, "force-delete {target_pod}"),
+            Action::Evict(target_pod) => write!(f, "evict {target_pod}"),
             Action::Drain(w) => write!(f, "drain w{w}"),
-            Action::Script(who, seconds) => write!(f, "script on {who} for {seconds}"),
-            Action::Subscribers(who, seconds) => write!(f, "subscribers on {who} for {seconds}"),
-            Action::Burst(who) => write!(f, "burst on {who}"),
-            Action::ByHand(shard, command) => write!(f, "by hand in shard {shard} {command}"),
+            Action::BlockWithScript(target_pod, seconds) => write!(f, "script on {target_pod} for {seconds}"),
+            Action::StallSubscribers(target_pod, seconds) => {
+                write!(f, "subscribers on {target_pod} for {seconds}")
+            }
+            Action::OverflowBacklog(target_pod) => write!(f, "burst on {target_pod}"),
+            Action::ManualCommand(shard, command) => write!(f, "by hand in shard {shard} {command}"),
             Action::Cordon(w) => write!(f, "cordon w{w}"),
             Action::Uncordon(w) => write!(f, "uncordon w{w}"),
             Action::Capacity(w, n) => write!(f, "capacity w{w} {n}"),
             Action::Quota(Some(spare)) => write!(f, "quota {spare}"),
             Action::Quota(None) => write!(f, "quota off"),
-            Action::Cut(w) => write!(f, "cut w{w}"),
+            Action::Partition(w) => write!(f, "cut w{w}"),
             Action::Reject(w) => write!(f, "reject w{w}"),
             Action::BlockClients => write!(f, "clients block"),
-            Action::MaxClients(who, seconds) => write!(f, "maxclients on {who} for {seconds}"),
+            Action::MaxClients(target_pod, seconds) => write!(f, "maxclients on {target_pod} for {seconds}"),
             Action::StopOperator => write!(f, "stop the operator"),
             Action::StartOperator => write!(f, "start the operator"),
             Action::LeaderExits => write!(f, "the leader exits"),
             Action::Transfer(action) => action.fmt(f),
             Action::Heal(w) => write!(f, "heal w{w}"),
-            Action::Hide(w) => write!(f, "hide w{w}"),
-            Action::Show(w) => write!(f, "show w{w}"),
-            Action::Api(back) => write!(f, "api {}", if *back { "back" } else { "away" }),
-            Action::Disrupted(n) => write!(f, "max-disrupted {n}"),
-            Action::Power(w) => write!(f, "power-off w{w}"),
+            Action::HideFromOperator(w) => write!(f, "hide w{w}"),
+            Action::RevealToOperator(w) => write!(f, "show w{w}"),
+            Action::ApiReachable(is_reachable) => {
+                write!(f, "api {}", if *is_reachable { "back" } else { "away" })
+            }
+            Action::MaxDisruptedShards(n) => write!(f, "max-disrupted {n}"),
+            Action::PowerOff(w) => write!(f, "power-off w{w}"),
             Action::Boot(w) => write!(f, "boot w{w}"),
             Action::Shutdown(w) => write!(f, "shut-down w{w}"),
-            Action::Fence(w) => write!(f, "out-of-service w{w}"),
+            Action::TaintOutOfService(w) => write!(f, "out-of-service w{w}"),
             Action::DeclareDead => write!(f, "declare the dead"),
             Action::HandOver(target) => write!(f, "hand over {target}"),
             Action::KillShard(s) => write!(f, "kill shard {s}"),
             Action::KillPrimaries(n) => write!(f, "kill primaries {n}"),
             Action::KillAll => write!(f, "kill everything"),
             Action::Operators(n) => write!(f, "operators {n}"),
-            Action::Crash(n) => write!(f, "crash after {n}"),
-            Action::Stale(age, n) => write!(f, "stale {age} for {n}"),
+            Action::CrashOperator(n) => write!(f, "crash after {n}"),
+            Action::StaleSnapshots(age, n) => write!(f, "stale {age} for {n}"),
             Action::StalePods(age, n) => write!(f, "stale-pods {age} for {n}"),
-            Action::Refuse(n) => write!(f, "refuse {n}"),
-            Action::Lose(n) => write!(f, "lose {n}"),
-            Action::Slow(n) => write!(f, "slow {n}"),
-            Action::Stranger => write!(f, "stranger"),
+            Action::RejectSteps(n) => write!(f, "refuse {n}"),
+            Action::LoseResponses(n) => write!(f, "lose {n}"),
+            Action::SlowPasses(n) => write!(f, "slow {n}"),
+            Action::StartForeignNodes => write!(f, "stranger"),
             Action::Drift => write!(f, "drift"),
             Action::Certificate(leaf, authorities) => {
                 write!(f, "certificate {leaf} {}", authorities.join(" "))
             }
             Action::Canary(Some(n)) => write!(f, "canary {n}"),
             Action::Canary(None) => write!(f, "canary off"),
-            Action::Resizes(w, answer) => write!(f, "resizes {w} {answer:?}"),
+            Action::Resizes(w, outcome) => write!(f, "resizes {w} {outcome:?}"),
             Action::Memory(mib) => write!(f, "memory {mib}"),
             Action::AddWorker => write!(f, "add a worker"),
             Action::FollowAdvice(choice) => write!(f, "follow advice {choice}"),
-            Action::OneWayCut(from, to, true) => write!(f, "cut w{from} to w{to}"),
-            Action::OneWayCut(from, to, false) => write!(f, "heal w{from} to w{to}"),
+            Action::OneWayPartition(from, to, true) => write!(f, "cut w{from} to w{to}"),
+            Action::OneWayPartition(from, to, false) => write!(f, "heal w{from} to w{to}"),
             Action::Rotate => write!(f, "rotate"),
             Action::User(name, Some(rule)) => write!(f, "user {name} {rule}"),
             Action::User(name, None) => write!(f, "user {name}"),
@@ -448,15 +452,15 @@ impl fmt::Display for Script {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let s = &self.start;
         let reuse = if s.reuse_addresses { " reuse-addresses" } else { "" };
-        let gentle = if self.gentle { " gentle" } else { "" };
-        let strict = if s.strict { " strict" } else { "" };
+        let survivable_only = if self.survivable_only { " gentle" } else { "" };
+        let strict = if s.strict_workers { " strict" } else { "" };
         let zoned = if s.strict_zones { " strict-zones" } else { "" };
-        let brief = if s.brief { " brief" } else { "" };
+        let sampled = if s.sampled_observations { " brief" } else { "" };
         let pods = if s.pod_addresses { " pod-addresses" } else { "" };
         let zones = if s.zones > 0 { format!(" zones {}", s.zones) } else { String::new() };
         writeln!(
             f,
-            "cluster {}x{} workers {} seed {} version {}{reuse}{gentle}{zones}{strict}{zoned}{brief}{pods}",
+            "cluster {}x{} workers {} seed {} version {}{reuse}{survivable_only}{zones}{strict}{zoned}{sampled}{pods}",
             s.shards, s.replicas, s.workers, s.seed, s.version
         )?;
         if let Some(load) = s.load {

@@ -6,11 +6,11 @@ use valkey_cluster_operator::model::Version;
 use valkey_cluster_operator::model::addresses::Addresses;
 use valkey_cluster_operator::model::failover_settings::FailoverSettings;
 
-use super::{Action, Command, MEASURES, Script, TransferAction, When, Who, short_window};
-use crate::sim::kubernetes::ResizeAnswer;
+use super::{Action, Command, MEASURES, Script, TargetPod, TransferAction, When, short_window};
+use crate::sim::kubernetes::ResizeOutcome;
 use crate::sim::state::start::Start;
 
-fn number<T: FromStr>(text: Option<&str>, what: &str) -> Result<T, String> {
+fn parse_number<T: FromStr>(text: Option<&str>, what: &str) -> Result<T, String> {
     let text = text.ok_or_else(|| format!("{what} is missing"))?;
     text.trim_start_matches('w').parse().map_err(|_| format!("{what}: not a number: {text:?}"))
 }
@@ -21,89 +21,90 @@ impl FromStr for Script {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let lines = text.lines().map(|l| l.split('#').next().unwrap_or_default().trim());
         let mut lines = lines.filter(|l| !l.is_empty()).peekable();
-        let (mut start, gentle) =
-            start(lines.next().ok_or("a run begins with: cluster <shards>x<replicas>")?)?;
+        let (mut start, survivable_only) =
+            parse_cluster_line(lines.next().ok_or("a run begins with: cluster <shards>x<replicas>")?)?;
         let load =
             lines.next_if(|line| line.starts_with("load ")).and_then(|line| line.strip_prefix("load "));
         start.load = load.map(str::parse).transpose()?;
-        let events: Result<Vec<_>, String> = lines.map(event).collect();
-        Ok(Self { start, events: events?, gentle, cleanup: 0 })
+        let events: Result<Vec<_>, String> = lines.map(parse_event).collect();
+        Ok(Self { start, events: events?, survivable_only, cleanup: 0 })
     }
 }
 
-fn start(line: &str) -> Result<(Start, bool), String> {
+fn parse_cluster_line(line: &str) -> Result<(Start, bool), String> {
     let mut words = line.split_whitespace();
     if words.next() != Some("cluster") {
         return Err(format!("a run begins with: cluster <shards>x<replicas>, not {line:?}"));
     }
     let size = words.next().and_then(|w| w.split_once('x')).ok_or("cluster <shards>x<replicas>")?;
-    let mut gentle = false;
+    let mut survivable_only = false;
     let mut start = Start {
-        shards: number(Some(size.0), "shards")?,
-        replicas: number(Some(size.1), "replicas")?,
+        shards: parse_number(Some(size.0), "shards")?,
+        replicas: parse_number(Some(size.1), "replicas")?,
         workers: 3,
         zones: 0,
-        strict: false,
+        strict_workers: false,
         strict_zones: false,
         version: Version::new(9, 1, 2),
         seed: 1,
         reuse_addresses: false,
         pod_addresses: false,
-        brief: false,
+        sampled_observations: false,
         load: None,
     };
     while let Some(word) = words.next() {
         match word {
-            "workers" => start.workers = number(words.next(), word)?,
-            "seed" => start.seed = number(words.next(), word)?,
+            "workers" => start.workers = parse_number(words.next(), word)?,
+            "seed" => start.seed = parse_number(words.next(), word)?,
             "version" => start.version = words.next().unwrap_or_default().parse()?,
-            "zones" => start.zones = number(words.next(), word)?,
-            "strict" => start.strict = true,
+            "zones" => start.zones = parse_number(words.next(), word)?,
+            "strict" => start.strict_workers = true,
             "strict-zones" => start.strict_zones = true,
             "reuse-addresses" => start.reuse_addresses = true,
             "pod-addresses" => start.pod_addresses = true,
-            "brief" => start.brief = true,
-            "gentle" => gentle = true,
+            "brief" => start.sampled_observations = true,
+            "gentle" => survivable_only = true,
             _ => return Err(format!("unknown word {word:?} in {line:?}")),
         }
     }
-    Ok((start, gentle))
+    Ok((start, survivable_only))
 }
 
-fn event(line: &str) -> Result<(When, Action), String> {
+fn parse_event(line: &str) -> Result<(When, Action), String> {
     let (first, rest) = line.split_once(' ').ok_or_else(|| format!("not an event: {line:?}"))?;
     match first {
-        "quiet" => Ok((When::Quiet, action(rest)?)),
+        "quiet" => Ok((When::Quiet, parse_action(rest)?)),
         "at" | "round" => {
             let (time, rest) =
                 rest.split_once(' ').ok_or_else(|| format!("{first} <seconds> <what>: {line:?}"))?;
             let (whole, tenth) = time.split_once('.').unwrap_or((time, "0"));
-            let tick = number::<i64>(Some(whole), "seconds")? * 10 + number::<i64>(Some(tenth), "tenths")?;
-            Ok((if first == "at" { When::At(tick) } else { When::Round(tick) }, action(rest)?))
+            let tick = parse_number::<i64>(Some(whole), "seconds")? * 10
+                + parse_number::<i64>(Some(tenth), "tenths")?;
+            Ok((if first == "at" { When::At(tick) } else { When::Round(tick) }, parse_action(rest)?))
         }
         _ => Err(format!("an event begins with at, round or quiet: {line:?}")),
     }
 }
 
-fn who(words: &[&str]) -> Result<Who, String> {
+fn parse_target_pod(words: &[&str]) -> Result<TargetPod, String> {
     match words {
-        ["primary", s] => Ok(Who::Primary(number(Some(s), "shard")?)),
-        ["replica", s] => Ok(Who::Replica(number(Some(s), "shard")?)),
+        ["primary", s] => Ok(TargetPod::Primary(parse_number(Some(s), "shard")?)),
+        ["replica", s] => Ok(TargetPod::Replica(parse_number(Some(s), "shard")?)),
         ["pod", name] => {
             let (s, i) = name.split_once('-').ok_or_else(|| format!("pod <shard>-<index>: {name:?}"))?;
-            Ok(Who::Pod(number(Some(s), "shard")?, number(Some(i), "index")?))
+            Ok(TargetPod::Pod(parse_number(Some(s), "shard")?, parse_number(Some(i), "index")?))
         }
         _ => Err(format!("primary <shard>, replica <shard> or pod <shard>-<index>, not {words:?}")),
     }
 }
 
-fn action(text: &str) -> Result<Action, String> {
+fn parse_action(text: &str) -> Result<Action, String> {
     let words: Vec<&str> = text.split_whitespace().collect();
-    let n = |i: usize| number::<usize>(words.get(i).copied(), text);
-    let short = |i: usize| number::<u16>(words.get(i).copied(), text);
+    let usize_at = |i: usize| parse_number::<usize>(words.get(i).copied(), text);
+    let u16_at = |i: usize| parse_number::<u16>(words.get(i).copied(), text);
     Ok(match words.as_slice() {
-        ["shards", _] => Action::Shards(short(1)?),
-        ["replicas", _] => Action::Replicas(short(1)?),
+        ["shards", _] => Action::Shards(u16_at(1)?),
+        ["replicas", _] => Action::Replicas(u16_at(1)?),
         ["image", name] => Action::Image((*name).to_owned()),
         ["config", pair] => match pair.split_once('=') {
             Some((k, v)) => Action::Config(k.to_owned(), Some(v.to_owned())),
@@ -112,7 +113,7 @@ fn action(text: &str) -> Result<Action, String> {
         ["addresses", "of", "services"] => Action::Addresses(Addresses::Service),
         ["addresses", "of", "pods"] => Action::Addresses(Addresses::Pod),
         ["routes", "are", ms, "ms", "late"] => {
-            Action::LateRoutes(ms.parse().map_err(|_| format!("a number of milliseconds: {text:?}"))?)
+            Action::KubeProxyLag(ms.parse().map_err(|_| format!("a number of milliseconds: {text:?}"))?)
         }
         ["standalone", "clients"] => Action::StandaloneClients,
         ["delete", "the", "services"] => Action::DeleteServices(0),
@@ -127,92 +128,102 @@ fn action(text: &str) -> Result<Action, String> {
             Action::Failover(FailoverSettings {
                 is_safe: *mode == "safe",
                 is_unfenced: *mode == "unfenced",
-                give_up_after_ms: if rest.is_empty() { None } else { Some(i64::from(short(3)?) * 1000) },
+                give_up_after_ms: if rest.is_empty() { None } else { Some(i64::from(u16_at(3)?) * 1000) },
             })
         }
-        ["cut", _, "with", _] => Action::CutTogether(short(1)?, short(3)?),
-        ["leader", "on", _, "standby", "on", _] => Action::PlaceOperators(short(2)?, short(5)?),
-        ["freeze", "the", "operator", "for", _] => Action::FreezeOperator(short(4)?.into()),
+        ["cut", _, "with", _] => Action::PartitionTogether(u16_at(1)?, u16_at(3)?),
+        ["leader", "on", _, "standby", "on", _] => Action::PlaceOperators(u16_at(2)?, u16_at(5)?),
+        ["freeze", "the", "operator", "for", _] => Action::FreezeOperator(u16_at(4)?.into()),
         ["balance", "off"] => Action::Balance(None),
-        ["balance", by] => balance(by, true)?,
-        ["balance", by, "report"] => balance(by, false)?,
+        ["balance", by] => parse_balance(by, true)?,
+        ["balance", by, "report"] => parse_balance(by, false)?,
         ["demand", rest @ ..] => Action::Demand(rest.join(" ").parse()?),
-        ["fill", _] => Action::Fill(short(1)?.into()),
-        ["freeze", "guards", "for", _] => Action::FreezeGuards(short(3)?.into()),
+        ["fill", _] => Action::Fill(u16_at(1)?.into()),
+        ["freeze", "guards", "for", _] => Action::FreezeGuards(u16_at(3)?.into()),
         ["large", "slots"] => Action::LargeSlots,
         ["large", "key", "off"] => Action::LargeKey(None),
-        ["large", "key", _] => Action::LargeKey(Some(short(2)?)),
+        ["large", "key", _] => Action::LargeKey(Some(u16_at(2)?)),
         ["restart", "the", "operator"] => Action::RestartOperator,
-        ["refuse-layouts", _] => Action::RefuseLayouts(n(1)?),
-        ["kill", "shard", _] => Action::KillShard(short(2)?),
-        ["kill", "primaries", _] => Action::KillPrimaries(short(2)?),
+        ["refuse-layouts", _] => Action::RefuseLayouts(usize_at(1)?),
+        ["kill", "shard", _] => Action::KillShard(u16_at(2)?),
+        ["kill", "primaries", _] => Action::KillPrimaries(u16_at(2)?),
         ["kill", "transfers"] => Action::Transfer(TransferAction::Kill),
         ["back", "up"] => Action::Transfer(TransferAction::BackUp),
         ["back", "up", "continuously"] => Action::Transfer(TransferAction::BackUpContinuously),
         ["verify", "backup"] => Action::Transfer(TransferAction::Verify),
-        ["load", "files", "into", _] => Action::Transfer(TransferAction::LoadFiles(short(3)?)),
-        ["import", "into", _] => Action::Transfer(TransferAction::Import(short(2)?)),
+        ["load", "files", "into", _] => Action::Transfer(TransferAction::LoadFiles(u16_at(3)?)),
+        ["import", "into", _] => Action::Transfer(TransferAction::Import(u16_at(2)?)),
         ["stop", "writers"] => Action::Transfer(TransferAction::StopWriters),
-        ["rewind", _] => Action::Transfer(TransferAction::Rewind(short(1)?)),
+        ["rewind", _] => Action::Transfer(TransferAction::Rewind(u16_at(1)?)),
         ["undo", "rewind"] => Action::Transfer(TransferAction::UndoRewind),
         ["end", "import"] => Action::Transfer(TransferAction::CutOver),
-        ["restore", "into", _] => Action::Transfer(TransferAction::Restore(short(2)?)),
+        ["restore", "into", _] => Action::Transfer(TransferAction::Restore(u16_at(2)?)),
         ["canary", "off"] => Action::Canary(None),
-        ["canary", _] => Action::Canary(Some(short(1)?)),
+        ["canary", _] => Action::Canary(Some(u16_at(1)?)),
         ["resizes", _, answer] => {
-            let known = ResizeAnswer::ALL.into_iter().find(|known| format!("{known:?}") == *answer);
-            Action::Resizes(short(1)?, known.ok_or_else(|| format!("{answer} is no answer to a resize"))?)
+            let known = ResizeOutcome::ALL.into_iter().find(|known| format!("{known:?}") == *answer);
+            Action::Resizes(u16_at(1)?, known.ok_or_else(|| format!("{answer} is no answer to a resize"))?)
         }
-        ["memory", _] => Action::Memory(short(1)?.into()),
+        ["memory", _] => Action::Memory(u16_at(1)?.into()),
         ["add", "a", "worker"] => Action::AddWorker,
-        ["follow", "advice", _] => Action::FollowAdvice(n(2)?),
-        [verb @ ("cut" | "heal"), _, "to", _] => Action::OneWayCut(short(1)?, short(3)?, *verb == "cut"),
+        ["follow", "advice", _] => Action::FollowAdvice(usize_at(2)?),
+        [verb @ ("cut" | "heal"), _, "to", _] => {
+            Action::OneWayPartition(u16_at(1)?, u16_at(3)?, *verb == "cut")
+        }
         ["kill", "everything"] => Action::KillAll,
-        ["kill", rest @ ..] => Action::Kill(who(rest)?),
-        ["delete", rest @ ..] => Action::Delete(who(rest)?),
-        ["force-delete", rest @ ..] => Action::ForceDelete(who(rest)?),
-        ["evict", rest @ ..] => Action::Evict(who(rest)?),
-        ["drain", _] => Action::Drain(short(1)?),
-        ["script", "on", rest @ .., "for", _] => Action::Script(who(rest)?, short(5)?.into()),
-        ["subscribers", "on", rest @ .., "for", _] => Action::Subscribers(who(rest)?, short(5)?.into()),
-        ["burst", "on", rest @ ..] => Action::Burst(who(rest)?),
-        ["by", "hand", "in", "shard", _, rest @ ..] => Action::ByHand(short(4)?, command(rest)?),
-        ["cordon", _] => Action::Cordon(short(1)?),
-        ["uncordon", _] => Action::Uncordon(short(1)?),
-        ["capacity", _, _] => Action::Capacity(short(1)?, n(2)?),
+        ["kill", rest @ ..] => Action::Kill(parse_target_pod(rest)?),
+        ["delete", rest @ ..] => Action::Delete(parse_target_pod(rest)?),
+        ["force-delete", rest @ ..] => Action::ForceDelete(parse_target_pod(rest)?),
+        ["evict", rest @ ..] => Action::Evict(parse_target_pod(rest)?),
+        ["drain", _] => Action::Drain(u16_at(1)?),
+        ["script", "on", rest @ .., "for", _] => {
+            Action::BlockWithScript(parse_target_pod(rest)?, u16_at(5)?.into())
+        }
+        ["subscribers", "on", rest @ .., "for", _] => {
+            Action::StallSubscribers(parse_target_pod(rest)?, u16_at(5)?.into())
+        }
+        ["burst", "on", rest @ ..] => Action::OverflowBacklog(parse_target_pod(rest)?),
+        ["by", "hand", "in", "shard", _, rest @ ..] => {
+            Action::ManualCommand(u16_at(4)?, parse_command(rest)?)
+        }
+        ["cordon", _] => Action::Cordon(u16_at(1)?),
+        ["uncordon", _] => Action::Uncordon(u16_at(1)?),
+        ["capacity", _, _] => Action::Capacity(u16_at(1)?, usize_at(2)?),
         ["quota", "off"] => Action::Quota(None),
-        ["quota", _] => Action::Quota(Some(n(1)?)),
-        ["cut", _] => Action::Cut(short(1)?),
-        ["reject", _] => Action::Reject(short(1)?),
+        ["quota", _] => Action::Quota(Some(usize_at(1)?)),
+        ["cut", _] => Action::Partition(u16_at(1)?),
+        ["reject", _] => Action::Reject(u16_at(1)?),
         ["clients", "block"] => Action::BlockClients,
-        ["maxclients", "on", rest @ .., "for", _] => Action::MaxClients(who(rest)?, short(5)?.into()),
+        ["maxclients", "on", rest @ .., "for", _] => {
+            Action::MaxClients(parse_target_pod(rest)?, u16_at(5)?.into())
+        }
         ["stop", "the", "operator"] => Action::StopOperator,
         ["start", "the", "operator"] => Action::StartOperator,
         ["the", "leader", "exits"] => Action::LeaderExits,
         ["move", "the", "storage"] => Action::Transfer(TransferAction::MoveStorage),
         ["replace", "the", "key"] => Action::Transfer(TransferAction::ReplaceKey),
         ["return", "the", "keys"] => Action::Transfer(TransferAction::ReturnKeys),
-        ["journal", "on", _] => Action::Transfer(TransferAction::PlaceJournal(short(2)?)),
-        ["heal", _] => Action::Heal(short(1)?),
-        ["hide", _] => Action::Hide(short(1)?),
-        ["show", _] => Action::Show(short(1)?),
-        ["api", "away"] => Action::Api(false),
-        ["api", "back"] => Action::Api(true),
-        ["max-disrupted", _] => Action::Disrupted(short(1)?),
-        ["power-off", _] => Action::Power(short(1)?),
-        ["boot", _] => Action::Boot(short(1)?),
-        ["shut-down", _] => Action::Shutdown(short(1)?),
-        ["out-of-service", _] => Action::Fence(short(1)?),
+        ["journal", "on", _] => Action::Transfer(TransferAction::PlaceJournal(u16_at(2)?)),
+        ["heal", _] => Action::Heal(u16_at(1)?),
+        ["hide", _] => Action::HideFromOperator(u16_at(1)?),
+        ["show", _] => Action::RevealToOperator(u16_at(1)?),
+        ["api", "away"] => Action::ApiReachable(false),
+        ["api", "back"] => Action::ApiReachable(true),
+        ["max-disrupted", _] => Action::MaxDisruptedShards(u16_at(1)?),
+        ["power-off", _] => Action::PowerOff(u16_at(1)?),
+        ["boot", _] => Action::Boot(u16_at(1)?),
+        ["shut-down", _] => Action::Shutdown(u16_at(1)?),
+        ["out-of-service", _] => Action::TaintOutOfService(u16_at(1)?),
         ["declare", "the", "dead"] => Action::DeclareDead,
         ["hand", "over", target] => Action::HandOver((*target).to_owned()),
-        ["operators", _] => Action::Operators(n(1)?),
-        ["crash", "after", _] => Action::Crash(n(2)?),
-        ["stale", _, "for", _] => Action::Stale(n(1)?, n(3)?),
-        ["stale-pods", _, "for", _] => Action::StalePods(n(1)?, n(3)?),
-        ["refuse", _] => Action::Refuse(n(1)?),
-        ["lose", _] => Action::Lose(n(1)?),
-        ["slow", _] => Action::Slow(n(1)?),
-        ["stranger"] => Action::Stranger,
+        ["operators", _] => Action::Operators(usize_at(1)?),
+        ["crash", "after", _] => Action::CrashOperator(usize_at(2)?),
+        ["stale", _, "for", _] => Action::StaleSnapshots(usize_at(1)?, usize_at(3)?),
+        ["stale-pods", _, "for", _] => Action::StalePods(usize_at(1)?, usize_at(3)?),
+        ["refuse", _] => Action::RejectSteps(usize_at(1)?),
+        ["lose", _] => Action::LoseResponses(usize_at(1)?),
+        ["slow", _] => Action::SlowPasses(usize_at(1)?),
+        ["stranger"] => Action::StartForeignNodes,
         ["drift"] => Action::Drift,
         ["certificate", leaf, authorities @ ..] => {
             Action::Certificate((*leaf).to_owned(), authorities.iter().map(|a| (*a).to_owned()).collect())
@@ -224,17 +235,17 @@ fn action(text: &str) -> Result<Action, String> {
     })
 }
 
-fn command(words: &[&str]) -> Result<Command, String> {
+fn parse_command(words: &[&str]) -> Result<Command, String> {
     match words {
         ["delslots"] => Ok(Command::DeleteSlots),
         ["reset"] => Ok(Command::Reset),
         ["set", key, value] => Ok(Command::Set((*key).to_owned(), (*value).to_owned())),
-        ["reshard", "to", shard] => Ok(Command::Reshard(number(Some(shard), "shard")?)),
+        ["reshard", "to", shard] => Ok(Command::Reshard(parse_number(Some(shard), "shard")?)),
         _ => Err(format!("delslots, reset, set <key> <value> or reshard to <shard>, not {words:?}")),
     }
 }
 
-fn balance(by: &str, is_automatic: bool) -> Result<Action, String> {
+fn parse_balance(by: &str, is_automatic: bool) -> Result<Action, String> {
     let known = MEASURES.iter().find(|(word, _)| *word == by);
     let (_, by) = known.ok_or_else(|| format!("cpu, traffic, memory or off, not {by:?}"))?;
     Ok(Action::Balance(Some(short_window(*by, is_automatic))))
