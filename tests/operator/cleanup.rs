@@ -38,7 +38,7 @@ async fn deletes_secret_after_last_pod() {
     spawn_cleanup(&ctx);
     sleep(Duration::from_secs(1300)).await;
     assert!(server.writes().is_empty(), "{:?}", server.writes());
-    assert!(server.calls().iter().all(|c| c.name.is_empty()), "a settled cluster is not even read");
+    assert!(server.calls().iter().all(|c| c.name.is_empty()), "a settled cluster should not be read");
 
     server.remove::<ValkeyCluster>("ns", "a");
     sleep(Duration::from_secs(30)).await;
@@ -48,7 +48,7 @@ async fn deletes_secret_after_last_pod() {
     assert_eq!(secrets(&server).len(), 1);
     server.remove::<Pod>("ns", "valkey-a-1-0");
     sleep(Duration::from_millis(100)).await;
-    assert!(secrets(&server).is_empty(), "deleted right after the last Pod");
+    assert!(secrets(&server).is_empty(), "the Secret should be deleted with the last Pod");
     assert_eq!(server.writes(), ["delete secrets ns/internal-a-system-passwords"]);
 }
 
@@ -69,7 +69,7 @@ async fn keeps_secret_for_orphaned_pods() {
     assert_eq!(secrets(&server).len(), 1);
     server.remove::<Pod>("ns", "valkey-a-0-0");
     sleep(Duration::from_millis(100)).await;
-    assert!(secrets(&server).is_empty(), "found by the pod's label");
+    assert!(secrets(&server).is_empty(), "the Secret should be found by the Pod's label");
 }
 
 #[tokio::test(start_paused = true)]
@@ -88,7 +88,7 @@ async fn keeps_secret_for_recreated_cluster() {
     sleep(Duration::from_secs(2)).await;
     server.remove::<Pod>("ns", "valkey-a-0-0");
     sleep(Duration::from_mins(1)).await;
-    assert_eq!(secrets(&server).len(), 1, "the Secret now belongs to the new cluster");
+    assert_eq!(secrets(&server).len(), 1, "the new cluster should keep the Secret");
     assert!(server.writes().is_empty(), "{:?}", server.writes());
 }
 
@@ -127,7 +127,7 @@ async fn precondition_protects_modified_secret() {
     server.remove::<ValkeyCluster>("ns", "a");
     spawn_cleanup(&ctx);
     sleep(Duration::from_mins(2)).await;
-    assert_eq!(secrets(&server).len(), 1, "the precondition saved it");
+    assert_eq!(secrets(&server).len(), 1, "the precondition should prevent the deletion");
     assert_eq!(server.writes().len(), 1, "{:?}", server.writes());
 }
 
@@ -146,7 +146,7 @@ async fn keeps_secret_on_api_errors() {
     assert_eq!(secrets(&server).len(), 1);
     server.heal();
     sleep(Duration::from_secs(31)).await;
-    assert!(secrets(&server).is_empty(), "the maximum backoff is 30 s");
+    assert!(secrets(&server).is_empty(), "the cleanup should be retried within 30 s");
 }
 
 #[tokio::test(start_paused = true)]

@@ -46,7 +46,7 @@ async fn reconciles_existing_and_new_clusters() {
     wait_until_idle().await;
     assert_eq!(controlled.passes.take(), ["c"]);
     sleep(Duration::from_hours(1)).await;
-    assert!(controlled.passes.take().is_empty(), "a settled cluster is left alone");
+    assert!(controlled.passes.take().is_empty(), "a settled cluster should not be reconciled");
     assert!(server.writes().is_empty(), "{:?}", server.writes());
 }
 
@@ -69,7 +69,7 @@ async fn requeues_with_backoff_on_failure() {
     // The backoff doubles from 250 ms to 16 s, and is then capped at 30 s.
     let backoff_times = [0, 0, 1, 2, 4, 8, 16, 32, 62, 92, 122];
     assert_eq!(controlled.passes.seconds("bad"), backoff_times);
-    assert_eq!(controlled.passes.seconds("buggy"), backoff_times, "a panic only delays its own cluster");
+    assert_eq!(controlled.passes.seconds("buggy"), backoff_times, "a panic should back off like an error");
     let text = ctx.metrics.encode().unwrap();
     assert!(text.contains(r#"valkey_operator_reconcile_errors_total{reason="valkey"} 11"#), "{text}");
     assert!(text.contains(r#"valkey_operator_reconcile_errors_total{reason="panic"} 11"#), "{text}");
@@ -88,28 +88,28 @@ async fn only_relevant_changes_trigger_reconciliation() {
 
     let mut a1 = server.put(&pod(&a, "valkey-a-0-0"));
     wait_until_idle().await;
-    assert_eq!(controlled.passes.take(), ["a"], "a new pod wakes its owner");
+    assert_eq!(controlled.passes.take(), ["a"], "a new Pod should trigger a pass");
     a1.status = serde_json::from_str(r#"{"phase": "Running"}"#).unwrap();
     server.put(&a1);
     wait_until_idle().await;
-    assert_eq!(controlled.passes.take(), ["a"], "so does its status");
+    assert_eq!(controlled.passes.take(), ["a"], "a Pod status change should trigger a pass");
     server.remove::<Pod>("ns", "valkey-a-0-0");
     wait_until_idle().await;
-    assert_eq!(controlled.passes.take(), ["a"], "so does its deletion");
+    assert_eq!(controlled.passes.take(), ["a"], "a Pod deletion should trigger a pass");
 
     let mut changed = a.clone();
     changed.status = serde_json::from_str(r#"{"message": "ours"}"#).unwrap();
     server.put(&changed);
     wait_until_idle().await;
-    assert!(controlled.passes.take().is_empty(), "the operator's own status starts no pass");
+    assert!(controlled.passes.take().is_empty(), "a status update should not trigger a pass");
     changed.spec.shards = 4;
     changed = server.put(&changed);
     wait_until_idle().await;
-    assert_eq!(controlled.passes.take(), ["a"], "a spec change triggers a pass");
+    assert_eq!(controlled.passes.take(), ["a"], "a spec change should trigger a pass");
     changed.annotations_mut().insert("note".into(), "x".into());
     server.put(&changed);
     wait_until_idle().await;
-    assert_eq!(controlled.passes.take(), ["a"], "an annotation too");
+    assert_eq!(controlled.passes.take(), ["a"], "a new annotation should trigger a pass");
 
     let mut config = ConfigMap { metadata: pod(&a, "valkey-a").metadata, ..ConfigMap::default() };
     server.put(&config);
@@ -118,14 +118,14 @@ async fn only_relevant_changes_trigger_reconciliation() {
     config.data = Some([("valkey.conf".to_owned(), "someone's edit".to_owned())].into());
     server.put(&config);
     wait_until_idle().await;
-    assert_eq!(controlled.passes.take(), ["a"], "editing an owned object triggers a pass");
+    assert_eq!(controlled.passes.take(), ["a"], "editing an owned object should trigger a pass");
     server.put(&secret(&a));
     wait_until_idle().await;
-    assert_eq!(controlled.passes.take(), ["a"], "an unowned Secret is matched by label");
+    assert_eq!(controlled.passes.take(), ["a"], "an unowned Secret should be matched by label");
 
     ctx.triggers.cluster_named("ns", "b");
     wait_until_idle().await;
-    assert_eq!(controlled.passes.take(), ["b"], "a lost monitor connection triggers a pass");
+    assert_eq!(controlled.passes.take(), ["b"], "a lost monitor connection should trigger a pass");
 }
 
 #[tokio::test(start_paused = true)]
@@ -191,7 +191,7 @@ async fn relist_finds_missed_changes() {
     server.heal();
     // Watches retry after at most 5 s, jitter included.
     sleep(Duration::from_secs(11)).await;
-    assert_eq!(controlled.passes.take(), ["a"], "b's pod did not change");
+    assert_eq!(controlled.passes.take(), ["a"], "only the cluster that lost a Pod should be reconciled");
     assert!(ctx.pods_of(&a.uid().unwrap()).is_empty());
     assert_eq!(ctx.pods_of(&b.uid().unwrap()).len(), 1);
 }
@@ -208,7 +208,7 @@ async fn watches_only_configured_namespaces() {
     assert_eq!(controlled.passes.take(), ["a", "c"]);
     server.compact();
     sleep(Duration::from_secs(11)).await;
-    assert_eq!(ctx.stores.clusters.len(), 2, "one namespace's list does not wipe out the other's objects");
+    assert_eq!(ctx.stores.clusters.len(), 2, "relisting a namespace should keep other namespaces' objects");
     assert!(
         server
             .calls()
@@ -238,7 +238,7 @@ async fn shutdown_drains_running_reconciliations() {
     server.put(&cluster("ns", "late"));
     timeout(Duration::from_secs(8), controlled.task)
         .await
-        .expect("stops once the running pass finishes")
+        .expect("the controller should stop once the running pass finishes")
         .unwrap();
     assert_eq!((started.load(Ordering::SeqCst), ended.load(Ordering::SeqCst)), (1, 1));
 }
@@ -265,7 +265,7 @@ async fn limits_concurrency_and_deduplicates_triggers() {
         ctx.triggers.cluster_named("ns", "c007");
     }
     sleep(Duration::from_secs(6)).await;
-    assert_eq!(peak.load(Ordering::SeqCst), 4, "the test controller's concurrency limit");
+    assert_eq!(peak.load(Ordering::SeqCst), 4, "four passes should run concurrently");
     let passes = controlled.passes.take();
     assert!((200..=201).contains(&passes.len()), "{} passes", passes.len());
 }
@@ -405,12 +405,12 @@ async fn reports_latest_warning_for_stuck_pod() {
     let slow = problem("SlowStart", "it has not started after 10 s");
     let event_requests = || server.calls().iter().filter(|c| c.resource == "events").count();
     assert_eq!(problems().await, [problem("FailedMount", "FailedMount it is"), slow.clone(), None]);
-    assert_eq!(event_requests(), 1, "one request serves all Pods");
+    assert_eq!(event_requests(), 1, "one request should cover all Pods");
     assert_eq!(problems().await, [problem("FailedMount", "FailedMount it is"), slow.clone(), None]);
-    assert_eq!(event_requests(), 1, "events are not read in every pass");
+    assert_eq!(event_requests(), 1, "events should not be read in every pass");
     ctx.memory.lock_cluster(uid).await.slow_starts.0 = ctx.clock.now().plus_ms(-5_000);
     server.fault(|call| (call.resource == "events").then_some(Fault::Refuse(403, "Forbidden")));
-    assert_eq!(problems().await, [slow.clone(), slow, None], "a failed read does not fail the pass");
+    assert_eq!(problems().await, [slow.clone(), slow, None], "a failed read should not fail the pass");
 }
 
 #[tokio::test(start_paused = true)]
@@ -439,10 +439,10 @@ async fn omits_new_status_fields_for_old_crd() {
         assert_eq!(status().observed_generation, a.metadata.generation);
     };
     scale_to(4).await;
-    assert!(status().waiting.is_empty(), "the fields are not tried again in each pass");
+    assert!(status().waiting.is_empty(), "rejected fields should not be retried in every pass");
     ctx.crd_outdated.lock().unwrap().as_mut().unwrap().0 = Moment(0);
     scale_to(5).await;
-    assert!(!status().waiting.is_empty(), "the CRD may have been updated after a while");
+    assert!(!status().waiting.is_empty(), "rejected fields should be retried eventually");
 }
 
 #[tokio::test(start_paused = true)]
@@ -460,11 +460,11 @@ async fn throttles_progress_updates() {
     let pods_in_status = || server.find::<ValkeyCluster>("ns", "a").unwrap().status.unwrap().replicas;
     pass().await;
     pass().await;
-    assert_eq!((calls("valkeyclusters/status"), pods_in_status()), (1, 0), "progress updates are throttled");
+    assert_eq!((calls("valkeyclusters/status"), pods_in_status()), (1, 0), "progress should be throttled");
     sleep(Duration::from_secs(2)).await;
     pass().await;
-    assert!(pods_in_status() > 0, "it is written although nothing else has changed");
+    assert!(pods_in_status() > 0, "the delayed progress update should be written");
     sleep(Duration::from_secs(2)).await;
     pass().await;
-    assert_eq!(calls("valkeyclusters/status"), 2, "a watch that is behind causes no conflict");
+    assert_eq!(calls("valkeyclusters/status"), 2, "a lagging watch should not cause a conflict");
 }

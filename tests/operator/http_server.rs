@@ -78,9 +78,9 @@ async fn idle_server_stops_immediately() {
 
     let began = Instant::now();
     server.stop.cancel();
-    tokio::time::timeout(Duration::from_secs(5), server.task).await.expect("the server stops").unwrap();
+    tokio::time::timeout(Duration::from_secs(5), server.task).await.expect("the server should stop").unwrap();
     assert!(began.elapsed() < Duration::from_secs(1), "stopping took {:?}", began.elapsed());
-    assert!(TcpStream::connect(server.address).await.is_err(), "the port is closed");
+    assert!(TcpStream::connect(server.address).await.is_err(), "the port should be closed");
 }
 
 #[tokio::test]

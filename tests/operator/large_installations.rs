@@ -69,19 +69,19 @@ async fn worker_changes_wake_affected_clusters() {
     };
 
     ready(&mut w1, "True", "still alive");
-    assert!(woken_by(&w1).await.is_empty(), "a heartbeat");
+    assert!(woken_by(&w1).await.is_empty(), "a heartbeat should wake no cluster");
     w1.labels_mut().insert("team".into(), "a".into());
-    assert!(woken_by(&w1).await.is_empty(), "a label that no cluster asks for");
+    assert!(woken_by(&w1).await.is_empty(), "an unused label should wake no cluster");
     w1.labels_mut().insert("topology.kubernetes.io/zone".into(), "a".into());
-    assert_eq!(woken_by(&w1).await, ["here", "unplaced"], "a zone");
-    assert_eq!(woken_by(&worker("w4")).await, ["crowded", "unplaced"], "a new worker");
+    assert_eq!(woken_by(&w1).await, ["here", "unplaced"], "after a zone change");
+    assert_eq!(woken_by(&worker("w4")).await, ["crowded", "unplaced"], "after adding a worker");
     ready(&mut w1, "Unknown", "lost");
-    assert_eq!(woken_by(&w1).await, ["crowded", "here", "unplaced"], "a lost worker");
+    assert_eq!(woken_by(&w1).await, ["crowded", "here", "unplaced"], "after losing a worker");
     ready(&mut w1, "True", "back");
-    assert_eq!(woken_by(&w1).await, ["crowded", "elsewhere", "here", "unplaced"], "its return");
+    assert_eq!(woken_by(&w1).await, ["crowded", "elsewhere", "here", "unplaced"], "after w1 recovers");
     server.remove::<Node>("", "w1");
     wait_until_idle().await;
-    assert_eq!(controlled.passes.take(), ["here", "unplaced"], "its removal");
+    assert_eq!(controlled.passes.take(), ["here", "unplaced"], "after removing a worker");
 }
 
 #[tokio::test(start_paused = true)]
@@ -92,7 +92,7 @@ async fn urgent_pass_bypasses_concurrency_limit() {
     let controlled = run_controller(&ctx, |_, _| std::future::pending());
     wait_until_idle().await;
     let running = controlled.passes.take();
-    assert_eq!(running.len(), 4, "the test controller's concurrency limit");
+    assert_eq!(running.len(), 4, "four passes should run concurrently");
     let waiting = clusters.iter().find(|cluster| !running.contains(&cluster.name_any())).unwrap();
     ctx.urgency.raise(&waiting.uid().unwrap());
     wait_until_idle().await;
@@ -101,7 +101,7 @@ async fn urgent_pass_bypasses_concurrency_limit() {
         ctx.urgency.raise(&cluster.uid().unwrap());
     }
     wait_until_idle().await;
-    assert_eq!(controlled.passes.take().len(), 3, "urgent passes have their own limit");
+    assert_eq!(controlled.passes.take().len(), 3, "urgent passes should have their own limit");
 }
 
 /// A reconciliation may already be blocked on the rate limit when its cluster loses a node. It must be
@@ -133,7 +133,7 @@ async fn urgent_pass_bypasses_rate_limit() {
     wait_until_idle().await;
     assert!(sent("a") <= 1 && sent("b") == 10);
     tokio::time::sleep(Duration::from_secs(5)).await;
-    assert!((20..30).contains(&sent("b")), "the next pass is urgent, too, and the one after it is not");
+    assert!((20..30).contains(&sent("b")), "exactly one more pass should be urgent");
 }
 
 #[tokio::test(start_paused = true)]

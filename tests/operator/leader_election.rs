@@ -29,7 +29,7 @@ fn candidate(server: &ApiServer, identity: &str) -> Candidate {
 }
 
 fn holder(server: &ApiServer) -> String {
-    let lease: Lease = server.find("ns", "operator").expect("a lease");
+    let lease: Lease = server.find("ns", "operator").expect("the Lease should exist");
     lease.spec.unwrap().holder_identity.unwrap()
 }
 
@@ -64,7 +64,7 @@ async fn takeover_waits_full_lease_duration() {
     sleep(Duration::from_secs(4)).await;
     assert_eq!(leaders(&candidates), 1);
     let lease: Lease = server.find("ns", "operator").unwrap();
-    assert_eq!(lease.spec.unwrap().lease_transitions, Some(1), "one write succeeded, nineteen conflicted");
+    assert_eq!(lease.spec.unwrap().lease_transitions, Some(1), "only one takeover should succeed");
 }
 
 #[tokio::test(start_paused = true)]
@@ -75,7 +75,7 @@ async fn conflict_does_not_grant_lease() {
     let candidate = candidate(&server, "a");
     sleep(Duration::from_secs(30)).await;
     assert!(!candidate.leadership.holds_lease());
-    assert!(!candidate.task.is_finished(), "the candidate keeps retrying");
+    assert!(!candidate.task.is_finished(), "the candidate should keep retrying");
     server.heal();
     sleep(Duration::from_secs(3)).await;
     assert!(candidate.leadership.holds_lease());
@@ -92,7 +92,7 @@ async fn exits_on_persistent_unauthorized() {
         server.heal();
         sleep(Duration::from_secs(7)).await;
     }
-    assert!(!candidate.task.is_finished(), "a starting API server may briefly reject tokens");
+    assert!(!candidate.task.is_finished(), "briefly rejected tokens should be tolerated");
     refuse();
     let ended = timeout(Duration::from_secs(40), candidate.task).await.unwrap().unwrap();
     assert_eq!(ended, Ended::Unauthorized);
@@ -109,16 +109,16 @@ async fn api_outage_suspends_leadership() {
         let broken = fault.clone();
         server.fault(move |_| Some(broken.clone()));
         sleep(Duration::from_secs(7)).await;
-        assert!(candidate.leadership.holds_lease(), "{fault:?}: renewed at most 2 s before, valid for 10 s");
+        assert!(candidate.leadership.holds_lease(), "{fault:?}: the Lease should be valid for 10 s");
         sleep(Duration::from_secs(4)).await;
-        assert!(!candidate.leadership.holds_lease(), "{fault:?}: the deadline of 10 s is over");
+        assert!(!candidate.leadership.holds_lease(), "{fault:?}: the Lease should expire after 10 s");
         sleep(Duration::from_hours(1)).await;
-        assert!(!candidate.task.is_finished(), "{fault:?}: an hour later the process is still there");
+        assert!(!candidate.task.is_finished(), "{fault:?}: the candidate should keep running");
         assert!(candidate.metrics.encode().unwrap().contains("valkey_operator_leader 0"), "{fault:?}");
 
         server.heal();
         sleep(Duration::from_secs(7)).await;
-        assert!(candidate.leadership.holds_lease(), "{fault:?}: no other candidate took the lease");
+        assert!(candidate.leadership.holds_lease(), "{fault:?}: the candidate should regain the Lease");
     }
 }
 
@@ -144,7 +144,7 @@ async fn partitioned_leader_steps_down_before_takeover() {
     server.heal();
     let ended = timeout(Duration::from_secs(10), old.task)
         .await
-        .expect("the old leader notices the takeover within one retry")
+        .expect("the old leader should notice the takeover within one retry")
         .unwrap();
     assert_eq!(ended, Ended::Lost { holder: "new".into() });
     assert!(!old.leadership.holds_lease());
@@ -166,7 +166,7 @@ async fn shutdown_releases_lease() {
     assert_eq!(holder(&server), "");
     timeout(Duration::from_millis(2100), second.leadership.acquired())
         .await
-        .expect("within one retry of 2 s");
+        .expect("the standby should take over within one 2 s retry");
     assert_eq!(holder(&server), "second");
 }
 

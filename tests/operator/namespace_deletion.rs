@@ -53,7 +53,7 @@ async fn deletes_pods_in_terminating_namespace() {
 
     delete_namespace(&server).await;
     sleep(Duration::from_millis(100)).await;
-    assert_eq!(woken.try_recv().unwrap().name, "a", "only clusters in the namespace are woken");
+    assert_eq!(woken.try_recv().unwrap().name, "a", "the namespace's cluster should be woken");
     assert!(woken.try_recv().is_err());
     namespace_deletion::delete_pods_of_terminating_namespace(&ctx, &a, &mut memory).await.unwrap();
     namespace_deletion::delete_pods_of_terminating_namespace(&ctx, &b, &mut ClusterMemory::default())
@@ -61,10 +61,10 @@ async fn deletes_pods_in_terminating_namespace() {
         .unwrap();
     let deletions = ["delete namespaces /ns", "delete pods ns/valkey-a-0-0", "delete pods ns/valkey-a-1-0"];
     assert_eq!(server.writes(), deletions);
-    assert!(memory.is_namespace_deleted, "nothing is created any more");
+    assert!(memory.is_namespace_deleted, "the namespace deletion should be recorded");
     let periods: Vec<_> =
         server.all::<Pod>().into_iter().map(|p| p.metadata.deletion_grace_period_seconds).collect();
-    assert_eq!(periods, [Some(15), Some(5), None], "grace periods are capped at 15 s");
+    assert_eq!(periods, [Some(15), Some(5), None], "grace periods should be capped at 15 s");
 }
 
 #[tokio::test(start_paused = true)]

@@ -24,8 +24,8 @@ async fn polls_faster_once_pods_run() {
         next
     };
     let after = |ms| Action::requeue(Duration::from_millis(ms));
-    assert_eq!(pass().await, after(20), "it has created the Pods");
-    assert_eq!(pass().await, after(1000), "all of them are pending");
+    assert_eq!(pass().await, after(20), "creating Pods should requeue immediately");
+    assert_eq!(pass().await, after(1000), "pending Pods should be polled slowly");
 
     let mut pod = server.all::<Pod>().remove(0);
     let container = json!({ "name": "server", "image": "", "imageID": "", "ready": true, "restartCount": 0,

@@ -25,12 +25,12 @@ fn with_migration_state(mut s: Snapshot, state: MigrationState) -> Snapshot {
 fn counts_moved_slots_once() {
     let mut traffic = SlotTraffic::default();
     let before = world(OUT, &["node 0-0 job=3-0:0-1364"], 0);
-    assert_eq!(traffic.see(&before), Moved::default(), "the first observation has no baseline");
+    assert_eq!(traffic.see(&before), Moved::default(), "the first observation should count nothing");
     let after =
         with_migration_state(world(HALF_OUT, &["node 0-0 job=3-0:0-1364"], 4000), MigrationState::Done);
     let moved = Moved { slots: 2048, bytes: 2048 * SLOT_BYTES, jobs_ms: vec![4000], failed: 0 };
     assert_eq!(traffic.see(&after), moved);
-    assert_eq!(traffic.see(&after), Moved::default(), "finished migrations stay listed but count once");
+    assert_eq!(traffic.see(&after), Moved::default(), "a finished migration should count only once");
 }
 
 #[test]
@@ -66,14 +66,14 @@ fn failed_or_unobserved_migration_counts_no_slots() {
     assert_eq!(
         traffic.see(&with_migration_state(running(), MigrationState::Failed)),
         Moved::default(),
-        "once"
+        "a failed migration should count only once"
     );
     traffic.see(&running());
     traffic.see(&world(OUT, &["node 0-0 silent=Timeout"], 0));
     assert_eq!(
         traffic.see(&with_migration_state(running(), MigrationState::Done)),
         Moved::default(),
-        "the source was unresponsive"
+        "a migration should not count if its source was unresponsive"
     );
 }
 
@@ -107,6 +107,6 @@ fn counts_moves_from_unresponsive_source() {
     assert_eq!(
         traffic.see(&world(HALF_OUT, &[], 0)),
         Moved::default(),
-        "not counted again when the source returns"
+        "slots should not be counted again when the source returns"
     );
 }

@@ -68,7 +68,7 @@ async fn stalled_reports_do_not_block_steps() {
     }
     let requests = |resource| server.calls()[before..].iter().filter(|c| c.resource == resource).count();
     assert!(requests("events") > 0);
-    assert_eq!(requests(STATUS), 1, "one status is written at a time");
+    assert_eq!(requests(STATUS), 1, "only one status write should be in flight");
 }
 
 #[tokio::test(start_paused = true)]

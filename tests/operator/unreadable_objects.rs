@@ -178,7 +178,7 @@ async fn creates_nothing_for_deleted_cluster() {
     assert_eq!(resource_writes(&server), Vec::<String>::new());
     let get_count =
         server.calls().iter().filter(|c| c.resource == "valkeyclusters" && c.verb == "get").count();
-    assert!(get_count > 0, "the caches still show it");
+    assert!(get_count > 0, "the cached cluster should be checked against the API server");
 
     // A recreated cluster must not be mistaken for the cached cluster of the same name.
     server.put(&cluster("ns", "a"));
@@ -215,12 +215,12 @@ async fn deleting_unreadable_cluster_releases_pods() {
         calls.iter().filter(|c| c.resource == "secrets" && c.verb == "get").count()
     };
     sleep(Duration::from_secs(5)).await;
-    assert_eq!(secret_reads(), 0, "the cluster is left untouched");
+    assert_eq!(secret_reads(), 0, "no Secret should be read before the deletion");
 
     let api = Api::<PartialObjectMeta<ValkeyCluster>>::namespaced(server.client("ns"), "ns");
     api.delete("a", &DeleteParams::foreground()).await.unwrap();
     let api = Api::<PartialObjectMeta<Pod>>::namespaced(server.client("ns"), "ns");
     api.delete("valkey-a-0-0", &DeleteParams::default()).await.unwrap();
     sleep(Duration::from_secs(1)).await;
-    assert!(secret_reads() > 0, "releasing the Pod requires the operator's password");
+    assert!(secret_reads() > 0, "the password should be read to release the Pod");
 }

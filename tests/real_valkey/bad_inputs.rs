@@ -17,7 +17,7 @@ async fn crash_and_recover(world: &mut World) {
         nodes.get(&replica).is_some_and(|node| node.slots().is_all() && node.online_replicas.len() == 1)
             && world.status().ready_shards == 1
     };
-    world.until("the failover and the repair", is_repaired).await;
+    world.until("the shard has failed over and is repaired", is_repaired).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -53,7 +53,7 @@ async fn unreadable_objects_block_only_themselves() {
     world.api.remove::<Service>(NAMESPACE, "valkey-c");
     world.restart_operator();
     world
-        .until("both are reported", async |world| {
+        .until("the status reports both unreadable objects", async |world| {
             world.status().message.matches("cannot be read").count() == 2
         })
         .await;

@@ -31,7 +31,7 @@ async fn promotes_replica_immediately_after_crash() {
     for version in binaries_by_version().into_keys() {
         let mut world = World::three_shards(version);
         let [first, second, third] = shards_with_keys(&mut world).await;
-        assert!(forced_failover_steps(&world).is_empty(), "no node is dead:\n{}", world.plan_log());
+        assert!(forced_failover_steps(&world).is_empty(), "unexpected failover:\n{}", world.plan_log());
 
         let killed = Instant::now();
         kill(&mut world, &[&first.primary]);
@@ -43,8 +43,8 @@ async fn promotes_replica_immediately_after_crash() {
             "took {took:?}, over ten times the usual time on a busy machine"
         );
         world.settle(killed).await;
-        assert_eq!(world.steps_done(FORCE_FAILOVER), 1, "Valkey's own election was not needed");
-        assert!(has_all_keys(&first.replica).await, "the promoted replica keeps its keys");
+        assert_eq!(world.steps_done(FORCE_FAILOVER), 1, "the operator should force one failover");
+        assert!(has_all_keys(&first.replica).await, "the promoted replica should keep its keys");
 
         // With two of three primaries dead there is no quorum, so the operator needs proof that they
         // are dead.
@@ -70,7 +70,8 @@ async fn promotes_replica_without_votes() {
         let [Shard { primary, replica }, voters @ ..] = shards_with_keys(&mut world).await;
         world.machines.signal_server(&replica.uid, "STOP");
         // A node with an outstanding ping is sent no further messages.
-        wait_until("it was pinged", async || primary.column_of(&replica, PING_SENT).await != "0").await;
+        wait_until("the replica is pinged", async || primary.column_of(&replica, PING_SENT).await != "0")
+            .await;
         primary.call(&["CLUSTER", "BUMPEPOCH"]).await;
         let epoch = primary.column_of(&primary, EPOCH).await;
         for voter in voters.map(|shard| shard.primary) {
@@ -164,7 +165,11 @@ fn forced_failover_steps(world: &World) -> Vec<String> {
 async fn wait_until_primary(world: &World, node: &Node, limit: Duration) {
     let began = Instant::now();
     while !node.column_of(node, 2).await.contains("master") {
-        assert!(began.elapsed() < limit, "it has not taken over within {limit:?}:\n{}", world.plan_log());
+        assert!(
+            began.elapsed() < limit,
+            "the replica was not promoted within {limit:?}:\n{}",
+            world.plan_log()
+        );
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     assert!(!world.nodes().await[&node.uid].slots().is_empty(), "the new primary owns no slot");

@@ -27,10 +27,14 @@ async fn expire_and_renew(world: &mut World, round: &str, from: &str, to: &str) 
     let changed = Instant::now();
     world.user.set_certificate(&expiring, &[from.to_owned()]).await;
     world.settle(changed).await;
-    world.until("the expiry", async |_| SystemTime::now() > end + Duration::from_secs(1)).await;
+    world
+        .until("the certificate has expired", async |_| SystemTime::now() > end + Duration::from_secs(1))
+        .await;
     world.restart_operator();
     world
-        .until("its report", async |world| world.status().message.starts_with("The nodes' certificate"))
+        .until("the status reports the expiry", async |world| {
+            world.status().message.starts_with("The nodes' certificate")
+        })
         .await;
     assert_suggests_no_deletion(world);
     world.user.set_certificate(&format!("{round}-renewed"), &[to.to_owned()]).await;
@@ -56,7 +60,7 @@ async fn recovers_from_expired_certificate() {
     // With mutual TLS and a new CA, the nodes reject all of the operator's certificates.
     expire_and_renew(&mut world, "3", "b", "c").await;
     let remedy = "config set tls-auth-clients no";
-    world.until("the remedy", async |world| world.status().message.contains(remedy)).await;
+    world.until("the status suggests a fix", async |world| world.status().message.contains(remedy)).await;
     assert_suggests_no_deletion(&world);
     world.exec_everywhere(remedy);
     world.until_reason("ClusterHealthy").await;
@@ -119,7 +123,7 @@ async fn manages_node_at_maxclients() {
 
     let tripped = ["min-replicas-to-write", "1", "min-replicas-max-lag", "2"];
     admin.call(&[["CONFIG", "SET", "maxclients", "1"], tripped].concat()).await.unwrap();
-    world.until("the reset", async |_| setting("min-replicas-to-write").await == "0").await;
+    world.until("the fence is reset", async |_| setting("min-replicas-to-write").await == "0").await;
     world.user.patch(json!({"spec": {"config": {"maxclients": "500"}}})).await;
-    world.until("the higher limit", async |_| setting("maxclients").await == "500").await;
+    world.until("maxclients is raised", async |_| setting("maxclients").await == "500").await;
 }

@@ -54,7 +54,7 @@ async fn measure() {
     let mut nodes = process("nodes").stdout(Stdio::piped()).spawn().unwrap();
     let mut node_messages = BufReader::new(nodes.stdout.take().unwrap()).lines();
     let addr: SocketAddr = loop {
-        let line = node_messages.next_line().await.unwrap().expect("the mock nodes are running");
+        let line = node_messages.next_line().await.unwrap().expect("the mock nodes should be running");
         if let Some(addr) = line.split("listening on ").nth(1) {
             break addr.trim().parse().unwrap();
         }
@@ -85,8 +85,8 @@ async fn measure() {
         per_connection >> 10,
         share * 100.0
     );
-    assert_eq!(links.counts().up, CLUSTERS * NODES, "links were lost meanwhile");
-    assert!(receiver.try_recv().is_err(), "a stable connection emits no events");
+    assert_eq!(links.counts().up, CLUSTERS * NODES, "links were lost during the measurement");
+    assert!(receiver.try_recv().is_err(), "a stable connection should emit no events");
     assert!(per_connection < MAX_BYTES_PER_CONNECTION, "{per_connection} bytes per connection");
     assert!(share < MAX_CPU_SHARE, "{share} of a core");
 }

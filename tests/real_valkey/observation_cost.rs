@@ -186,7 +186,7 @@ impl Cluster {
     }
 
     async fn serve(self: Arc<Self>, stream: TcpStream) {
-        let IpAddr::V4(at) = stream.local_addr().unwrap().ip() else { panic!("asked at {stream:?}") };
+        let IpAddr::V4(at) = stream.local_addr().unwrap().ip() else { panic!("not IPv4: {stream:?}") };
         let (read, mut write) = stream.into_split();
         let mut read = BufReader::new(read);
         while let Some(command) = command(&mut read).await {
@@ -301,7 +301,7 @@ async fn observation_reads_under_five_megabytes() {
         cluster.data.store(data, Ordering::Relaxed);
         let (read, took, sampled) = measured(&cluster, &mut observer, "a later").await;
         let mut primaries = sampled.iter().filter(|n| !n.slots().is_empty());
-        assert!(primaries.all(|n| n.memory.unwrap().data == data), "their memory is read in every pass");
+        assert!(primaries.all(|n| n.memory.unwrap().data == data), "memory usage should be current");
         assert!(read < 5_000_000, "{read} bytes");
         assert!(sampled.iter().filter(|n| n.peers.is_inferred()).count() + 4 >= sampled.len());
         // Inferred reports must match the full reports.
@@ -310,5 +310,9 @@ async fn observation_reads_under_five_megabytes() {
         fastest = fastest.min(took);
     }
     assert!(fastest < Duration::from_secs(10), "took {fastest:?}, over ten times the target");
-    assert_eq!(cluster.opened.load(Ordering::Relaxed), u64::from(cluster.nodes()), "connections are kept");
+    assert_eq!(
+        cluster.opened.load(Ordering::Relaxed),
+        u64::from(cluster.nodes()),
+        "connections should be reused"
+    );
 }

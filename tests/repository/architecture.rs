@@ -197,7 +197,7 @@ fn all_imports(roots: &[&str]) -> BTreeMap<Module, BTreeSet<Module>> {
 #[test]
 fn scanner_matches_whole_words_in_code() {
     assert!(mentions("use rand::Rng;", "rand") && mentions("let x = rand();", "rand"));
-    assert!(!mentions("operand, random_runs, brand", "rand"), "whole words only");
+    assert!(!mentions("operand, random_runs, brand", "rand"), "only whole words should match");
     assert!(mentions("pub async fn f()", "async ") && mentions("x.await?", ".await"));
     let text = "//! tokio\nlet a = 1; // tokio\n\"//\";\n#[cfg(test)]\nmod tests { tokio }\n";
     let seen: Vec<_> = code(text).map(|(number, _)| number).collect();

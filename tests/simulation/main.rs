@@ -5,14 +5,14 @@
     clippy::expect_used,
     clippy::indexing_slicing,
     clippy::panic,
-    reason = "a test fails by a panic"
+    reason = "tests fail by panicking"
 )]
 #![allow(
     clippy::similar_names,
     clippy::struct_excessive_bools,
     clippy::many_single_char_names,
     clippy::too_many_lines,
-    reason = "clusters of tests have many flags, and one match over all steps is read as a whole"
+    reason = "test fixtures have many flags and short names"
 )]
 
 mod fault_search;
@@ -26,6 +26,6 @@ mod spec_changes;
 
 /// Returns the number in an environment variable, if it is set.
 fn env_number<T: std::str::FromStr>(name: &str) -> Option<T> {
-    let parse = |v: String| v.parse().unwrap_or_else(|_| panic!("{name} is a number, not {v:?}"));
+    let parse = |v: String| v.parse().unwrap_or_else(|_| panic!("{name} must be a number, not {v:?}"));
     std::env::var(name).ok().map(parse)
 }

@@ -126,7 +126,7 @@ fn every_mutant_is_noticed() {
     let runs = std::env::var("RUNS").map_or(RUNS, |n| n.parse().unwrap());
     let (plan_cases, scripts) = (plan_cases(), scripts());
     println!(
-        "| left out | plan cases that differ | scripted run that ends badly | random run that ends badly |\n|---|---|---|---|"
+        "| disabled | plan cases that differ | failing script | failing random run |\n|---|---|---|---|"
     );
     let mut undetected = Vec::new();
     let only = std::env::var("MUTANT").unwrap_or_default();
@@ -144,10 +144,10 @@ fn every_mutant_is_noticed() {
             seed.map_or_else(none, |seed| seed.to_string())
         );
         match SURVIVORS.iter().find(|(name, _)| mutant.to_string().starts_with(name)) {
-            Some((_, why)) if !detected => println!("no test notices: {why}"),
+            Some((_, why)) if !detected => println!("undetected, as expected: {why}"),
             None if !detected => undetected.push(mutant.to_string()),
             Some(_) | None => {}
         }
     }
-    assert!(undetected.is_empty(), "no test notices that these are left out: {undetected:?}");
+    assert!(undetected.is_empty(), "no test detects these mutants: {undetected:?}");
 }

@@ -148,10 +148,10 @@ fn walk(seed: u64, trace: Trace) -> (World, Result<(), String>) {
     let mut fresh = world(specs.last().unwrap(), seed, Trace::default());
     let result = walked
         .run_until_settled()
-        .and_then(|()| fresh.run_until_settled().map_err(|why| format!("the fresh one: {why}")));
+        .and_then(|()| fresh.run_until_settled().map_err(|why| format!("new cluster: {why}")));
     let result = result.and_then(|()| {
         let (actual, expected) = (final_state(&walked), final_state(&fresh));
-        if actual == expected { Ok(()) } else { Err(format!("walked: {actual:#?}\nfresh: {expected:#?}")) }
+        if actual == expected { Ok(()) } else { Err(format!("changed: {actual:#?}\nnew: {expected:#?}")) }
     });
     (walked, result)
 }
@@ -257,7 +257,7 @@ fn upgrade_ticks(seed: u64, max_disrupted: i32, operator: Mutant) -> i64 {
     w.resource.desired = desired(&ValkeyClusterSpec { image: "valkey:10".to_owned(), ..spec }, 2);
     let outdated: Vec<_> = w.kube.pods.values().map(|o| o.pod.uid.clone()).collect();
     while w.kube.pods.values().any(|o| outdated.contains(&o.pod.uid) && !o.pod.terminating) {
-        assert!(w.now - began < SETTLE_TIMEOUT_TICKS, "the upgrade does not end");
+        assert!(w.now - began < SETTLE_TIMEOUT_TICKS, "the upgrade timed out");
         w.step();
     }
     let ticks = w.now - began;
@@ -272,9 +272,7 @@ fn budget_and_prestart_speed_up_upgrade() {
     let without_prestart = Mutant::Rule("prestart replacements");
     let (serial, parallel, prestarted) =
         (total_ticks(1, without_prestart), total_ticks(3, without_prestart), total_ticks(1, Mutant::None));
-    println!(
-        "6x1 upgraded {WORLDS} times: {serial} ticks, {parallel} three at a time, {prestarted} with prestarts"
-    );
-    assert!(serial * 10 >= parallel * 25, "{serial} ticks and {parallel}: less than 2.5 times");
-    assert!(serial * 10 >= prestarted * 12, "{serial} ticks and {prestarted}: less than 1.2 times");
+    println!("ticks for {WORLDS} upgrades: {serial} serial, {parallel} parallel, {prestarted} prestarted");
+    assert!(serial * 10 >= parallel * 25, "speedup below 2.5x: {serial} vs {parallel} ticks");
+    assert!(serial * 10 >= prestarted * 12, "speedup below 1.2x: {serial} vs {prestarted} ticks");
 }

@@ -89,7 +89,7 @@ fn real_servers_match_simulation() {
         let workers: Vec<_> = (0..concurrency).map(|_| scope.spawn(worker)).collect();
         workers.into_iter().flat_map(|worker| worker.join().unwrap()).collect()
     });
-    println!("all within {:.0} s", began.elapsed().as_secs_f64());
+    println!("all scripts finished in {:.0} s", began.elapsed().as_secs_f64());
     assert!(failures.is_empty(), "{}", failures.join("\n\n"));
 }
 

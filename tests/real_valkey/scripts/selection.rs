@@ -41,7 +41,7 @@ pub(crate) const OLDER_VERSIONS: &[(&str, &str)] = &[
 pub(crate) const EXCLUDED: &[(&str, &str)] = &[
     (
         "cut_in_two_while_forming",
-        "both sides of the partition must keep running, and `gentle` kills need the simulation",
+        "only the simulation keeps both sides running and can tell which kills a shard survives",
     ),
     (
         "force_deleted_while_forming",
@@ -49,7 +49,7 @@ pub(crate) const EXCLUDED: &[(&str, &str)] = &[
     ),
     ("retired_without_a_primary", "it needs a lagging Pod cache, and events tenths of a second apart"),
     ("scale_in_would_not_fit", "its 1,500-byte maxmemory only works in the simulation"),
-    ("target_dies_half_way", "`gentle` kills need the simulation"),
+    ("target_dies_half_way", "only the simulation can tell which kills a shard survives"),
     ("hand_over_requested", "the sandbox requests planned failovers in `plugin_commands`"),
     ("addresses_switched", "it needs kube-proxy; the sandbox runs it as `switched_addresses`"),
     ("services_deleted", "it needs kube-proxy; the sandbox runs it in `stable_addresses`"),

@@ -147,7 +147,7 @@ impl World {
     pub(crate) async fn wait_until_idle(&mut self, since: Instant) -> Result<(), String> {
         let began = Instant::now();
         while !self.is_idle(since) {
-            self.check_progress(began).map_err(|why| format!("not quiet: {why}"))?;
+            self.check_progress(began).map_err(|why| format!("the operator is still busy: {why}"))?;
             self.tick().await;
         }
         Ok(())
@@ -165,12 +165,12 @@ impl World {
         let last_progress = lock(&self.log).last().map_or(began, |(at, _)| (*at).max(began));
         if last_progress.elapsed() > STALL_TIMEOUT {
             return Err(format!(
-                "nothing new for {STALL_TIMEOUT:?} after\n{}",
+                "no progress for {STALL_TIMEOUT:?}; last plan:\n{}",
                 self.plans().pop().unwrap_or_default()
             ));
         }
         if self.began.elapsed() > RUN_TIMEOUT {
-            return Err(format!("it takes more than {RUN_TIMEOUT:?}"));
+            return Err(format!("the run timed out after {RUN_TIMEOUT:?}"));
         }
         Ok(())
     }

@@ -46,7 +46,7 @@ impl World {
         while !holds(self).await {
             assert!(
                 began.elapsed() < LIMIT,
-                "timed out: {what}\n{}\n{}",
+                "timed out waiting until {what}\n{}\n{}",
                 self.status().message,
                 self.plan_log()
             );

@@ -41,7 +41,8 @@ impl User {
                 // There is no kube-proxy to route Service IPs on the loopback network.
                 "networking": { "addresses": "Pod" },
                 "scheduling": {
-                    "node": { "spread": mode(start.strict_workers) }, "zone": { "spread": mode(start.strict_zones) },
+                    "node": { "spread": mode(start.strict_workers) },
+                    "zone": { "spread": mode(start.strict_zones) },
                 },
             },
         });

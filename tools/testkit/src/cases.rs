@@ -35,5 +35,5 @@ pub fn compare_with_generated(folder: &str, generate: impl Fn(&str, &str) -> Res
         text.and_then(|text| golden::compare(file, &text)).err().map(|why| format!("{name}: {why}"))
     };
     let wrong: Vec<String> = files(folder).iter().filter_map(wrong).collect();
-    assert!(wrong.is_empty(), "{}\nUPDATE_EXPECTED=1 writes the new texts", wrong.join("\n"));
+    assert!(wrong.is_empty(), "{}\nset UPDATE_EXPECTED=1 to update the files", wrong.join("\n"));
 }

@@ -13,7 +13,7 @@ const DIFF_LINES: usize = 12;
 #[track_caller]
 pub fn check(file: &str, text: &str) {
     if let Err(difference) = compare(&crate::root().join(file), text) {
-        panic!("{file}: {difference}\nUPDATE_EXPECTED=1 writes the new text");
+        panic!("{file}: {difference}\nset UPDATE_EXPECTED=1 to update the file");
     }
 }
 
@@ -38,5 +38,5 @@ fn difference(actual: &str, golden: &str) -> String {
     let same = actual.lines().zip(golden.lines()).take_while(|(a, b)| a == b).count();
     let title = actual.lines().take(same).filter(|line| line.starts_with("case ")).last().unwrap_or_default();
     let from = |text: &str| text.lines().skip(same).take(DIFF_LINES).collect::<Vec<_>>().join("\n");
-    format!("line {}, {title}\nis:\n{}\nwas:\n{}", same + 1, from(actual), from(golden))
+    format!("line {}, {title}\nactual:\n{}\nexpected:\n{}", same + 1, from(actual), from(golden))
 }

@@ -91,7 +91,7 @@ fn check_parsed<T>(outcome: Result<T, ValkeyError>) -> Option<T> {
 fn nodes(text: &str) {
     let Some(lines) = check_parsed(parse_cluster_nodes(text)) else { return };
     let count = text.lines().filter(|line| !line.trim().is_empty()).count();
-    assert_eq!(lines.len(), count, "each line is a node");
+    assert_eq!(lines.len(), count, "each line should yield one node");
     for line in lines {
         assert_valid_slots(&line.slots);
         assert!(line.open_slots.iter().all(|open| open.slot < SLOTS), "{:?}", line.open_slots);
@@ -131,7 +131,7 @@ fn node_metrics(text: &str) {
         for line in page.lines().filter(|line| !line.starts_with("# ")) {
             let (series, value) = line.rsplit_once(' ').unwrap_or_default();
             assert!(series.starts_with("redis_") && value.parse::<f64>().is_ok_and(f64::is_finite), "{line}");
-            assert!(seen.insert(series), "{series} is there twice");
+            assert!(seen.insert(series), "duplicate series {series}");
         }
     }
 }
@@ -219,14 +219,17 @@ fn snapshot(text: &str) {
                     assert_eq!(
                         rdb::convert_payload(&payload).ok().as_ref(),
                         Some(&payload),
-                        "it is not converted whole"
+                        "the value should already be fully converted"
                     );
                 }
             }
             Ok(())
         });
-        assert!(bytes.starts_with(&copy), "the copy has other bytes");
-        assert!(payload.capacity() <= MAX_GROWTH * bytes.len() + 64, "a length has allocated memory");
+        assert!(bytes.starts_with(&copy), "the copy should be a prefix of the input");
+        assert!(
+            payload.capacity() <= MAX_GROWTH * bytes.len() + 64,
+            "the allocation should be bounded by the input size"
+        );
         (entries, end.map(|()| copy.len()).map_err(|error| error.to_string()))
     };
     let skipped = read(bytes.len().max(1), false);
@@ -247,14 +250,14 @@ fn writes(text: &str) {
         for major in [8, 9] {
             match Write::parse(&name, &words, Version::new(major, 1, 0)).effect {
                 Effect::Command(rewritten) => {
-                    assert!(rewritten.len() <= words.len(), "a command has grown");
-                    assert_eq!(rewritten.get(1), words.get(1), "a command has another key");
+                    assert!(rewritten.len() <= words.len(), "the rewritten command is too long");
+                    assert_eq!(rewritten.get(1), words.get(1), "rewriting should keep the key");
                 }
                 Effect::PerKey(all) => {
                     assert!(all.iter().all(|command| command.get(1).is_some_and(|key| words.contains(key))));
                     assert!(
                         all.iter().map(Vec::len).sum::<usize>() <= 5 * words.len(),
-                        "a command has grown"
+                        "the rewritten command is too long"
                     );
                 }
                 _ => {}

@@ -13,8 +13,10 @@ const COUNTERS: u16 = 12;
 
 /// Returns the slots that clients write to.
 pub fn written_slots() -> impl Iterator<Item = u16> {
-    (0..COUNTERS)
-        .map(|i| u16::try_from(u32::from(SLOTS) * u32::from(i) / u32::from(COUNTERS)).expect("below 16384"))
+    (0..COUNTERS).map(|i| {
+        u16::try_from(u32::from(SLOTS) * u32::from(i) / u32::from(COUNTERS))
+            .expect("a slot should fit in u16")
+    })
 }
 
 /// The state of the clients.
@@ -144,7 +146,7 @@ impl Clients {
     fn accept_losses_in(&mut self, slots: Vec<u16>, valkey: &Valkey, doomed: &BTreeSet<NodeId>) {
         for slot in slots {
             let best = best_copy(valkey, slot, doomed, true);
-            let known = self.acknowledged.get_mut(&slot).expect("just listed");
+            let known = self.acknowledged.get_mut(&slot).expect("the slot should have a write");
             if best < *known {
                 self.accepted_losses += *known - best;
                 self.slots_with_losses.insert(slot);

@@ -28,8 +28,7 @@ pub(crate) fn desired_budgets(snapshot: &Snapshot) -> BTreeMap<Shard, PodDisrupt
 impl World {
     /// Starts trying to evict a Pod.
     pub(crate) fn request_eviction(&mut self, name: &PodName) {
-        self.kube.pods.get_mut(name).expect("the caller has just seen it").eviction_requested_at =
-            Some(self.now);
+        self.kube.pods.get_mut(name).expect("the Pod should exist").eviction_requested_at = Some(self.now);
     }
 
     /// Whether any eviction is still being retried.
@@ -85,7 +84,7 @@ impl World {
     fn evict(&mut self, name: &PodName) {
         self.note(&format!("{name} is evicted"));
         self.kube.delete(name, self.now, &mut self.rng);
-        let object = self.kube.pods.get_mut(name).expect("it is only marked");
+        let object = self.kube.pods.get_mut(name).expect("a terminating Pod should still exist");
         object.pod.disrupted = true;
         let uid = object.pod.uid.clone();
         self.checks.evicted.insert(uid, self.now);

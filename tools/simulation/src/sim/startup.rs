@@ -40,10 +40,10 @@ impl World {
         let Some(worker) = worker else { return };
         let ip = self.kube.take_ip();
         let id = self.spawn(0, uid, worker, ip);
-        let node = self.valkey.nodes.get_mut(&id).expect("just made");
+        let node = self.valkey.nodes.get_mut(&id).expect("the new node should exist");
         node.version = version;
         node.config.insert(NODENAME.to_owned(), name.to_string());
-        let object = self.kube.pods.get_mut(name).expect("just seen");
+        let object = self.kube.pods.get_mut(name).expect("the Pod should exist");
         object.pod.phase = Phase::Running;
         object.pod.ip = Some(ip);
         object.pod.problem = None;
@@ -147,7 +147,7 @@ impl World {
         let file = valkey_conf(&self.current_spec());
         let in_file = |key: &str| {
             let value = file.lines().rev().find_map(|line| line.strip_prefix(key)?.strip_prefix(' '));
-            value.expect("the file has each setting about memory").trim_matches('"')
+            value.expect("valkey.conf should have every memory setting").trim_matches('"')
         };
         let is_old = |key: &str| {
             self.mutant.omits_setting(key) || (load.has_old_pods && !self.resource.formation_complete)

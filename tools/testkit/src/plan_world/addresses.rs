@@ -146,7 +146,7 @@ pub(super) fn apply_clients(s: &mut Snapshot, at: &str, word: &str) -> ParseResu
             past.primaries
                 .insert(id, PrimaryRecord { until: ago(ms)?, redirects: 0, redirected_at: ago(ms)? });
         }
-        ("redirected", ms) => past.primaries.get_mut(&id).ok_or("it has not led")?.redirected_at = ago(ms)?,
+        ("redirected", ms) => past.primaries.get_mut(&id).ok_or("put led= first")?.redirected_at = ago(ms)?,
         ("through", visit) => {
             let (service, visit) = match visit.split_once(':') {
                 Some((service, ms)) => (service, Visit::Ended(ago(ms)?)),
@@ -182,7 +182,7 @@ fn holder((shard, index): Place) -> Holder {
 }
 
 fn route(s: &mut Snapshot, target: ServiceTarget) -> Result<&mut Route, String> {
-    service(s, target)?.route.as_mut().ok_or_else(|| "it has no route".to_owned())
+    service(s, target)?.route.as_mut().ok_or_else(|| "the Service has no route".to_owned())
 }
 
 fn service(s: &mut Snapshot, target: ServiceTarget) -> Result<&mut ExistingService, String> {

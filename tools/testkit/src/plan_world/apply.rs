@@ -290,13 +290,13 @@ fn apply_peer(s: &mut Snapshot, own: (Shard, u16), peer: (Shard, u16), words: &[
         .cloned();
     let Some(Observed::Reported(n)) = s.valkey.nodes.get_mut(&PodUid::new(format!("u{}-{}", own.0, own.1)))
     else {
-        return Err("the first does not answer".to_owned());
+        return Err("the first node is unreachable".to_owned());
     };
     let id = node_id(peer.0, peer.1);
     for word in words {
         let (key, value) = split_pair(word);
         if key == "listed" {
-            let report = report.as_ref().ok_or("the second does not answer")?;
+            let report = report.as_ref().ok_or("the second node is unreachable")?;
             n.peers.lines_mut().insert(id.clone(), peer_entry(ip(peer.0, peer.1), report));
             continue;
         }
@@ -304,7 +304,7 @@ fn apply_peer(s: &mut Snapshot, own: (Shard, u16), peer: (Shard, u16), words: &[
             n.peers.lines_mut().remove(&id);
             continue;
         }
-        let p = n.peers.lines_mut().get_mut(&id).ok_or("it is not listed")?;
+        let p = n.peers.lines_mut().get_mut(&id).ok_or("the peer is not listed")?;
         match key {
             "handshake" => p.handshake = true,
             "failed" => p.failed = true,
@@ -329,7 +329,7 @@ fn apply_peer(s: &mut Snapshot, own: (Shard, u16), peer: (Shard, u16), words: &[
 fn remove_pod_object(s: &mut Snapshot, (shard, index): (Shard, u16)) -> ParseResult {
     let uid = PodUid::new(format!("u{shard}-{index}"));
     s.kubernetes.pods.retain(|_, pod| pod.uid != uid);
-    let seen = s.valkey.nodes.remove(&uid).ok_or("it has no node")?;
+    let seen = s.valkey.nodes.remove(&uid).ok_or("the Pod has no node")?;
     s.valkey.podless_nodes.insert(node_id(shard, index), seen);
     Ok(())
 }
@@ -385,7 +385,8 @@ fn add_podless_node(s: &mut Snapshot, id: &str, words: &[&str]) -> ParseResult {
     let listed_by = |uid: &PodUid| {
         by.as_ref().is_none_or(|l| l.iter().any(|(sh, i)| uid.as_str() == format!("u{sh}-{i}")))
     };
-    let template = s.valkey.nodes.values().find_map(Observed::reported).cloned().ok_or("no node lists it")?;
+    let template =
+        s.valkey.nodes.values().find_map(Observed::reported).cloned().ok_or("no node is reachable")?;
     for (uid, seen) in &mut s.valkey.nodes {
         if let Observed::Reported(n) = seen
             && listed_by(uid)

@@ -113,7 +113,7 @@ pub(super) fn existing_service(target: ServiceTarget, kind: ServiceKind) -> Exis
 }
 
 fn add_services(s: &mut Snapshot, state: impl Fn(ServiceTarget, ServiceKind) -> ServiceState) -> ParseResult {
-    let wanted = desired_services(&ClusterView::new(s)).ok_or("no Services are wanted")?;
+    let wanted = desired_services(&ClusterView::new(s)).ok_or("the spec needs no Services")?;
     s.kubernetes.services =
         wanted.targets.iter().map(|target| (*target, state(*target, wanted.kind))).collect();
     Ok(())

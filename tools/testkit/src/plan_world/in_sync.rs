@@ -1,4 +1,6 @@
 //! Parses the test case lines for in-sync sets and confirmed writes.
+//!
+//! A shard's in-sync set lists the members that may be promoted.
 
 use valkey_cluster_core::model::lost_writes::StreamPosition;
 use valkey_cluster_core::model::transfer::journal::ConfirmedBranch;
@@ -73,6 +75,6 @@ fn add_missing_writes(s: &mut Snapshot, at: &str, bytes: u64, ms: i64) -> ParseR
 fn node_mut<'a>(s: &'a mut Snapshot, uid: &PodUid) -> Result<&'a mut NodeReport, String> {
     match s.valkey.nodes.get_mut(uid) {
         Some(Observed::Reported(node)) => Ok(node),
-        _ => Err("it does not respond".to_owned()),
+        _ => Err("the node is unreachable".to_owned()),
     }
 }

@@ -48,7 +48,7 @@ pub(super) fn apply_load(s: &mut Snapshot, what: &str, words: &[&str]) -> ParseR
     if matches!(what, "bytes" | "keys") {
         apply_sizes(s, what, words)?;
     }
-    let (by, owners) = (s.desired.balance.ok_or("only spec.balance measures")?.by, owners(s));
+    let (by, owners) = (s.desired.balance.ok_or("load requires spec.balance")?.by, owners(s));
     let none = PerSlot::default;
     let empty =
         || Load { by, weights: none(), bytes: none(), keys: none(), owners: Layout::new(), looks: vec![] };
@@ -113,7 +113,7 @@ pub(super) fn apply_layout(s: &mut Snapshot, purpose: &str, words: &[&str]) -> P
     let purpose = match purpose {
         "Load" => LayoutPurpose::Load,
         "Scaling" => LayoutPurpose::Scaling,
-        _ => return Err("Load or Scaling".to_owned()),
+        _ => return Err("expected Load or Scaling".to_owned()),
     };
     let (mut layout, mut reached_at) = (Layout::new(), None);
     for (shard, word) in (0..=u16::MAX).map(Shard).zip(words) {
@@ -123,7 +123,7 @@ pub(super) fn apply_layout(s: &mut Snapshot, purpose: &str, words: &[&str]) -> P
         }
     }
     if !covers_all_slots_once(&layout) {
-        return Err("it does not give each slot one owner".to_owned());
+        return Err("the layout must give each slot exactly one owner".to_owned());
     }
     let planned_at = reached_at.unwrap_or(s.now).plus_ms(-5000);
     s.recorded.balance = Some(BalanceRecord { layout, purpose, planned_at, reached_at });

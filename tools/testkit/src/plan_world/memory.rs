@@ -90,7 +90,7 @@ fn parse_guard_state(shard: Shard, state: &str) -> Result<GuardState, String> {
         "allows" | "slows" => None,
         "lost" => Some(GuardFailure::SourceLost),
         "slow" => Some(GuardFailure::TooSlow),
-        _ => return Err(format!("unknown state of a guard {state:?}")),
+        _ => return Err(format!("unknown fork guard state {state:?}")),
     };
     Ok(GuardState {
         shard,

@@ -1,88 +1,143 @@
-//! Builds snapshots from a compact text format. The first line selects a standard cluster, and the
-//! other lines modify it. Members are written as `<shard>-<index>`, and the comments below list
-//! alternative keywords.
+//! Builds snapshots from a compact text format. The first line selects a standard cluster, and the other
+//! lines modify it. Members are written as `<shard>-<index>`, and times are in milliseconds by default.
+//!
+//! # Cluster, spec and status
 //!
 //! ```text
-//! cluster 3x1 healthy            # new | pending | fresh | latched | healthy
-//! spec replicas=2 paused=true    # shards, replicas, paused, purge, deleting, image, config.<key>
-//! status whole=false             # formed, whole, served, shape, budget, slots=0:0-9,20/1:10-19
-//! warned valkey:9.1.0/hexpire    # an ID in status.reported.knownFaults
-//! member 0-2                     # an additional replica, in sync
-//! pod 1-0 terminating            # by shard and index; absent, ip, worker, gate, revision,
-//!                                # failures, trouble, age, asked, pinned, counted, mislabelled,
-//!                                # prestarted, instead-of=<s>-<i>, memory=<bytes>: its limit
-//! spread node.shard=Required     # node|zone . shard|primaries|pods; pinned=a,b
-//! refused hz=abc no integer      # the reply of every node to CONFIG SET
-//! worker w4 open zone=a          # closed, cordoned, shunned, karpenter, room=<n>, lost=<ms ago>,
-//!                                # back=<ms ago>, out-of-service, removed, selector=<k>=<v>
-//! node 1-0 silent=Timeout        # primary, replica, epoch, keys, link, isolated, admitted, state,
-//!                                # loading, version, config.<key>, says=<id>: the id it reports
-//! peer 0-0 1-0 failed            # how the first node lists the second: absent, handshake, failed,
-//!                                # suspected, primary, slots, ip, epoch
-//! tls wanted=b/m given=a+b/l before=a/l    # <ca>+<ca>/<certificate>; refused, auth=required
-//! node 0-0 tls=a/l               # the certificates that a node uses
-//! tls off                        # removed from the spec
-//! pod 0-1 bare                   # created without certificates
-//! node 0-0 speaks=plain          # tls, half
-//! node 0-0 data=1000 used=2000 limit=4000  # bytes
-//! node 0-0 policy=allkeys        # or volatile:<percentage of the keys with a TTL>
-//! node 0-0 waiting=10.0.0.2      # for a full sync from it; forked, overflows=<n>, stale
-//! node 0-0 job=1-0:0-99          # <s>-<i>:<slots>[:failed]; also incoming=, out=, in=
-//! node 0-0 modules=json:io,search indexes=2 indexing  # and `pod 0-0 modules=/a.so`, `spec modules=/a.so`
-//! dead 1-0 Refused               # the process has ended: all others have lost the connection
-//! user app on nopass +get        # a user of the spec that every node has
-//! user app missing               # the Secret with its passwords does not exist; generated
-//! node 1-0 lacks=app has=eve     # users of a node; users=hidden
-//! node 1-0 takes=old,new login=new         # passwords of the system users
-//! passwords new                  # the current ones of the system users; former, asked
-//! unpodded 1-0                   # the Pod object is gone, the process still replies
-//! names used                     # asked, announced, used (by all nodes), off (not in the spec)
-//! node 0-0 refers=addresses      # or names, announced: it has a name that the others do not know
-//! external closed NodePort served used    # in this order. The user default: closed, opened (in the
-//!                                # spec). The spec: SNI[=<port>], LoadBalancer, domain=, perNode,
-//!                                # off. All Services: absent, served. All names: used, unused.
-//!                                # observed[=open-file]: with what an exposed cluster keeps
-//! external unlisted=app           # all nodes have this user with a password, and the spec does not
-//! service 0-1 pending            # or external; absent, foreign, served, outdated, terminating,
-//!                                # port=<node port>
-//! pod 0-0 nameless               # created by an earlier release; unnamed: with stable host names
-//! addresses Service used served  # in this order. The spec: Service, Pod, primary: with a Service
-//!                                # of the primary, reachable=<ms>. used: all members announce the
-//!                                # addresses of their names. Other Services: absent, served.
-//!                                # unused=<ms>: no node has announced one for so long;
-//!                                # unresolved=<ms>: the domain
-//! address 0-1 of=0-2             # or primary; that member announces it. to=, holder=, deleted=ms,
-//!                                # failing=<ms>, unresolved=<ms>, readiness=changed, withdrawn
-//! clients 0-0 led=500            # it was a primary so many ms ago; redirected, closed, announced,
-//!                                # unsettled, rejected, arrived, through=<Service>[:<ms>], refused
-//! past name valkey-c-0-2 500     # a Pod had this name until so many ms ago
-//! past lost                      # the operator has just started: the cluster memory is empty
-//! past unowned 3000              # some slots have had no owner for so many ms
-//! past home 1-0 w2               # the last known worker of a node
-//! past unacknowledged 1-0        # its host acknowledges nothing to the operator
-//! past cut-off 1-0 500           # the same, and this primary has been lost for so many ms
-//! past armed 1-0                 # its fence was armed at the last contact
-//! past epoch 3                   # the highest epoch when a primary was lost
-//! past api 3000                  # the API server last answered so many ms ago; or `past standby`, `past expired`
-//! spec safe=true give-up=20000   # spec.failoverPolicy; in ms; fencing=false
-//! suspected 1-0                  # by all other nodes
-//! unanswered 1-0                 # all other nodes wait for its reply to a ping
-//! declared-dead n1-0                   # declared dead by annotation
-//! podless dead ip=10.0.9.9 slots=0-99 seen=Refused by=0-0,1-0    # a podless node
-//! backup refill schedule=@hourly # spec.backup; claim=<name>, request=<annotation>, off
-//! restore backup                 # spec.restore; import, follow, off; rewind
-//! closed new                     # the status has closed shards; or 1,2: lost ones
-//! closed layout 0:0-9 2:10-19    # the slots that they are to have; or `closed failed <ms ago>`
-//! transfer restore needs=0-9/10-19         # its Pod has asked for this layout
-//! done users                     # these steps of the plan so far were executed; or transfers
-//! transfer backup failed         # its Pod; stuck, terminating, absent, copying, succeeded, worker
-//! balance by=Traffic             # spec.balance, with statistics on all nodes; mode=Report,
-//!                                # tolerance=<percent>, window=<s>, cpu=<limit of the Pods>, off
-//! load weights 0-99=10 7=500     # of each slot, in five looks at the present owners; bytes, keys
-//! sizes bytes 0-99=10 7=500      # of each slot, also without spec.balance; keys, unknown <ms>
-//! load looks 4                   # only so many looks; calm <n>: in so many the load was even
-//! load unknown 5000              # no weights yet, so many ms after the first look
-//! layout Load 0-9,20 10-19 ...   # status.balance, by shard; Scaling, reached=<ms ago>
+//! cluster 3x1 healthy            # Shards x replicas, and the initial state: new (no Pods), pending, fresh
+//!                                # (empty nodes), latched (formation has started) or healthy.
+//! spec replicas=2 paused=true    # Also: shards, purge, deleting, image, config.<key>.
+//! spec safe=true give-up=20000   # spec.failoverPolicy. Also: fencing=false.
+//! spread node.shard=Required     # Spreads a shard, primaries or pods by node or zone. Also: pinned=a,b.
+//! status whole=false             # Whether formation is complete. Also: formed (formation has started),
+//!                                # served (shards with slots), shape, budget, slots=0:0-9,20/1:10-19.
+//! warned valkey:9.1.0/hexpire    # Adds an ID to status.reported.knownFaults.
+//! declared-dead n1-0             # A user has declared this node dead by annotation.
+//! ```
+//!
+//! # Pods and workers
+//!
+//! ```text
+//! member 0-2                     # Adds an in-sync replica.
+//! pod 1-0 terminating            # Also: absent, ip, worker, gate, revision, failures, age, pinned,
+//!                                # mislabelled, prestarted, memory=<limit>, trouble=<reason>,
+//!                                # asked=<preferred worker>, instead-of=<replaced member>, counted (has the
+//!                                # anti-affinity label).
+//! worker w4 open zone=a          # A schedulable worker. Also: closed (unschedulable), cordoned, shunned
+//!                                # (to be avoided), karpenter, room=<Pods>, lost=<ms ago>, back=<ms ago>,
+//!                                # out-of-service, removed, selector=<missing label>=<value>.
+//! unpodded 1-0                   # The Pod object is gone, but its node still responds.
+//! ```
+//!
+//! # Nodes
+//!
+//! ```text
+//! node 1-0 silent=Timeout        # Probing the node fails. Also: primary, replica, epoch, keys, link,
+//!                                # isolated, state, loading, version, config.<key>, says=<reported ID>,
+//!                                # admitted (replication is enabled).
+//! node 0-0 data=10 used=20       # Memory usage in bytes. Also: limit.
+//! node 0-0 policy=allkeys        # The eviction policy. Also: volatile:<percent of keys with a TTL>.
+//! node 0-0 waiting=10.0.0.2      # A replica is waiting for a full sync. Also: forked, overflows, stale.
+//! node 0-0 job=1-0:0-99          # An outgoing migration, as <member>:<slots>[:failed]. Also: incoming, and
+//!                                # out or in for half-migrated slots.
+//! node 0-0 modules=json:io       # Loaded modules. Also: indexes=<n>, indexing. On pod and spec lines, use
+//!                                # paths: modules=/a.so.
+//! refused hz=abc no integer      # Every node has rejected this setting with this error.
+//! peer 0-0 1-0 failed            # How the first node lists the second. Also: absent, handshake, suspected,
+//!                                # primary, slots, ip, epoch.
+//! dead 1-0 Refused               # The process has exited, and its peers have lost the connection.
+//! suspected 1-0                  # All peers suspect that this node has failed.
+//! unanswered 1-0                 # All peers have an overdue ping to this node.
+//! podless x ip=10.0.9.9          # Peers list a node x that has no Pod. Also: slots=0-99, seen=Refused (the
+//!                                # probe result), by=0-0,1-0 (the peers that list it).
+//! ```
+//!
+//! # TLS and users
+//!
+//! ```text
+//! tls wanted=b/m given=a+b/l     # The desired and published certificates, as <ca>+<ca>/<certificate>.
+//!                                # Also: before (previously published), refused, auth=required, off.
+//! node 0-0 tls=a/l               # The certificates that the node uses.
+//! node 0-0 speaks=plain          # The TLS mode. Also: tls, half (TLS except on the cluster bus).
+//! pod 0-1 bare                   # The Pod was created without certificates.
+//! user app on nopass +get        # Adds a user to the spec and to every node.
+//! user app missing               # The user's password Secret does not exist. Also: generated.
+//! node 1-0 lacks=app has=eve     # Removes and adds users on the node. Also: users=hidden.
+//! node 1-0 takes=old,new         # The system passwords that the node accepts. Also: login=new (the
+//!                                # password that it replicates with).
+//! passwords new                  # The current system passwords. Also: former (the previous password is
+//!                                # still stored), asked (a rotation is requested).
+//! ```
+//!
+//! # Networking
+//!
+//! ```text
+//! names used                     # All nodes use hostnames. Earlier stages: off, asked, announced.
+//! node 0-0 refers=addresses      # The node redirects clients by IP. Also: names (by hostname), announced
+//!                                # (by IP, although it announces a hostname).
+//! pod 0-0 nameless               # The Pod is from an earlier release and has no hostname. Also: unnamed
+//!                                # (with stable hostnames).
+//! external NodePort served used  # External access. Give the words in this order:
+//!                                # 1. the default user: closed (disabled), opened (not in the spec)
+//!                                # 2. the spec: SNI[=<port>], NodePort, LoadBalancer, domain, perNode, off
+//!                                # 3. the Services: absent, served (they exist)
+//!                                # 4. the external hostnames: used, unused
+//!                                # 5. observed[=open-file]: keeps an exposed cluster's protections
+//! external unlisted=app          # All nodes have this user with a password, but the spec does not.
+//! service 0-1 pending            # A member's Service, or `external`. Also: absent, foreign, served,
+//!                                # outdated, terminating, port=<node port>.
+//! addresses Service used served  # Stable addresses. Give the words in this order:
+//!                                # 1. the spec: Service, Pod, primary (has a Service), reachable=<ms>
+//!                                # 2. used: each member announces its own Service's address
+//!                                # 3. the other Services: absent, served (they exist)
+//!                                # 4. unused=<ms since last announced>, unresolved=<ms of DNS failure>
+//! address 0-1 of=0-2             # Member 0-2 announces the address of Service 0-1 (or `primary`). Also:
+//!                                # to, holder, deleted=<ms>, failing=<ms>, unresolved=<ms>,
+//!                                # readiness=changed, withdrawn.
+//! clients 0-0 led=500            # The node was a primary until 500 ms ago. Also: redirected, closed,
+//!                                # announced, unsettled, rejected, arrived, refused,
+//!                                # through=<Service>[:<ms>].
+//! ```
+//!
+//! # Observation history
+//!
+//! ```text
+//! past lost                      # The operator has just started and has no history.
+//! past name valkey-c-0-2 500     # A Pod had this name until 500 ms ago.
+//! past unowned 3000              # Some slots have had no owner for 3000 ms.
+//! past home 1-0 w2               # The node's last known worker.
+//! past unacknowledged 1-0        # The node's host does not acknowledge the operator's TCP packets.
+//! past cut-off 1-0 500           # Likewise, and this primary has been unreachable for 500 ms.
+//! past armed 1-0                 # The node's fence was armed at the last contact.
+//! past epoch 3                   # The highest epoch when a primary was lost.
+//! past api 3000                  # The API server last responded 3000 ms ago.
+//! past standby                   # The operator is not the leader. Also: expired (its Lease expired).
+//! ```
+//!
+//! # Backups and restores
+//!
+//! ```text
+//! backup schedule=@hourly        # spec.backup. Also: refill, claim=<name>, request=<annotation>, off.
+//! restore backup                 # spec.restore. Also: import, follow, rewind, off.
+//! closed new                     # All shards are closed to clients for a restore. For lost shards, list
+//!                                # their numbers instead: 1,2.
+//! closed layout 0:0-9 2:10-19    # The slots that the closed shards should own.
+//! closed failed 500              # The last restore failed 500 ms ago.
+//! transfer backup failed         # The transfer Pod's state. Also: stuck, terminating, absent, copying,
+//!                                # succeeded, worker, needs=0-9/10-19 (a restore requests this layout).
+//! done users                     # Executes the currently planned user steps. Also: transfers.
+//! ```
+//!
+//! # Rebalancing
+//!
+//! ```text
+//! balance by=Traffic             # spec.balance, with slot statistics enabled on all nodes. Also:
+//!                                # mode=Report, tolerance=<percent>, window=<seconds>, cpu=<limit>, off.
+//! load weights 0-99=10 7=500     # The load per slot, in all five samples. Also: bytes, keys.
+//! load looks 4                   # Only four samples exist. Also: calm <n> (n samples had an even load).
+//! load unknown 5000              # Sampling began 5000 ms ago and has no result yet.
+//! sizes bytes 0-99=10 7=500      # The size per slot, even without spec.balance. Also: keys, unknown <ms>.
+//! layout Load 0-9,20 10-19 ...   # Each shard's slots in status.balance. Also: Scaling, reached=<ms ago>.
 //! ```
 
 mod accounts;
@@ -113,8 +168,7 @@ pub use self::transfers::execute;
 /// # Errors
 /// If a line has an unknown word, or refers to a member that does not exist.
 pub fn parse_world(lines: &[&str]) -> Result<Snapshot, String> {
-    let (first, rest) =
-        lines.split_first().ok_or("a world begins with: cluster <shards>x<replicas> <state>")?;
+    let (first, rest) = lines.split_first().ok_or("expected cluster <shards>x<replicas> <state>")?;
     let mut s = parse_cluster_line(first)?;
     change_world(&mut s, rest)?;
     Ok(s)

@@ -21,7 +21,7 @@ pub(super) fn parse_probe_failure(text: &str) -> Result<ProbeFailure, String> {
         "Auth" => ProbeFailure::Auth,
         "TooManyClients" => ProbeFailure::TooManyClients,
         "Busy" => ProbeFailure::Busy,
-        _ => return Err(format!("unknown silence {text:?}")),
+        _ => return Err(format!("unknown probe failure {text:?}")),
     })
 }
 
@@ -39,7 +39,7 @@ pub(super) fn apply_node(s: &mut Snapshot, uid: &PodUid, word: &str) -> ParseRes
         return set_endpoint_type(s, uid, value);
     }
     let Some(Observed::Reported(n)) = s.valkey.nodes.get_mut(uid) else {
-        return Err("no such node answers".to_owned());
+        return Err("the node is missing or unreachable".to_owned());
     };
     if key == "says" {
         let own = std::mem::replace(&mut n.id, NodeId::new(value));
@@ -66,7 +66,7 @@ pub(super) fn apply_node(s: &mut Snapshot, uid: &PodUid, word: &str) -> ParseRes
         "offset" | "idle" => match &mut n.role {
             Role::Replica { link, .. } if key == "idle" => link.idle_seconds = parse(value)?,
             Role::Replica { link, .. } => link.offset = parse(value)?,
-            Role::Primary { .. } => return Err("it is no replica".to_owned()),
+            Role::Primary { .. } => return Err("the node is not a replica".to_owned()),
         },
         "epoch" => n.epoch = parse(value)?,
         "uptime" => n.uptime_ms = parse(value)?,
@@ -155,7 +155,7 @@ fn parse_migration_peer(value: &str) -> Result<(NodeId, Slots), String> {
 }
 
 pub(super) fn apply_link(n: &mut NodeReport, value: &str) -> ParseResult {
-    let Role::Replica { link, .. } = &mut n.role else { return Err("it is no replica".to_owned()) };
+    let Role::Replica { link, .. } = &mut n.role else { return Err("the node is not a replica".to_owned()) };
     *link = match value {
         "up" => ReplicationLink { up: true, syncing: false, ..*link },
         "down" => ReplicationLink { up: false, syncing: false, ..*link },
@@ -170,7 +170,7 @@ pub(super) fn set_tls_mode(n: &mut NodeReport, what: &str) -> ParseResult {
     let mode = match what {
         "plain" => TlsMode::Plain,
         "tls" | "half" => TlsMode::Tls,
-        _ => return Err("plain, tls or half".to_owned()),
+        _ => return Err("expected plain, tls or half".to_owned()),
     };
     n.config.extend(mode.settings().map(|(key, value)| (key.to_owned(), value)));
     if what == "half" {

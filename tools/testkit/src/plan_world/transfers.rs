@@ -194,13 +194,13 @@ fn apply_transfer(s: &mut Snapshot, kind: TransferKind, word: &str) -> ParseResu
         ("following", "") => pod.state = TransferState::Running(progress(TransferPhase::Following)),
         ("silent", "") => {
             let mut progress = TransferProgress { lag_bytes: None, ..progress(TransferPhase::Following) };
-            let report = progress.import.as_mut().ok_or("it does not follow")?;
+            let report = progress.import.as_mut().ok_or("the Pod is not following a source")?;
             report.source_problem = Some("the source does not reply".to_owned());
             report.refusal = report.source_problem.clone().filter(|_| pod.follow == Follow::Off);
             pod.state = TransferState::Running(progress);
         }
         // The Pod was started by a release that does not check the cutover.
-        ("unchecked", "") => pod.task.as_mut().ok_or("it has no task")?.following = None,
+        ("unchecked", "") => pod.task.as_mut().ok_or("the Pod has no task")?.following = None,
         ("failed", "") => pod.state = TransferState::Ended(TransferResult::Failed("it says why".to_owned())),
         ("succeeded", "") => pod.state = TransferState::Ended(success(s, &pod)?),
         ("needs", parts) => {
@@ -216,7 +216,7 @@ fn apply_transfer(s: &mut Snapshot, kind: TransferKind, word: &str) -> ParseResu
 
 /// Returns a successful result for a transfer Pod, based on the current owners of its slots.
 fn success(s: &Snapshot, pod: &TransferPod) -> Result<TransferResult, String> {
-    let task = pod.task.as_ref().ok_or("it has no task")?;
+    let task = pod.task.as_ref().ok_or("the Pod has no task")?;
     if let Work::Verify { name, .. } = &task.work {
         return Ok(TransferResult::Verified(Verified {
             name: name.clone(),
@@ -301,7 +301,7 @@ pub fn execute(s: &mut Snapshot, step: &Step) -> bool {
 
 fn node_of<'a>(s: &'a mut Snapshot, on: &Target) -> &'a mut NodeReport {
     let Some(Observed::Reported(node)) = s.valkey.nodes.get_mut(&on.uid) else {
-        panic!("{} is silent", on.pod)
+        panic!("{} is unreachable", on.pod)
     };
     node
 }

@@ -10,10 +10,10 @@ pub(super) fn split_pair(word: &str) -> (&str, &str) {
 }
 
 pub(super) fn parse<T: std::str::FromStr>(text: &str) -> Result<T, String> {
-    text.parse().map_err(|_| format!("cannot be read: {text:?}"))
+    text.parse().map_err(|_| format!("cannot parse {text:?}"))
 }
 
 pub(super) fn parse_member(word: &str) -> Result<(Shard, u16), String> {
-    let (s, i) = word.split_once('-').ok_or_else(|| format!("<shard>-<index>, not {word:?}"))?;
+    let (s, i) = word.split_once('-').ok_or_else(|| format!("expected <shard>-<index>, not {word:?}"))?;
     Ok((Shard(parse(s)?), parse(i)?))
 }

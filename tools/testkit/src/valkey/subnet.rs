@@ -28,7 +28,7 @@ impl Subnet {
         static NEXT: AtomicU16 = AtomicU16::new(FIRST);
         let mut numbers = std::iter::repeat_with(|| NEXT.fetch_add(1, Ordering::Relaxed)).take(ATTEMPTS);
         let free = numbers.find_map(|number| Self::try_claim(number, port));
-        free.unwrap_or_else(|| panic!("port {port} is taken in every loopback subnet: end the server on it"))
+        free.unwrap_or_else(|| panic!("port {port} is in use on every loopback subnet; stop its server"))
     }
 
     fn try_claim(number: u16, port: u16) -> Option<Self> {

@@ -3,6 +3,8 @@
 //!
 //! With `Fast`, the only exception is a tripped fence that no operator process has had a chance to
 //! reset. Write stalls with `Safe` are checked in `partitions` and `guarantees`.
+//!
+//! A fence is split-brain protection: once tripped, a primary rejects writes unless it reaches replicas.
 
 use valkey_cluster_operator::model::fence::WriteCondition;
 use valkey_cluster_operator::model::{NodeId, Phase};

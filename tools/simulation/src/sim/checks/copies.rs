@@ -1,5 +1,7 @@
 //! Checks that a shard's copies eventually converge, that evictions never remove the last copy, and
 //! that no stale copy is promoted without a report.
+//!
+//! A copy is a primary or replica that holds the data. A stale copy can no longer catch up.
 
 use valkey_cluster_operator::model::event::EventNote;
 use valkey_cluster_operator::model::{NodeId, NodeStep, Outcome, PodUid, Step, StepResult};
@@ -85,7 +87,10 @@ impl World {
     /// in time.
     pub(crate) fn stale_primary(&self) -> Option<String> {
         let undisturbed_since = self.undisturbed_since();
-        let is_late = |mark: &StaleCopyState| matches!(mark, StaleCopyState::PrimarySince(since) if self.now - undisturbed_since.max(*since) > REACTION_TICKS);
+        let is_late = |mark: &StaleCopyState| match mark {
+            StaleCopyState::PrimarySince(since) => self.now - undisturbed_since.max(*since) > REACTION_TICKS,
+            StaleCopyState::Known | StaleCopyState::Accepted => false,
+        };
         let owns_slots = |id: &NodeId| self.valkey.nodes.get(id).is_some_and(Node::owns_slots);
         let (id, _) = self.checks.stale.iter().find(|(id, mark)| is_late(mark) && owns_slots(id))?;
         Some(format!("the stale copy {id} leads, and no loss is reported"))

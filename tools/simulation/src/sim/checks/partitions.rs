@@ -1,5 +1,7 @@
 //! Checks network partitions, with clients writing on both sides. Split brain must be brief, every loss
 //! must be reported, and no fence may stop a healthy cluster.
+//!
+//! A fence is split-brain protection: once tripped, a primary rejects writes unless it reaches replicas.
 
 use valkey_cluster_operator::model::fence::LAST_WAIT_MS;
 use valkey_cluster_operator::model::step::{FailoverBasis, StopEvidence};

@@ -1,5 +1,7 @@
 //! Checks that slots only move towards a layout that is stored in the status: the restore's layout
 //! while shards are closed, and the rebalancing layout otherwise.
+//!
+//! A layout assigns slots to shards. A shard is closed to clients while data is loaded into it.
 
 use valkey_cluster_operator::model::balance::Layout;
 use valkey_cluster_operator::model::{NodeStep, Observed, Plan, Slots, Snapshot, Step};

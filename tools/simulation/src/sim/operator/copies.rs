@@ -1,5 +1,7 @@
 //! Executes the steps that mark or accept a stale copy, or shut down a node that has no Pod. Each
 //! returns an error if its precondition no longer holds.
+//!
+//! A stale copy is a replica that can no longer catch up with its primary.
 
 use std::net::IpAddr;
 

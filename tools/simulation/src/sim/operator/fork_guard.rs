@@ -2,6 +2,8 @@
 //!
 //! A guard task dies with the operator that started it. The commands queued on its connections are then
 //! lost, while the node keeps its write pause and settings. A frozen task's connections stay open.
+//!
+//! The fork guard throttles writes during a fork, so that copy-on-write cannot exhaust a node's memory.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -224,7 +224,7 @@ pub(crate) fn read_facts(node: &Node) -> NodeFacts {
     }
     let view = [own].into_iter().chain(node.peers.iter().map(|(id, e)| line(id, e))).collect();
     NodeFacts::new(view, u64::try_from(node.data.len()).unwrap_or(u64::MAX))
-        .expect("it has a line of its own")
+        .expect("the list should include the node itself")
 }
 
 fn line(id: &NodeId, e: &Entry) -> NodeLine {

@@ -221,7 +221,7 @@ impl World {
             let has_priority_lane =
                 lanes.contains_key(&ExecutionLane::Urgent) || lanes.contains_key(&ExecutionLane::First);
             let at = if has_priority_lane { 0 } else { self.rng.random_range(0..lanes.len()) };
-            let lane = lanes.keys().nth(at).expect("below the length").clone();
+            let lane = lanes.keys().nth(at).expect("the index should be in range").clone();
             let Some(proposal) = lanes.get_mut(&lane).and_then(VecDeque::pop_front) else {
                 lanes.remove(&lane);
                 continue;

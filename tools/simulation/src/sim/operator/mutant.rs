@@ -147,7 +147,7 @@ impl Mutant {
         verdict: Result<T, E>,
         fallback: impl FnOnce() -> T,
     ) -> Result<T, E> {
-        assert!(GUARDS.contains(&name), "{name} is not listed");
+        assert!(GUARDS.contains(&name), "add {name} to GUARDS");
         if self == Mutant::None || !matches!(self, Mutant::Guard(disabled) if disabled == name) {
             return verdict;
         }

@@ -167,7 +167,7 @@ impl World {
         let report = match self.probe(ip, addresses) {
             Observed::Reported(report) => report,
             Observed::Unreachable(why) => return ProbeResult::Silent(why),
-            Observed::NotProbed => unreachable!("it was asked"),
+            Observed::NotProbed => unreachable!("the node was probed"),
         };
         let node = &self.valkey.nodes[&report.id];
         let owned = node.peers.values().fold(node.slots.clone(), |all, e| all.or(&e.slots));

@@ -1,4 +1,6 @@
 //! Simulates the operator's background tasks: leader election, fence renewal and node monitoring.
+//!
+//! A fence is split-brain protection: once tripped, a primary rejects writes unless it reaches replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -17,8 +17,8 @@ const VALUES: [(u64, u64); 3] = [(300, 30_000), (10_000, 1500), (100_000, 200)];
 
 /// Returns a random load.
 pub(super) fn random_load(rng: &mut StdRng) -> Load {
-    let (value_bytes, fastest) = *VALUES.choose(rng).expect("not empty");
-    let limit_mib = *[128, 256, 1024].choose(rng).expect("not empty");
+    let (value_bytes, fastest) = *VALUES.choose(rng).expect("the list should not be empty");
+    let limit_mib = *[128, 256, 1024].choose(rng).expect("the list should not be empty");
     let is_cache = rng.random_bool(0.5);
     // A full sync normally takes about 2 s. A slow sync outlasts the preStop hook with a short grace
     // period.
@@ -28,7 +28,7 @@ pub(super) fn random_load(rng: &mut StdRng) -> Load {
         filled_percent: if is_cache { 100 } else { rng.random_range(50..=90) },
         skew_percent: 0,
         value_bytes,
-        writes: *[0, fastest / 2, fastest].choose(rng).expect("not empty"),
+        writes: *[0, fastest / 2, fastest].choose(rng).expect("the list should not be empty"),
         copy_mib: limit_mib / if is_slow { 16 } else { 3 },
         grace_seconds: if is_slow { 20 } else { 300 },
         is_cache,
@@ -40,7 +40,7 @@ pub(super) fn random_load(rng: &mut StdRng) -> Load {
 pub(super) fn random_fault(rng: &mut StdRng, start: &Start, at: i64) -> Vec<(When, Action)> {
     let shard = rng.random_range(0..start.shards);
     let (primary, replica) = (TargetPod::Primary(shard), TargetPod::Replica(shard));
-    let w = rng.random_range(1..=u16::try_from(start.workers).expect("few workers"));
+    let w = rng.random_range(1..=u16::try_from(start.workers).expect("the worker count should fit in u16"));
     let seconds = rng.random_range(3..=10);
     let after = |ticks: i64| When::At(at + ticks);
     match rng.random_range(0..10) {

@@ -22,7 +22,7 @@ pub(super) fn random_events(start: &Start, span: i64) -> Vec<(When, Action)> {
         return Vec::new();
     }
     let at = rng.random_range(0..span);
-    let workers = 1..=u16::try_from(start.workers).expect("few workers");
+    let workers = 1..=u16::try_from(start.workers).expect("the worker count should fit in u16");
     let mut events: Vec<(i64, Action)> = match rng.random_range(0..5) {
         0 => workers.clone().map(|w| (at, Action::Capacity(w, 0))).collect(),
         1 => vec![(at, Action::Quota(Some(0)))],

@@ -170,7 +170,7 @@ impl PairRunner {
         let first_seconds = if pair.gap == AFTER_FIRST_PASS { BRIEF_SECONDS } else { SECONDS };
         let times = [(world.now, first_seconds), (second_at, SECONDS)];
         for ((_, fault, target_pod), (at, seconds)) in pair.faults.into_iter().zip(times) {
-            let worker = worker_of(&world, target_pod).expect("the cluster has that member");
+            let worker = worker_of(&world, target_pod).expect("the target Pod should be running");
             events.extend(fault.events(target_pod.clone(), worker, at, seconds));
         }
         run_events(world, sorted_with_cleanup(events, second_at + ticks((SECONDS + 5) * 1000)))
@@ -182,10 +182,10 @@ fn settle(cluster: Cluster) -> World {
     let mode = if mode == "cache" { "fast" } else { mode };
     let spread = if has_room { "" } else { "strict" };
     let text = format!("cluster {shards}x{replicas} {spread}\nat 0 failover {mode}");
-    let formed = run_script(&text.parse().expect("the script is valid"), Trace::default());
+    let formed = run_script(&text.parse().expect("the script should parse"), Trace::default());
     assert_eq!(formed.failure, None, "{cluster:?} does not form");
     let world = formed.world;
-    let primary = worker_of(&world, &TargetPod::Primary(0)).expect("it has formed");
+    let primary = worker_of(&world, &TargetPod::Primary(0)).expect("shard 0 should have a primary");
     let replica = worker_of(&world, &TargetPod::Replica(0)).unwrap_or(primary % 3 + 1);
     let third = (1..=3).find(|w| ![primary, replica].contains(w)).expect("there are three workers");
     let mut actions = vec![Action::PlaceOperators(third, replica), Action::BlockClients];

@@ -54,7 +54,8 @@ pub fn random_script(seed: u64) -> Script {
         events.extend(certificates(&mut extra_rng, span));
     }
     if extra_rng.random_bool(0.1) {
-        let w = extra_rng.random_range(1..=u16::try_from(workers).expect("few workers"));
+        let w =
+            extra_rng.random_range(1..=u16::try_from(workers).expect("the worker count should fit in u16"));
         let at = extra_rng.random_range(0..span);
         events.push((When::At(at), Action::Shutdown(w)));
         if extra_rng.random_bool(0.5) {
@@ -103,7 +104,7 @@ pub fn random_script(seed: u64) -> Script {
         events.push((When::Quiet, random_manual_command(&mut StdRng::seed_from_u64(seed ^ 0xAD31), &start)));
         cleanup += 1;
     }
-    // A gentle run never kills a primary whose only replica is stale, so make fewer loaded runs gentle.
+    // `survivable_only` never kills a primary whose only replica is stale, so use it less often under load.
     let survivable_only = survivable_only && (start.load.is_none() || load_rng.random_bool(0.5));
     Script { start, events, survivable_only, cleanup }
 }
@@ -152,7 +153,7 @@ pub(super) fn cleanup(start: &Start) -> Vec<Action> {
         Action::Image("valkey:9".into()),
         Action::Config("maxmemory-policy".into(), None),
     ];
-    for w in 1..=u16::try_from(start.workers).expect("few workers") {
+    for w in 1..=u16::try_from(start.workers).expect("the worker count should fit in u16") {
         out.extend([
             Action::Uncordon(w),
             Action::Capacity(w, 100),
@@ -167,7 +168,7 @@ pub(super) fn cleanup(start: &Start) -> Vec<Action> {
 /// Makes some or all nodes, or the API server, unreachable for the operator, and changes the
 /// disruption budget.
 pub(super) fn operator_network_faults(rng: &mut StdRng, start: &Start, span: i64) -> Vec<(When, Action)> {
-    let workers = u16::try_from(start.workers).expect("few workers");
+    let workers = u16::try_from(start.workers).expect("the worker count should fit in u16");
     let mut out = Vec::new();
     if rng.random_bool(0.3) {
         out.push((When::At(rng.random_range(0..span)), Action::MaxDisruptedShards(rng.random_range(1..=3))));
@@ -231,7 +232,7 @@ fn another_image(start: &Start, at: i64) -> String {
 
 /// Returns a random fault, and for some kinds the event that clears it.
 pub(super) fn fault(rng: &mut StdRng, start: &Start, at: i64) -> Vec<(When, Action)> {
-    let w = rng.random_range(1..=u16::try_from(start.workers).expect("few workers"));
+    let w = rng.random_range(1..=u16::try_from(start.workers).expect("the worker count should fit in u16"));
     let later = at + rng.random_range(5..=120);
     let small = rng.random_range(0..6);
     let with_recovery = |a: Action, b: Action| vec![(When::At(at), a), (When::At(later), b)];

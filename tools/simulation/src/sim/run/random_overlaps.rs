@@ -27,7 +27,7 @@ pub fn script_with_overlaps(seed: u64) -> Script {
          at 10 leader on w{leader} standby on w{standby}
          at 15 back up continuously"
     );
-    let mut script: Script = text.parse().expect("the script is valid");
+    let mut script: Script = text.parse().expect("the script should parse");
     let (mut events, mut at, mut end) = (Vec::new(), SETTLED_AT, SETTLED_AT);
     if rng.random_bool(0.5) {
         events.push((at, Action::BlockClients));

@@ -18,7 +18,8 @@ pub(super) fn random_events(start: &Start, span: i64) -> Vec<(When, Action)> {
     if !rng.random_bool(1.0 / 3.0) {
         return Vec::new();
     }
-    let mut workers: Vec<u16> = (1..=u16::try_from(start.workers).expect("few workers")).collect();
+    let mut workers: Vec<u16> =
+        (1..=u16::try_from(start.workers).expect("the worker count should fit in u16")).collect();
     let mut events = Vec::new();
     if rng.random_bool(0.6) {
         workers.shuffle(rng);

@@ -38,14 +38,14 @@ pub fn script_with_recovery(seed: u64) -> Script {
     // Only slots that move key by key can stall halfway.
     let version = if lines.contains("large key") { "8.1.1" } else { version };
     let text = format!("cluster {shards}x{replicas} workers 3 seed {seed} version {version}\n{lines}");
-    let mut script: Script = text.parse().expect("each scenario is a valid script");
+    let mut script: Script = text.parse().expect("the scenario should parse");
     // Disable shrinking, since a scenario is short and needs all its events.
     script.cleanup = script.events.len();
     script
 }
 
 fn pick<T: Copy>(rng: &mut StdRng, all: &[T]) -> T {
-    *all.choose(rng).expect("not empty")
+    *all.choose(rng).expect("the list should not be empty")
 }
 
 fn follow_advice(rng: &mut StdRng) -> String {
@@ -73,7 +73,7 @@ fn scaled_cluster_loses_two_shards(rng: &mut StdRng) -> (u16, String) {
 /// key is deleted.
 fn slot_cannot_finish(rng: &mut StdRng) -> (u16, String) {
     let (before, after) = pick(rng, &[(1, 2), (2, 1), (2, 3)]);
-    let slot = written_slots().last().expect("clients write");
+    let slot = written_slots().last().expect("clients should write to some slot");
     let work = pick(rng, &["back up", "image valkey:10", "restart the operator", "delete primary 0"]);
     let (at, operator_fault) = (rng.random_range(21..60), operator_fault(rng));
     let size = pick(rng, &["", "at 19 large slots\n"]);

@@ -23,10 +23,11 @@ pub(super) fn random_events(start: &Start, span: i64) -> Vec<(When, Action)> {
     }
     if let Some(load) = start.load.filter(|_| rng.random_bool(0.5)) {
         let at = first + rng.random_range(0..span);
-        let worker = rng.random_range(1..=u16::try_from(start.workers).expect("few workers"));
+        let worker =
+            rng.random_range(1..=u16::try_from(start.workers).expect("the worker count should fit in u16"));
         events.push((
             When::At(at),
-            Action::Resizes(worker, *ResizeOutcome::ALL.choose(rng).expect("not empty")),
+            Action::Resizes(worker, *ResizeOutcome::ALL.choose(rng).expect("the list should not be empty")),
         ));
         events.push((When::At(at), Action::Memory(load.limit_mib * 2)));
         let next = [
@@ -34,7 +35,10 @@ pub(super) fn random_events(start: &Start, span: i64) -> Vec<(When, Action)> {
             Action::Memory(load.limit_mib * 3),
             Action::RestartOperator,
         ];
-        events.push((When::At(at + rng.random_range(1..400)), next.choose(rng).expect("not empty").clone()));
+        events.push((
+            When::At(at + rng.random_range(1..400)),
+            next.choose(rng).expect("the list should not be empty").clone(),
+        ));
     }
     events
 }

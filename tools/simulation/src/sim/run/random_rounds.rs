@@ -37,7 +37,7 @@ pub fn script_with_rounds(seed: u64) -> Script {
         events.push((When::At(FULL_AT), Action::RefuseLayouts(rng.random_range(1..=5))));
     }
     // A round takes a few seconds.
-    let span = *[10, 30, 30, 250].choose(rng).expect("not empty");
+    let span = *[10, 30, 30, 250].choose(rng).expect("the list should not be empty");
     let mut faults =
         if rng.random_bool(0.3) { operator_network_faults(rng, &start, span) } else { Vec::new() };
     for _ in 0..rng.random_range(1..=4) {
@@ -93,10 +93,10 @@ fn balance_removed(rng: &mut StdRng, start: &Start) -> Script {
 
 fn random_start(rng: &mut StdRng, seed: u64) -> Start {
     let sizes = [(2, 1), (3, 0), (3, 1), (3, 1), (3, 1), (3, 2), (4, 1)];
-    let (shards, replicas) = *sizes.choose(rng).expect("not empty");
+    let (shards, replicas) = *sizes.choose(rng).expect("the list should not be empty");
     let load = rng.random_bool(0.25).then(|| Load {
         filled_percent: rng.random_range(45..=55),
-        skew_percent: *[0, 20, 20].choose(rng).expect("not empty"),
+        skew_percent: *[0, 20, 20].choose(rng).expect("the list should not be empty"),
         has_old_pods: false,
         ..random_load(rng)
     });
@@ -122,15 +122,16 @@ fn random_start(rng: &mut StdRng, seed: u64) -> Start {
 
 fn random_settings(rng: &mut StdRng, start: &Start) -> BalanceSettings {
     let is_skewed = start.load.is_some_and(|load| load.skew_percent > 0);
-    let by = *[Measure::Cpu, Measure::Traffic].choose(rng).expect("not empty");
+    let by = *[Measure::Cpu, Measure::Traffic].choose(rng).expect("the list should not be empty");
     short_window(if is_skewed && rng.random_bool(0.6) { Measure::Memory } else { by }, rng.random_bool(0.95))
 }
 
 /// Returns a few hot hash tags or one hot key, in slots whose writes are checked.
 fn random_demand(rng: &mut StdRng) -> Demand {
-    let (count, hot_percent) =
-        *[(4, 50), (4, 50), (3, 60), (1, 30), (1, 35), (1, 90)].choose(rng).expect("some");
-    let skipped = *[0, 0, 4, 8].choose(rng).expect("not empty");
+    let (count, hot_percent) = *[(4, 50), (4, 50), (3, 60), (1, 30), (1, 35), (1, 90)]
+        .choose(rng)
+        .expect("the list should not be empty");
+    let skipped = *[0, 0, 4, 8].choose(rng).expect("the list should not be empty");
     Demand { hot_percent, hot: written_slots().skip(skipped).take(count).collect() }
 }
 

@@ -5,7 +5,7 @@ use std::fmt;
 
 use crate::sim::run::script::{Action, Command, TargetPod, TransferAction};
 
-/// Counts by kind. A fault without a target, or one that a gentle run skipped, is not counted.
+/// Counts by kind. Faults that had no target or were skipped as unsurvivable are not counted.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Tally(BTreeMap<&'static str, u64>);
 

@@ -54,7 +54,7 @@ impl FromStr for Demand {
             Some(Self { hot_percent, hot: slots.parse().ok()? })
         };
         let demand = if text == "even" { Some(Self::default()) } else { skewed() };
-        demand.ok_or_else(|| format!("even or <percent>% on <slots>, not {text:?}"))
+        demand.ok_or_else(|| format!("expected `even` or `<percent>% on <slots>`, not {text:?}"))
     }
 }
 

@@ -1,4 +1,6 @@
 //! An operator process's placement and background task state.
+//!
+//! A fence is split-brain protection: once tripped, a primary rejects writes unless it reaches replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,7 @@
 //! Simulates a transfer Pod's data operations. A backup reads all primaries, and a restore flushes and
 //! loads the closed shards. Errors are the Pod's failure message.
+//!
+//! A shard is closed to clients while data is loaded into it.
 
 use valkey_cluster_operator::model::acl::is_on;
 use valkey_cluster_operator::model::balance::part_of;

@@ -1,5 +1,7 @@
 //! Simulates the journal Pod. The real `Recorder` and `Routes` decide what it reports, confirms and
 //! replays, based on the simulated nodes' replication IDs and offsets.
+//!
+//! The journal is the log of writes that a continuous backup keeps.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -42,7 +44,7 @@ impl World {
         for primary in &primaries {
             let StreamPosition { id, offset } = primary.end.clone();
             if !process.linked.contains(&id) {
-                let from = process.recorder.resume(primary, now).expect("it has a backlog");
+                let from = process.recorder.resume(primary, now).expect("the primary should have a backlog");
                 process.chunks.entry(id.clone()).or_insert(Chunk { id: id.clone(), from, length: 0 });
             }
             process.chunks.entry(id.clone()).and_modify(|chunk| chunk.length = offset - chunk.from);
@@ -210,8 +212,9 @@ impl World {
         let replay = routes.replay(slots);
         let (mut counters, mut written_in) = (Counters::new(), BTreeMap::new());
         for leg in replay.owners.iter().chain(&replay.importers) {
-            let last = leg.route.pieces.last().expect("a route has a piece");
-            let state = self.transfers.journal.state_at(&last.id, last.until).expect("it was recorded");
+            let last = leg.route.pieces.last().expect("a route should not be empty");
+            let state =
+                self.transfers.journal.state_at(&last.id, last.until).expect("the stream should be recorded");
             for (slot, value) in state.iter().filter(|(slot, _)| leg.slots.contains(**slot)) {
                 counters.insert(*slot, *value);
                 written_in.insert(*slot, last.id.clone());

@@ -1,5 +1,7 @@
 //! Simulates the lifecycle of journal Pods, which run on workers. A deleted Pod keeps recording until
 //! its successor starts on the same storage or its grace period ends.
+//!
+//! The journal is the log of writes that a continuous backup keeps.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -82,17 +84,17 @@ impl World {
     /// Starts a journal Pod's process. Its predecessor on the same storage exits immediately, so the
     /// new process always resumes from the replication backlogs.
     fn start_journal(&mut self, pod: &mut TransferPod) {
-        let task = pod.task.as_ref().expect("it has a task");
-        let storage = task.work.storage().expect("a journal has a storage");
+        let task = pod.task.as_ref().expect("the Pod should have a task");
+        let storage = task.work.storage().expect("a journal task should have storage");
         let last = self.transfers.folder(storage).segments.last().map(|segment| &segment.header);
         let mut recorder = Recorder::after(last, self.moment());
         recorder.end_takeover(last);
         let process = JournalProcess {
-            worker: pod.worker.clone().expect("it is scheduled"),
+            worker: pod.worker.clone().expect("the Pod should be scheduled"),
             storage: storage.clone(),
             key: self.transfers.key,
             oldest_key: self.transfers.oldest_key,
-            storage_id: task.journal.as_ref().expect("it is a journal").storage.clone(),
+            storage_id: task.journal.as_ref().expect("the task should be a journal task").storage.clone(),
             report: None,
             recorder,
             chunks: BTreeMap::new(),

@@ -102,7 +102,7 @@ impl World {
                         self.restore(&task, choice, *may_be_missing)
                     }
                     Work::LoadFiles(_) | Work::Import(_) => self.load_external_data(&task),
-                    Work::Journal { .. } => unreachable!("the journal has no end of its own"),
+                    Work::Journal { .. } => unreachable!("journal Pods are handled above"),
                 };
                 self.end_transfer(kind, result.unwrap_or_else(TransferResult::Failed));
             } else if let Some(pod) = self.transfers.pod_mut(kind) {

@@ -54,7 +54,7 @@ impl World {
     /// since been replaced are exempt, because their last writes may have been lost.
     fn is_from_another_time(&self, leg: &Leg, time: Moment) -> bool {
         let (journal, last) =
-            (&self.transfers.journal, leg.route.pieces.last().expect("a route has a piece"));
+            (&self.transfers.journal, leg.route.pieces.last().expect("a route should not be empty"));
         let Some(ends) = journal.ends.get(&last.id).filter(|ends| ends.contains_key(&self.moment())) else {
             return false;
         };

@@ -184,14 +184,14 @@ impl Valkey {
         if listener != *peer {
             // Another node has this address now. The old id loses its address and (8.1 and newer)
             // is marked as failed.
-            let entry = self.get_mut(id).peers.get_mut(peer).expect("it was just read");
+            let entry = self.get_mut(id).peers.get_mut(peer).expect("the peer should be listed");
             (entry.ip, entry.failed, entry.failed_at) = (None, true, now);
             return;
         }
         if self.nodes[peer].uses_tls() != self.nodes[id].uses_tls() {
             // Nodes with different TLS modes exchange no pings, and do not suspect each other
             // either (measured for 45 s on 8.0.1, 8.1.1 and 9.1.2).
-            self.get_mut(id).peers.get_mut(peer).expect("it was just read").last_heard_at = now;
+            self.get_mut(id).peers.get_mut(peer).expect("the peer should be listed").last_heard_at = now;
             return;
         }
         if self.nodes[peer].knows(id) {

@@ -38,7 +38,7 @@ pub(crate) enum ExitCause {
 
 /// A peer's entry in `CLUSTER NODES`.
 #[derive(Clone, PartialEq, Debug)]
-#[allow(clippy::struct_excessive_bools, reason = "they are the flags of a line of CLUSTER NODES")]
+#[allow(clippy::struct_excessive_bools, reason = "mirrors the flags in CLUSTER NODES")]
 pub struct Entry {
     pub(crate) ip: Option<IpAddr>,
     /// The address that is shown instead of `ip`.
@@ -359,7 +359,7 @@ impl Valkey {
     }
 
     pub(crate) fn get_mut(&mut self, id: &NodeId) -> &mut Node {
-        self.nodes.get_mut(id).expect("the caller has just seen it")
+        self.nodes.get_mut(id).expect("the node should exist")
     }
 
     // === Commands ===

@@ -15,7 +15,7 @@ impl Valkey {
         for id in replicas {
             match self.source(&id).map(|source| source.id.clone()) {
                 Some(source) => self.copy(&id, &source, now, rng),
-                None => self.nodes.get_mut(&id).expect("just listed").link_lost(now),
+                None => self.nodes.get_mut(&id).expect("the replica should exist").link_lost(now),
             }
         }
     }
@@ -42,7 +42,7 @@ impl Valkey {
 
     fn copy(&mut self, id: &NodeId, source: &NodeId, now: i64, rng: &mut StdRng) {
         // Take the replica out of the map, so that it can be mutated while its source is borrowed.
-        let mut node = self.nodes.remove(id).expect("just listed");
+        let mut node = self.nodes.remove(id).expect("the replica should exist");
         if node.repl.partner.as_ref() == Some(source) {
             node.copy(&self.nodes[source], now);
         } else {

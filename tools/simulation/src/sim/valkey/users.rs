@@ -27,7 +27,10 @@ impl Node {
         let digests: Vec<&str> = password_digests(&line).collect();
         let rules =
             users::system_rules(REPLICATION_USER, true, self.version >= SLOT_MIGRATION_SINCE, &digests);
-        self.users.insert(REPLICATION_USER.to_owned(), expected_line(&rules).expect("plain rules"));
+        self.users.insert(
+            REPLICATION_USER.to_owned(),
+            expected_line(&rules).expect("system rules should be valid"),
+        );
     }
 }
 

@@ -1,4 +1,6 @@
 //! Updates in-sync sets, with the same order of operations as the real executor.
+//!
+//! A shard's in-sync set lists the members that may be promoted.
 
 use valkey_cluster_operator::model::Target;
 use valkey_cluster_operator::model::in_sync::InSyncSets;

@@ -7,6 +7,7 @@
 //!                                       #   strict (a shard's copies never share a worker)
 //!                                       #   brief (sampled observations, as in large clusters)
 //!                                       #   pod-addresses (instead of stable addresses)
+//!                                       #   gentle (skip faults that a shard would not survive)
 //! load limit 256 filled 90 values 300   # optional: memory limit in MiB, data as a percentage of
 //!                                       # maxmemory, and value size in bytes. Other options:
 //!                                       #   writes 9000 (per second), copy 50 (sync speed in MiB/s)
@@ -452,7 +453,7 @@ impl fmt::Display for Script {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let s = &self.start;
         let reuse = if s.reuse_addresses { " reuse-addresses" } else { "" };
-        let survivable_only = if self.survivable_only { " gentle" } else { "" };
+        let gentle = if self.survivable_only { " gentle" } else { "" };
         let strict = if s.strict_workers { " strict" } else { "" };
         let zoned = if s.strict_zones { " strict-zones" } else { "" };
         let sampled = if s.sampled_observations { " brief" } else { "" };
@@ -460,7 +461,7 @@ impl fmt::Display for Script {
         let zones = if s.zones > 0 { format!(" zones {}", s.zones) } else { String::new() };
         writeln!(
             f,
-            "cluster {}x{} workers {} seed {} version {}{reuse}{survivable_only}{zones}{strict}{zoned}{sampled}{pods}",
+            "cluster {}x{} workers {} seed {} version {}{reuse}{gentle}{zones}{strict}{zoned}{sampled}{pods}",
             s.shards, s.replicas, s.workers, s.seed, s.version
         )?;
         if let Some(load) = s.load {

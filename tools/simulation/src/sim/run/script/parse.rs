@@ -22,7 +22,7 @@ impl FromStr for Script {
         let lines = text.lines().map(|l| l.split('#').next().unwrap_or_default().trim());
         let mut lines = lines.filter(|l| !l.is_empty()).peekable();
         let (mut start, survivable_only) =
-            parse_cluster_line(lines.next().ok_or("a run begins with: cluster <shards>x<replicas>")?)?;
+            parse_cluster_line(lines.next().ok_or("expected cluster <shards>x<replicas>")?)?;
         let load =
             lines.next_if(|line| line.starts_with("load ")).and_then(|line| line.strip_prefix("load "));
         start.load = load.map(str::parse).transpose()?;
@@ -34,7 +34,7 @@ impl FromStr for Script {
 fn parse_cluster_line(line: &str) -> Result<(Start, bool), String> {
     let mut words = line.split_whitespace();
     if words.next() != Some("cluster") {
-        return Err(format!("a run begins with: cluster <shards>x<replicas>, not {line:?}"));
+        return Err(format!("expected cluster <shards>x<replicas>, not {line:?}"));
     }
     let size = words.next().and_then(|w| w.split_once('x')).ok_or("cluster <shards>x<replicas>")?;
     let mut survivable_only = false;
@@ -113,17 +113,19 @@ fn parse_action(text: &str) -> Result<Action, String> {
         ["addresses", "of", "services"] => Action::Addresses(Addresses::Service),
         ["addresses", "of", "pods"] => Action::Addresses(Addresses::Pod),
         ["routes", "are", ms, "ms", "late"] => {
-            Action::KubeProxyLag(ms.parse().map_err(|_| format!("a number of milliseconds: {text:?}"))?)
+            Action::KubeProxyLag(ms.parse().map_err(|_| format!("expected milliseconds: {text:?}"))?)
         }
         ["standalone", "clients"] => Action::StandaloneClients,
         ["delete", "the", "services"] => Action::DeleteServices(0),
         ["delete", "the", "services", "within", ms, "ms"] => {
-            Action::DeleteServices(ms.parse().map_err(|_| format!("a number of milliseconds: {text:?}"))?)
+            Action::DeleteServices(ms.parse().map_err(|_| format!("expected milliseconds: {text:?}"))?)
         }
         ["paused", enabled] => {
-            Action::Paused(enabled.parse().map_err(|_| format!("true or false: {text:?}"))?)
+            Action::Paused(enabled.parse().map_err(|_| format!("expected a boolean: {text:?}"))?)
         }
-        ["purge", enabled] => Action::Purge(enabled.parse().map_err(|_| format!("true or false: {text:?}"))?),
+        ["purge", enabled] => {
+            Action::Purge(enabled.parse().map_err(|_| format!("expected a boolean: {text:?}"))?)
+        }
         ["failover", mode @ ("fast" | "safe" | "unfenced"), rest @ ..] => {
             Action::Failover(FailoverSettings {
                 is_safe: *mode == "safe",
@@ -162,7 +164,7 @@ fn parse_action(text: &str) -> Result<Action, String> {
         ["canary", _] => Action::Canary(Some(u16_at(1)?)),
         ["resizes", _, answer] => {
             let known = ResizeOutcome::ALL.into_iter().find(|known| format!("{known:?}") == *answer);
-            Action::Resizes(u16_at(1)?, known.ok_or_else(|| format!("{answer} is no answer to a resize"))?)
+            Action::Resizes(u16_at(1)?, known.ok_or_else(|| format!("unknown resize outcome {answer}"))?)
         }
         ["memory", _] => Action::Memory(u16_at(1)?.into()),
         ["add", "a", "worker"] => Action::AddWorker,
@@ -247,6 +249,6 @@ fn parse_command(words: &[&str]) -> Result<Command, String> {
 
 fn parse_balance(by: &str, is_automatic: bool) -> Result<Action, String> {
     let known = MEASURES.iter().find(|(word, _)| *word == by);
-    let (_, by) = known.ok_or_else(|| format!("cpu, traffic, memory or off, not {by:?}"))?;
+    let (_, by) = known.ok_or_else(|| format!("expected cpu, traffic, memory or off, not {by:?}"))?;
     Ok(Action::Balance(Some(short_window(*by, is_automatic))))
 }
