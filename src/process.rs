@@ -20,7 +20,7 @@ use crate::cli::{Command, Flags};
 use crate::controller::{self, cleanup, last_pass, own_pods, reconcile};
 use crate::installation::TOKEN_REFUSED;
 use crate::kubernetes::client::{self, Timeouts};
-use crate::kubernetes::leader_election::{Election, Ended, Leadership, LeaseSettings};
+use crate::kubernetes::leader_election::{Election, ElectionOutcome, Leadership, LeaseSettings};
 use crate::kubernetes::watch;
 use crate::model::NetworkDefaults;
 use crate::node_metrics::exporter;
@@ -146,7 +146,7 @@ async fn run_operator(flags: &Flags, runtimes: Runtimes) -> anyhow::Result<ExitC
     let syncing_stores = stores.clone();
     let readiness = ready.clone();
     tokio::spawn(async move {
-        syncing_stores.filled().await;
+        syncing_stores.wait_until_synced().await;
         readiness.set_ready();
         tracing::info!("caches synced");
     });
@@ -171,7 +171,7 @@ async fn run_operator(flags: &Flags, runtimes: Runtimes) -> anyhow::Result<ExitC
 
 /// The leader election task and its cancellation token.
 struct ElectionTask {
-    task: JoinHandle<Ended>,
+    task: JoinHandle<ElectionOutcome>,
     stop: CancellationToken,
 }
 
@@ -213,7 +213,7 @@ async fn supervise_controllers(
             // them.
             controllers.abort();
             stop_guards(&ctx).await;
-            if matches!(ended, Ok(Ended::Unauthorized)) {
+            if matches!(ended, Ok(ElectionOutcome::Unauthorized)) {
                 tracing::error!("the API server rejected this Pod's token; delete the Pod so that its \
                     replacement gets a valid one");
                 return Ok(ExitCode::from(TOKEN_REFUSED));
@@ -256,7 +256,7 @@ async fn stop_guards(ctx: &Ctx) {
 /// starts after acquiring the lease.
 async fn run_controllers(ctx: Arc<Ctx>, concurrency: std::num::NonZeroU16, stop: CancellationToken) {
     tokio::select! {
-        () = ctx.stores.filled() => {}
+        () = ctx.stores.wait_until_synced() => {}
         () = stop.cancelled() => return,
     }
     let passes = controller::run(Arc::clone(&ctx), concurrency, reconcile::reconcile, stop.clone());

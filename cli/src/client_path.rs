@@ -156,8 +156,9 @@ fn stable_address(service: &Service) -> Option<String> {
 /// node.
 fn expected_node<'a>(service: &'a Service, pods: &[Pod]) -> Option<(&'a str, NodeId)> {
     let holder = recorded_route(service)?.holder?;
-    let selected =
-        pods.iter().find(|pod| pod.metadata.name.as_ref() == service.annotations().get(labels::LEADS_TO))?;
+    let selected = pods
+        .iter()
+        .find(|pod| pod.metadata.name.as_ref() == service.annotations().get(labels::SELECTED_POD))?;
     if selected.status.as_ref()?.pod_ip.as_ref()?.parse() != Ok(holder.pod_ip) {
         return None;
     }

@@ -77,7 +77,7 @@ fn addresses_by_name(pods: &[Pod], services: &[Service]) -> BTreeMap<String, IpA
         let names = pod.spec.iter().filter_map(|spec| spec.hostname.clone()).chain([pod.name_any()]);
         all.extend(names.filter_map(|name| Some((name, pod_address(pod)?))));
     }
-    let stable = services.iter().filter(|service| service.annotations().contains_key(labels::LEADS_TO));
+    let stable = services.iter().filter(|service| service.annotations().contains_key(labels::SELECTED_POD));
     all.extend(stable.filter_map(|service| Some((service.name_any(), cluster_ip(service)?))));
     all
 }
@@ -93,7 +93,7 @@ mod tests {
         let pod =
             |name, ip| from_value(json!({"metadata": {"name": name}, "status": {"podIP": ip}})).unwrap();
         let service = json!({
-            "metadata": {"name": "valkey-c-0-0", "annotations": {labels::LEADS_TO: "valkey-c-0-2"}},
+            "metadata": {"name": "valkey-c-0-0", "annotations": {labels::SELECTED_POD: "valkey-c-0-2"}},
             "spec": {"clusterIP": "10.96.0.1"},
         });
         let pods = [pod("valkey-c-0-0", "10.0.0.1"), pod("valkey-c-0-2", "10.0.0.2")];

@@ -71,7 +71,7 @@ async fn pod_behind(services: &Api<Service>, ip: IpAddr) -> Result<String> {
     let all =
         services.list(&by_cluster_label).await.with_context(|| format!("no Pod has the address {ip}"))?;
     let service = all.iter().find(|service| cluster_ip(service) == Some(ip));
-    let pod = service.and_then(|service| service.annotations().get(labels::LEADS_TO));
+    let pod = service.and_then(|service| service.annotations().get(labels::SELECTED_POD));
     pod.cloned().with_context(|| format!("no Pod has the address {ip}"))
 }
 

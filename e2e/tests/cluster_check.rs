@@ -23,7 +23,7 @@ const HEALTHY: Expected = Expected { shards: Some(3), replicas: Some(1), node_ti
 
 /// Returns connection settings with a long timeout. Connections to a dead node still fail immediately.
 fn access_with_long_timeout() -> Access {
-    Access { slack: REPLY, ..Access::default() }
+    Access { extra_latency: REPLY, ..Access::default() }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

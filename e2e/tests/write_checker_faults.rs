@@ -290,7 +290,7 @@ async fn dead_shard_is_reported_as_unread() {
     let shape = Shape { shards: 3, replicas: 0 };
     let mut processes = formed_cluster(shape).await;
     let mut options = Options::new(vec![processes.addr(2).to_string()]);
-    options.read_back_within = Duration::from_secs(1);
+    options.read_back_timeout = Duration::from_secs(1);
     let handle = start(options).await;
     sleep(Duration::from_millis(300)).await;
     processes.server(1).kill();

@@ -129,7 +129,7 @@ impl WriteCheckerHandle {
         let interval = self.options.interval();
         let phase = interval * u32::from(lane.index) / u32::from(count.max(1));
         let mut record = LaneRecord::new(phase, interval, self.options.floor)?;
-        record.counts_start = self.options.counts_start;
+        record.counts_startup_gap = self.options.counts_startup_gap;
         let live = LiveLane::new(lane.clone());
         let recorder = Recorder::new(record, live.counters.clone(), self.start_time);
         self.lanes.push(live);
@@ -233,7 +233,7 @@ impl WriteCheckerHandle {
             let router = Router::new(lane.slot, self.routes.clone());
             ended.push((lane, router, recorder.record));
         }
-        let deadline = Instant::now() + self.options.read_back_within;
+        let deadline = Instant::now() + self.options.read_back_timeout;
         let keep = self.options.keep_keys;
         let ended = join_all(ended.into_iter().map(|(lane, mut router, mut record)| async move {
             let unread = match read_counters(&mut router, &lane.key, deadline).await {

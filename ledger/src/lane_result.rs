@@ -69,7 +69,7 @@ pub(crate) struct LaneRecord {
     acked: u64,
     errors_since_ack: Errors,
     /// Whether the time before the first acknowledged write counts as a gap.
-    pub counts_start: bool,
+    pub counts_startup_gap: bool,
     /// The first 10,000 gaps that reached the minimum length.
     pub gaps: Vec<Gap>,
     /// The number of gaps that reached the minimum length.
@@ -117,7 +117,7 @@ impl LaneRecord {
             last_ack: start,
             acked: 0,
             errors_since_ack: Errors::default(),
-            counts_start: true,
+            counts_startup_gap: true,
             gaps: Vec::new(),
             gap_count: 0,
             longest_gap: Duration::ZERO,
@@ -131,7 +131,7 @@ impl LaneRecord {
     /// Records an acknowledged write that raised counter `field` to `value`. `latency` is measured from
     /// the first attempt.
     pub(crate) fn acknowledged(&mut self, field: u32, value: u64, at: Duration, latency: Duration) {
-        if self.acked == 0 && !self.counts_start {
+        if self.acked == 0 && !self.counts_startup_gap {
             self.last_ack = at;
         }
         self.close_gap(at, false);
@@ -318,8 +318,8 @@ mod tests {
 
     #[test]
     fn startup_gap_is_optional() {
-        for (counts_start, gap) in [(true, 996), (false, 0)] {
-            let mut a = LaneRecord { counts_start, ..record() };
+        for (counts_startup_gap, gap) in [(true, 996), (false, 0)] {
+            let mut a = LaneRecord { counts_startup_gap, ..record() };
             a.acknowledged(1, 1, ms(1000), ms(1000));
             assert_eq!(a.longest_gap, ms(gap));
         }

@@ -41,14 +41,14 @@ pub struct Options {
     /// Gaps shorter than this are not listed.
     pub floor: Duration,
     /// The timeout for reading the counters back at the end.
-    pub read_back_within: Duration,
+    pub read_back_timeout: Duration,
     /// Whether to leave the counters in the cluster.
     pub keep_keys: bool,
     /// A prefix for all keys, for users whose ACL restricts key patterns. It must not contain `{`,
     /// which would start a hash tag.
     pub key_prefix: String,
     /// Whether the time before a lane's first acknowledged write counts as a gap.
-    pub counts_start: bool,
+    pub counts_startup_gap: bool,
 }
 
 /// The limits that a run must stay within to succeed.
@@ -75,10 +75,10 @@ impl Options {
             copies: 0,
             timeout: Duration::from_millis(250),
             floor: Duration::from_millis(10),
-            read_back_within: Duration::from_secs(10),
+            read_back_timeout: Duration::from_secs(10),
             keep_keys: false,
             key_prefix: String::new(),
-            counts_start: true,
+            counts_startup_gap: true,
         }
     }
 

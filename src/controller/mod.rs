@@ -47,7 +47,7 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 /// Reconciles every cluster once, then on each trigger until `stop` is cancelled. Waits for in-progress
 /// passes and their queued writes before returning.
 ///
-/// Wait for the caches to sync (`Stores::filled`) before calling this.
+/// Wait for the caches to sync (`Stores::wait_until_synced`) before calling this.
 pub async fn run<R, F>(ctx: Arc<Ctx>, concurrency: NonZeroU16, reconcile: R, stop: CancellationToken)
 where
     R: Fn(Arc<ValkeyCluster>, Arc<Ctx>) -> F + Send + Sync + 'static,

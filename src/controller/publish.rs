@@ -41,7 +41,7 @@ pub(super) async fn publish(
         (tripped > 0 || publishes_metrics(ctx)).then_some(tripped),
     );
     if publishes_metrics(ctx) {
-        ctx.metrics.show_cluster(&namespace, &name, &cluster_gauges(plan, &report));
+        ctx.metrics.set_cluster_gauges(&namespace, &name, &cluster_gauges(plan, &report));
         ctx.metrics.set_conditions(&namespace, &name, &report.status.conditions);
     }
     ctx.memory.share_load(&cr.uid().unwrap_or_default(), report.load);
@@ -150,7 +150,7 @@ fn queue_event(ctx: &Ctx, cr: &ValkeyCluster, note: &EventNote) {
 
 /// Updates the slot migration counters with the progress since the previous observation.
 pub(super) fn count_slot_moves(ctx: &Ctx, s: &Snapshot, memory: &mut ClusterMemory) {
-    let moved = memory.traffic.see(s);
+    let moved = memory.traffic.record_snapshot(s);
     if publishes_metrics(ctx) {
         ctx.metrics.moved(&s.desired.key.namespace, &s.desired.key.name, &moved);
     }

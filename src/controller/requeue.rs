@@ -15,7 +15,7 @@ use crate::model::{
 };
 use crate::plan::analysis::addresses::connections::is_watching_clients;
 use crate::plan::analysis::backups::next_backup;
-use crate::plan::analysis::fences::{has_tripped_fence, may_hold_fences};
+use crate::plan::analysis::fences::{has_tripped_fence, may_renew_fences};
 use crate::plan::analysis::journal::{journal_report, journal_settings};
 use crate::state::ClusterMemory;
 
@@ -111,7 +111,7 @@ pub(super) fn requeue_delay(
     }
     // Without the Lease, a fence is only renewed or reset after a recent observation.
     let is_renewing = plan.fences.values().any(|order| matches!(order, FenceOrder::Arm(_)));
-    if !may_hold_fences(snapshot) && (is_renewing || has_tripped_fence(snapshot)) {
+    if !may_renew_fences(snapshot) && (is_renewing || has_tripped_fence(snapshot)) {
         delay = delay.min(MAX_POLL_INTERVAL);
     }
     if !memory.history.observations.contested_since.is_empty() {

@@ -7,9 +7,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::model::fence::{FenceOrder, HOLD_MS};
+use crate::model::fence::{FenceOrder, RENEW_WITHOUT_LEASE_MS};
 use crate::model::{Plan, Snapshot};
-use crate::plan::analysis::fences::may_hold_fences;
+use crate::plan::analysis::fences::may_renew_fences;
 use crate::state::ClusterMemory;
 use crate::state::context::Ctx;
 use crate::valkey::fence::{Permit, Renewal};
@@ -46,8 +46,8 @@ fn permit(ctx: &Ctx, snapshot: &Snapshot) -> Permit {
     let leadership = ctx.leadership.clone();
     let has_lost_host =
         ctx.monitors.interrupt_on_new_host_loss(&snapshot.desired.key, &snapshot.history.unacknowledged);
-    let hold = Duration::from_millis(HOLD_MS.unsigned_abs());
-    if !may_hold_fences(snapshot) {
+    let hold = Duration::from_millis(RENEW_WITHOUT_LEASE_MS.unsigned_abs());
+    if !may_renew_fences(snapshot) {
         let planned_at = Instant::now();
         return Arc::new(move || planned_at.elapsed() <= hold && !has_lost_host());
     }

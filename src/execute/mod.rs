@@ -16,7 +16,7 @@ use std::time::Duration;
 use tokio::sync::OnceCell;
 
 use crate::model::{ApiStep, LeadershipState, NodeStep, Outcome, Plan, Snapshot, Step, StepKind, StepResult};
-use crate::plan::analysis::in_sync::claim_before;
+use crate::plan::analysis::in_sync::required_successor_claim;
 use crate::state::ClusterMemory;
 use crate::state::api_wait::ApiWait;
 use crate::state::context::Ctx;
@@ -45,7 +45,7 @@ pub async fn execute(
     for result in &results {
         memory.history.record_result(result, snapshot.now);
         if result.outcome == Outcome::Done {
-            memory.traffic.done(&result.proposal.step, snapshot.now);
+            memory.traffic.record_step(&result.proposal.step, snapshot.now);
         }
     }
     results
@@ -89,7 +89,7 @@ impl Executor<'_> {
         if has_lost_lease && !step.needs_no_lease() {
             return Outcome::Stale("this operator does not hold the lease".to_owned());
         }
-        if let Some(claim) = claim_before(self.snapshot, step) {
+        if let Some(claim) = required_successor_claim(self.snapshot, step) {
             let outcome = self.try_api_step(&ApiStep::RecordInSync(claim)).await;
             if outcome != Outcome::Done {
                 return outcome;

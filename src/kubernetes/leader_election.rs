@@ -134,7 +134,7 @@ impl Leadership {
 
 /// How an election ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Ended {
+pub enum ElectionOutcome {
     /// The process was asked to stop. The lease was released if it was held.
     Stopped,
     /// The lease was held, and now another process holds it.
@@ -191,7 +191,7 @@ impl Election {
     ///
     /// Only cancel `stop` after all tasks that make changes have finished. Cancelling releases the
     /// Lease, and the standby takes over on its next attempt.
-    pub async fn run(mut self, stop: CancellationToken) -> Ended {
+    pub async fn run(mut self, stop: CancellationToken) -> ElectionOutcome {
         let (mut logged_holder, mut refused_since) = (None, None);
         loop {
             let began = Instant::now();
@@ -199,7 +199,7 @@ impl Election {
             let is_refused = matches!(&attempt, Ok(Err(kube::Error::Api(status))) if status.code == 401);
             refused_since = is_refused.then(|| refused_since.unwrap_or(began));
             if refused_since.is_some_and(|since| began - since >= UNAUTHORIZED_TIMEOUT) {
-                return Ended::Unauthorized;
+                return ElectionOutcome::Unauthorized;
             }
             match attempt {
                 Ok(Ok(Attempt::Held)) => self.record_renewal(began),
@@ -207,7 +207,7 @@ impl Election {
                     if self.was_held() {
                         self.metrics.set_leader(false);
                         self.validity.send_replace(Validity::Standby);
-                        return Ended::Lost { holder };
+                        return ElectionOutcome::Lost { holder };
                     }
                     *lock(&self.contact.last) = Some(began);
                     if logged_holder.as_ref() != Some(&holder) {
@@ -230,7 +230,7 @@ impl Election {
             }
         }
         self.release().await;
-        Ended::Stopped
+        ElectionOutcome::Stopped
     }
 
     fn was_held(&self) -> bool {

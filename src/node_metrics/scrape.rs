@@ -69,7 +69,7 @@ pub async fn scrape_nodes(clusters: &[Cluster], connector: &dyn Connector, detai
             // Render each reply as it arrives, to avoid buffering them all.
             match &result {
                 ScrapeResult::Replies(info, cluster) => {
-                    lock(page).add_node(Some(&node.member), info, cluster)
+                    lock(page).add_node(Some(&node.member), info, cluster);
                 }
                 ScrapeResult::Unresponsive => lock(page).add_unresponsive(Some(&node.member)),
                 ScrapeResult::Unknown => {}

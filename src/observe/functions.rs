@@ -8,7 +8,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 
 use super::valkey::{ProbeLimits, with_probe_timeouts};
-use crate::model::functions::{Functions, Libraries, Newest, NodeLibraries};
+use crate::model::functions::{Functions, Libraries, NewestLibrary, NodeLibraries};
 use crate::model::{Moment, NodeId, NodeReport, Slots};
 use crate::resources::system_users::OPERATOR_USER;
 use crate::state::{LibraryCounters, LibraryWatch};
@@ -92,7 +92,7 @@ pub async fn observe_libraries(
     let per_node = cache.read.iter().map(|(id, (_, cached))| (id.clone(), cached.clone())).collect();
     let settled = now.since(cache.since) >= SETTLED_MS;
     let functions = Functions { by_node: per_node, settled, ..unchanged };
-    cache.is_repairable = functions.differing().any(|(_, newest)| newest != Newest::Unclear);
+    cache.is_repairable = functions.differing().any(|(_, newest)| newest != NewestLibrary::Unclear);
     functions
 }
 

@@ -56,15 +56,15 @@ pub fn observed_pod(p: &KubePod) -> Option<Pod> {
         original_config: original_config(p.annotations()),
         has_certificates: spec.is_some_and(|s| s.volumes.iter().flatten().any(|v| v.name == CERTIFICATES)),
         has_host_name: spec.is_some_and(|s| s.hostname.is_some() && s.subdomain.is_some()),
-        has_own_name: spec.is_some_and(|s| s.hostname == p.metadata.name),
+        hostname_is_pod_name: spec.is_some_and(|s| s.hostname == p.metadata.name),
         has_exporter: spec.is_some_and(|s| s.init_containers.iter().flatten().any(|c| c.name == EXPORTER)),
         notified_certificates: annotation(labels::CERTIFICATES).map(Fingerprint::new),
         role_label: p.labels().get(labels::ROLE).and_then(|text| RoleLabel::parse(text)),
         placement: PodPlacement {
             requested_worker: annotation(labels::WORKER).map(WorkerName::new),
             pinned: spec.and_then(|s| s.node_selector.as_ref()?.get(ZONE)).map(Zone::new),
-            has_anti_affinity_label: p.labels().contains_key(labels::APART),
-            replaces: annotation(labels::INSTEAD_OF).map(PodUid::new),
+            has_anti_affinity_label: p.labels().contains_key(labels::ANTI_AFFINITY),
+            replaces: annotation(labels::REPLACES).map(PodUid::new),
             prestarted: annotation(labels::PRESTARTED).is_some(),
         },
         applied_metadata: annotation(labels::ADDED_METADATA).unwrap_or_default().to_owned(),
@@ -122,7 +122,8 @@ fn readiness_gate(status: &PodStatus) -> Option<bool> {
 
 /// Returns the original values of changed settings, keyed by name.
 fn original_config(annotations: &BTreeMap<String, String>) -> BTreeMap<String, String> {
-    let saved = annotations.iter().filter_map(|(k, v)| Some((k.strip_prefix(labels::BEFORE)?, v)));
+    let saved =
+        annotations.iter().filter_map(|(k, v)| Some((k.strip_prefix(labels::ORIGINAL_VALUE_PREFIX)?, v)));
     saved.map(|(k, v)| (k.to_owned(), v.clone())).collect()
 }
 

@@ -55,19 +55,23 @@ pub(super) async fn probe_members(
         connector: &ctx.member_connector(&spec.key),
         kept: &memory.connections.observation,
         pod_addresses: &addresses::services::pod_addresses(ctx, &spec.key, &past.clients.pod_addresses),
-        bounds: ProbeLimits::default(),
+        probe_limits: ProbeLimits::default(),
         // Sampling is disabled during formation.
         sampling: Sampling {
-            above: if recorded.formation_complete { ctx.sampling.above } else { usize::MAX },
+            node_threshold: if recorded.formation_complete {
+                ctx.sampling.node_threshold
+            } else {
+                usize::MAX
+            },
             ..ctx.sampling
         },
     };
-    let long_silent =
+    let long_unreachable =
         past.unreachable_since.keys().filter(|uid| past.unreachable_for_ms(uid, now) >= UNREACHABLE_MS);
     let context = ProbeContext {
         now,
         shards: &ShardMembership::new(pods.values(), spec.copies()),
-        long_silent: &long_silent.cloned().collect(),
+        long_unreachable: &long_unreachable.cloned().collect(),
     };
     let probes: Vec<Probe> = probes.collect();
     let mut reports = sampled::observe_sampled(&probes, sampler, &context, &options).await;
@@ -119,5 +123,5 @@ pub(super) fn update_monitors(ctx: &Ctx, s: &Snapshot, memory: &ClusterMemory) {
     let targets: Vec<_> =
         running.filter_map(|p| Some((p.uid.clone(), SocketAddr::new(p.ip?, ctx.ports.client)))).collect();
     let _runtime = ctx.runtimes.monitors.enter();
-    ctx.monitors.keep(&s.desired.key, &targets, &access);
+    ctx.monitors.set_members(&s.desired.key, &targets, &access);
 }

@@ -38,7 +38,7 @@ pub struct ProbeOptions<'a> {
     /// Pod addresses of the nodes that announce stable addresses.
     pub pod_addresses: &'a PodAddresses,
     /// Timeouts and parallelism.
-    pub bounds: ProbeLimits,
+    pub probe_limits: ProbeLimits,
     /// The sampling threshold and sample size.
     pub sampling: Sampling,
 }
@@ -50,7 +50,7 @@ pub struct ProbeContext<'a> {
     /// Shard of each Pod.
     pub shards: &'a ShardMembership,
     /// Pods whose nodes have been unreachable for a long time.
-    pub long_silent: &'a BTreeSet<PodUid>,
+    pub long_unreachable: &'a BTreeSet<PodUid>,
 }
 
 /// Returns a report for every node, inferring the peer lists of nodes outside the sample.
@@ -63,14 +63,14 @@ pub async fn observe_sampled(
     let requested: BTreeSet<PodUid> = probes.iter().map(|p| p.uid.clone()).collect();
     let Some(first) = sampler.first_round(&requested, options.sampling, context.now) else {
         options.kept.retain(&BTreeSet::new());
-        let ProbeOptions { settings, access, connector, bounds, pod_addresses, .. } = options;
-        let mut reports = observe_nodes(probes, settings, access, *connector, bounds).await;
+        let ProbeOptions { settings, access, connector, probe_limits, pod_addresses, .. } = options;
+        let mut reports = observe_nodes(probes, settings, access, *connector, probe_limits).await;
         pod_addresses.locate_in_reports(&mut reports);
         return reports;
     };
     options.kept.retain(&probes.iter().map(|p| p.addr).collect());
     let depth_for = |uid: &PodUid| {
-        if first.whole.contains(uid) {
+        if first.needs_full_report.contains(uid) {
             Depth::FullReport
         } else {
             Depth::SummaryOnly { is_slot_owner: sampler.owns_slots(uid) }
@@ -78,8 +78,8 @@ pub async fn observe_sampled(
     };
     let replies = options.probe_all(probes.iter().map(|p| (p, depth_for(&p.uid))).collect()).await;
     let second =
-        sampler.second_round(&first, &replies, context.shards, |uid| context.long_silent.contains(uid));
-    let follow_up = probes.iter().filter(|p| second.whole.contains(&p.uid));
+        sampler.second_round(&first, &replies, context.shards, |uid| context.long_unreachable.contains(uid));
+    let follow_up = probes.iter().filter(|p| second.needs_full_report.contains(&p.uid));
     let follow_up = options.probe_all(follow_up.map(|p| (p, Depth::FullReport)).collect()).await;
     let mut reports = sampler.finish(second, replies, follow_up);
     node::share_equal_peer_lists(reports.values_mut());
@@ -98,8 +98,8 @@ enum Depth {
 
 impl ProbeOptions<'_> {
     async fn probe_all(&self, targets: Vec<(&Probe, Depth)>) -> BTreeMap<PodUid, ProbeResult> {
-        let access = with_probe_timeouts(self.access, &self.bounds);
-        let silent = with_retry_timeouts(&access, &self.bounds);
+        let access = with_probe_timeouts(self.access, &self.probe_limits);
+        let silent = with_retry_timeouts(&access, &self.probe_limits);
         let mut queries: Vec<BoxFuture<'_, ProbeResult>> = Vec::with_capacity(targets.len());
         for (probe, depth) in &targets {
             queries.push(
@@ -107,7 +107,7 @@ impl ProbeOptions<'_> {
                     .boxed(),
             );
         }
-        let replies = parallel::join_limited(queries, self.bounds.parallel).await;
+        let replies = parallel::join_limited(queries, self.probe_limits.parallel).await;
         targets.iter().map(|(probe, _)| probe.uid.clone()).zip(replies).collect()
     }
 
@@ -134,7 +134,7 @@ impl ProbeOptions<'_> {
         if let Depth::SummaryOnly { is_slot_owner } = depth {
             match read_summary(node.as_ref(), self.settings, is_slot_owner).await {
                 Ok(summary) => return Ok(ProbeResult::Summary(Box::new(summary))),
-                Err(why) if why.is_connection() => return Err(why),
+                Err(why) if why.is_connection_error() => return Err(why),
                 // The node does not support or permit these commands, so fall back to a full report.
                 Err(_) => {}
             }
@@ -174,7 +174,7 @@ async fn read_summary(
         state_ok: cluster.ok,
         epoch: cluster.my_epoch,
         online_replicas: replication.online_replicas().into_iter().collect(),
-        has_waiting: !info.full_syncs().receivers.is_empty(),
+        has_sync_waiters: !info.full_syncs().receivers.is_empty(),
         primary_link: link_to_primary(&replication)?,
         slots,
         keys: info.keys()?,

@@ -10,8 +10,8 @@ use serde::de::DeserializeOwned;
 use super::kubernetes::STARTING;
 use crate::kubernetes::watch::triggers::owning_cluster;
 use crate::model::transfer::{
-    Follow, JournalContact, TransferKind, TransferPod, TransferProgress, TransferResult, TransferState,
-    Transfers, Turn,
+    Follow, JournalContact, JournalTurn, TransferKind, TransferPod, TransferProgress, TransferResult,
+    TransferState, Transfers,
 };
 use crate::model::{ClusterKey, Moment, PodUid, WorkerName};
 use crate::report::explain_unscheduled_transfer;
@@ -50,7 +50,7 @@ pub(super) fn observe_transfers(ctx: &Ctx, key: &ClusterKey, memory: &mut Cluste
         }
         pod
     });
-    let journals = Turn::ALL.map(|turn| read(TransferKind::Journal(turn)));
+    let journals = JournalTurn::ALL.map(|turn| read(TransferKind::Journal(turn)));
     let transfers = Transfers { backup, restore, journals, contact: None };
     let (poll, active) = (&mut memory.connections.journal, transfers.active_journal());
     let previous_poller = poll.take();

@@ -33,7 +33,7 @@ use crate::telemetry::Metrics;
 use crate::util::clock::Clock;
 use crate::util::mutex::lock;
 use crate::valkey::reserve::FallbackConnector;
-use crate::valkey::{Change, Connector, Event, FredConnector, HealthMonitors, LinkSettings, Ports};
+use crate::valkey::{Change, Connector, Event, FredConnector, HealthMonitors, MonitorSettings, Ports};
 
 /// The context shared by all passes in this process.
 pub struct Ctx {
@@ -102,7 +102,7 @@ impl Ctx {
         let recorder = Recorder::new(clients.api.clone(), instance.clone());
         let connector: Arc<dyn Connector> = Arc::new(FredConnector);
         let (changes, events) = mpsc::unbounded_channel();
-        let monitors = HealthMonitors::new(LinkSettings::default(), changes);
+        let monitors = HealthMonitors::new(MonitorSettings::default(), changes);
         let urgency = Arc::<Urgency>::default();
         tokio::spawn(trigger_by_monitors(events, triggers.clone(), Arc::clone(&urgency), metrics.clone()));
         Self {

@@ -174,15 +174,15 @@ impl CertificateState {
         };
         let cert_store = self.known_certificates();
         let expires = published_certs.as_ref().and_then(|g| cert_store.earliest_expiry(&g.current));
-        let without_names = wanted.as_ref().ok().zip(host_domain).and_then(|(trust, host_domain)| {
+        let uncovered_names = wanted.as_ref().ok().zip(host_domain).and_then(|(trust, host_domain)| {
             certificates::check_names(&cert_store, &trust.leaf, host_domain).err()
         });
         let is_outdated = self.node_secret.as_ref().is_some_and(|r| r.outdated);
         let missing = published_certs.is_some() && (self.version().is_none() || is_outdated);
         Certificates {
             wanted,
-            without_names,
-            without_external_names: None,
+            uncovered_names,
+            uncovered_external_names: None,
             published: published_certs,
             missing,
             expires,
@@ -200,7 +200,7 @@ impl CertificateState {
             Some(why) if facts.published.as_ref().is_some_and(|p| missing_names(&p.current).is_none()) => {
                 Certificates { wanted: Err(why), ..facts }
             }
-            without_external_names => Certificates { without_external_names, ..facts },
+            uncovered_external_names => Certificates { uncovered_external_names, ..facts },
         }
     }
 
@@ -346,9 +346,9 @@ mod tests {
         assert!(!state.requires_names("nodes.ns.svc"));
         let observed = state.observed(Some("nodes.ns.svc"));
         assert_eq!(observed.wanted, Ok(trust));
-        let why = observed.without_names.unwrap();
+        let why = observed.uncovered_names.unwrap();
         assert!(why.contains("is missing the DNS name *.nodes.ns.svc"), "{why}");
-        assert_eq!(state.observed(None).without_names, None);
+        assert_eq!(state.observed(None).uncovered_names, None);
     }
 
     #[test]
@@ -369,6 +369,6 @@ mod tests {
         assert!(after(with).wanted.unwrap_err().contains("is missing the DNS name *.example.com"));
         let never_covered = after(without.clone());
         assert_eq!(never_covered.wanted, Ok(without));
-        assert!(never_covered.without_external_names.is_some());
+        assert!(never_covered.uncovered_external_names.is_some());
     }
 }

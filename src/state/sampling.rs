@@ -28,7 +28,7 @@ use crate::model::step::{NodeStep, Step};
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Sampling {
     /// In clusters of up to this many nodes, every node gives a full report.
-    pub above: usize,
+    pub node_threshold: usize,
     /// Number of slot owners to sample. Other nodes' peer lists are inferred from theirs.
     pub owners: usize,
     /// Number of additional nodes, of any role, that give a full report.
@@ -39,7 +39,7 @@ impl Default for Sampling {
     /// A peer list takes 125 bytes per node, so fetching every list in a 50-node cluster costs as much
     /// as fetching two in a 1,250-node cluster.
     fn default() -> Self {
-        Self { above: 50, owners: 3, others: 1 }
+        Self { node_threshold: 50, owners: 3, others: 1 }
     }
 }
 
@@ -76,7 +76,7 @@ pub struct FirstRound {
     /// The sampled slot owners, from whose peer lists the other nodes' lists are inferred.
     sample: BTreeSet<PodUid>,
     /// Nodes that give a full report; all others give a summary.
-    pub whole: BTreeSet<PodUid>,
+    pub needs_full_report: BTreeSet<PodUid>,
 }
 
 /// Second round of an observation, after the first replies.
@@ -85,7 +85,7 @@ pub struct SecondRound {
     /// Reports with inferred peer lists.
     inferred: BTreeMap<PodUid, NodeReport>,
     /// Nodes that also have to give a full report.
-    pub whole: BTreeSet<PodUid>,
+    pub needs_full_report: BTreeSet<PodUid>,
 }
 
 impl ReportSampler {
@@ -96,7 +96,7 @@ impl ReportSampler {
         sampling: Sampling,
         now: Moment,
     ) -> Option<FirstRound> {
-        if uids.len() <= sampling.above {
+        if uids.len() <= sampling.node_threshold {
             *self = Self::default();
             return None;
         }
@@ -109,9 +109,9 @@ impl ReportSampler {
         let sample: BTreeSet<PodUid> = self.next_in_rotation(&owners, sampling.owners).cloned().collect();
         let all: Vec<&PodUid> = uids.iter().collect();
         let unsettled = uids.iter().filter(|uid| !settled(uid));
-        let whole =
+        let needs_full_report =
             unsettled.chain(self.next_in_rotation(&all, sampling.others)).chain(&sample).cloned().collect();
-        Some(FirstRound { sample, whole })
+        Some(FirstRound { sample, needs_full_report })
     }
 
     /// Returns the next `count` nodes of the rotation.
@@ -162,7 +162,7 @@ impl ReportSampler {
         }
         let unsettled_shards: BTreeSet<Shard> = unconfirmed.iter().filter_map(|uid| shards.of(uid)).collect();
         let is_summary = |uid: &&PodUid| matches!(answers.get(*uid), Some(ProbeResult::Summary(_)));
-        let mut whole: BTreeSet<PodUid> = answers
+        let mut needs_full_report: BTreeSet<PodUid> = answers
             .keys()
             .filter(is_summary)
             .filter(|uid| {
@@ -173,10 +173,10 @@ impl ReportSampler {
             .cloned()
             .collect();
         if must_prove_death(&sampled, answers, shards, is_long_unreachable) {
-            whole.extend(majority_of_owners(&sampled, &inferred));
+            needs_full_report.extend(majority_of_owners(&sampled, &inferred));
         }
-        inferred.retain(|uid, _| !whole.contains(uid));
-        SecondRound { inferred, whole }
+        inferred.retain(|uid, _| !needs_full_report.contains(uid));
+        SecondRound { inferred, needs_full_report }
     }
 
     /// Groups the sampled peer lists by cluster counters and returns the entries that each group agrees

@@ -6,7 +6,7 @@ use prometheus::core::Collector;
 use prometheus::{GaugeVec, IntGaugeVec};
 
 use super::naming::{cluster_label_names, cluster_labels, metric_opts};
-use crate::model::balance::{LoadFacts, part_of};
+use crate::model::balance::{LoadFacts, mul_div};
 use crate::model::{SLOTS, Shard};
 
 const SHARD_HELP: &str = "Shard load divided by the mean shard load, over the last `spec.balance` window. \
@@ -28,7 +28,7 @@ impl LoadRatios {
     pub fn of(facts: &LoadFacts) -> Option<Self> {
         let weights = facts.is_current().then_some(&facts.load.weights)?;
         let mean = facts.load.mean(facts.owners.len());
-        let ratio = |load| u32::try_from(part_of(1000, load, mean)).unwrap_or(u32::MAX);
+        let ratio = |load| u32::try_from(mul_div(1000, load, mean)).unwrap_or(u32::MAX);
         let hottest_slot = (0..SLOTS).rev().max_by_key(|slot| weights.of(*slot))?;
         let shards = weights.by_shard(&facts.owners).into_iter().map(|(shard, load)| (shard, ratio(load)));
         Some(Self { shards: shards.collect(), hottest_slot, hottest: ratio(weights.of(hottest_slot)) })
@@ -117,7 +117,7 @@ mod tests {
     }
 
     fn exported(metrics: &Metrics, load: Option<LoadRatios>) -> Vec<String> {
-        metrics.show_cluster("ns", "a", &ClusterGauges { load, ..ClusterGauges::default() });
+        metrics.set_cluster_gauges("ns", "a", &ClusterGauges { load, ..ClusterGauges::default() });
         series(metrics)
     }
 

@@ -17,7 +17,7 @@ use super::deletions::Deletions;
 use super::naming::{cluster_label_names, cluster_labels, metric_opts, seconds_histogram};
 use super::process::Process;
 use super::slot_migrations::Migrations;
-use super::slot_traffic::Moved;
+use super::slot_traffic::MigrationActivity;
 
 // These help texts also appear in docs/reference/metrics.md. Shorter texts are inline in
 // `Metrics::new`.
@@ -223,7 +223,7 @@ impl Metrics {
     }
 
     /// Records the slots migrated since the last observation.
-    pub fn moved(&self, namespace: &str, cluster: &str, moved: &Moved) {
+    pub fn moved(&self, namespace: &str, cluster: &str, moved: &MigrationActivity) {
         self.migrations.count(namespace, cluster, moved);
     }
 
@@ -247,7 +247,7 @@ impl Metrics {
     }
 
     /// Publishes the latest pass's gauges and removes stale series.
-    pub fn show_cluster(&self, namespace: &str, cluster: &str, gauges: &ClusterGauges) {
+    pub fn set_cluster_gauges(&self, namespace: &str, cluster: &str, gauges: &ClusterGauges) {
         self.gauges.export(namespace, cluster, gauges);
     }
 

@@ -4,7 +4,7 @@ use prometheus::core::Collector;
 use prometheus::{Histogram, IntCounterVec};
 
 use super::naming::{cluster_label_names, cluster_labels, metric_opts, seconds_histogram};
-use super::slot_traffic::Moved;
+use super::slot_traffic::MigrationActivity;
 
 /// Metrics for migrated slots and bytes, and for atomic migration jobs (Valkey 9.0 and later).
 #[derive(Clone)]
@@ -56,7 +56,7 @@ impl Migrations {
     }
 
     /// Records migrated slots and finished jobs.
-    pub(super) fn count(&self, namespace: &str, cluster: &str, moved: &Moved) {
+    pub(super) fn count(&self, namespace: &str, cluster: &str, moved: &MigrationActivity) {
         let labels = cluster_labels(namespace, cluster, &[]);
         if moved.slots > 0 {
             self.slots.with_label_values(&labels).inc_by(moved.slots);

@@ -25,7 +25,7 @@ pub struct SlotTraffic {
 
 /// Migration activity since the previous observation.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Moved {
+pub struct MigrationActivity {
     /// Number of slots that changed shards.
     pub slots: u64,
     /// Size of these slots in bytes, estimated from the source shard's average slot size.
@@ -38,21 +38,21 @@ pub struct Moved {
 
 impl SlotTraffic {
     /// Records the start of a slot migration.
-    pub fn done(&mut self, step: &Step, now: Moment) {
+    pub fn record_step(&mut self, step: &Step, now: Moment) {
         if let Step::Node(NodeStep::MigrateSlots { on, to, slots }) = step {
             self.running.insert((on.node.clone(), to.node.clone(), slots.clone()), now);
         }
     }
 
     /// Returns the migration activity since the previous observation.
-    pub fn see(&mut self, s: &Snapshot) -> Moved {
-        let mut moved = Moved::default();
+    pub fn record_snapshot(&mut self, s: &Snapshot) -> MigrationActivity {
+        let mut moved = MigrationActivity::default();
         self.slots(s, &mut moved);
         self.jobs(s, &mut moved);
         moved
     }
 
-    fn slots(&mut self, s: &Snapshot, moved: &mut Moved) {
+    fn slots(&mut self, s: &Snapshot, moved: &mut MigrationActivity) {
         let mut now: BTreeMap<Shard, (Slots, u64)> = BTreeMap::new();
         for pod in s.kubernetes.pods.values() {
             let Some(node) =
@@ -81,7 +81,7 @@ impl SlotTraffic {
         self.owners.retain(|_, (slots, _)| !slots.is_empty());
     }
 
-    fn jobs(&mut self, s: &Snapshot, moved: &mut Moved) {
+    fn jobs(&mut self, s: &Snapshot, moved: &mut MigrationActivity) {
         let mut ended: BTreeMap<MigrationKey, MigrationState> = BTreeMap::new();
         for node in s.valkey.nodes.values().filter_map(Observed::reported) {
             for job in node.slot_migrations.iter().filter(|j| !j.incoming) {

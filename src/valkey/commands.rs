@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::connection::{ConnectOptions, Connection, Connector};
 use super::protocol::client_list::client_field;
-use super::protocol::client_list::{Application, applications_in};
+use super::protocol::client_list::{Application, parse_applications};
 use super::protocol::error::ValkeyError;
 use super::protocol::reply::Reply;
 use super::protocol::{
@@ -273,7 +273,7 @@ pub async fn disconnect_users<'a>(
 
 /// `CLIENT LIST`, filtered to application connections.
 pub async fn applications(node: &dyn Connection) -> Result<Vec<Application>, ValkeyError> {
-    Ok(applications_in(&node.call(&["CLIENT", "LIST"]).await?.lossy_text()?).collect())
+    Ok(parse_applications(&node.call(&["CLIENT", "LIST"]).await?.lossy_text()?).collect())
 }
 
 /// Pipelines `CLIENT KILL ID` for each ID.

@@ -289,7 +289,7 @@ fn from_fred(error: &Error) -> ValkeyError {
     let text = error.details();
     let first = text.split_whitespace().next().unwrap_or_default();
     if first.len() > 1 && first.bytes().all(|b| b.is_ascii_uppercase()) {
-        return ValkeyError::from_answer(text);
+        return ValkeyError::from_error_reply(text);
     }
     match error.kind() {
         ErrorKind::Timeout => ValkeyError::Timeout,

@@ -6,7 +6,7 @@ use super::commands::{self, Key};
 use super::connection::Connection;
 use super::protocol::error::ValkeyError;
 use super::protocol::{Info, parse_slot_stats};
-use crate::model::balance::{Reading, part_of};
+use crate::model::balance::{Reading, mul_div};
 use crate::model::{NodeId, SLOTS};
 
 /// Number of keys sampled per slot. For the largest slots, the mean size times the key count was within
@@ -79,7 +79,7 @@ pub async fn sample_key_sizes(
             let found = sizes.by_ref().take(keys.len()).filter(|bytes| *bytes > 0);
             let (sum, count) =
                 found.fold((0_u64, 0), |(sum, count), bytes| (sum.saturating_add(bytes), count + 1));
-            means.push((*slot, part_of(sum, 1, count)));
+            means.push((*slot, mul_div(sum, 1, count)));
         }
     }
     Ok(means)

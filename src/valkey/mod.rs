@@ -26,7 +26,7 @@ pub mod tls;
 pub use self::fred::FredConnector;
 pub use connection::{CommandTimeouts, ConnectOptions, Connection, Connector, TransportExceptions};
 pub use fork_guard::ForkGuards;
-pub use monitor::connection::{Change, Event, LinkSettings};
+pub use monitor::connection::{Change, Event, MonitorSettings};
 pub use monitor::{HealthMonitors, Interrupt, LinkCounts};
 pub use pool::ConnectionPool;
 pub use protocol::error::ValkeyError;

@@ -2,7 +2,7 @@
 //! automatically.
 
 use super::connection::Connection;
-use super::protocol::client_list::queued_bytes_in;
+use super::protocol::client_list::parse_queued_bytes;
 use super::protocol::error::ValkeyError;
 use super::protocol::guard_commands::{self, Burst};
 
@@ -26,5 +26,5 @@ pub async fn lift_pause(node: &dyn Connection) -> Result<(), ValkeyError> {
 /// Returns the size in bytes of the commands that blocked clients have queued.
 pub async fn queued_bytes(node: &dyn Connection) -> Result<u64, ValkeyError> {
     let list = node.call(&["CLIENT", "LIST", "TYPE", "normal"]).await?;
-    Ok(queued_bytes_in(&list.lossy_text()?))
+    Ok(parse_queued_bytes(&list.lossy_text()?))
 }

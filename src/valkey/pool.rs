@@ -33,7 +33,7 @@ struct IdleConnection {
 
 impl fmt::Debug for ConnectionPool {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Kept").field(&self.len()).finish()
+        f.debug_tuple("ConnectionPool").field(&self.len()).finish()
     }
 }
 
@@ -132,7 +132,7 @@ impl Drop for PooledConnection {
 }
 
 fn is_connection_healthy(response: &Result<Reply, ValkeyError>) -> bool {
-    response.as_ref().err().is_none_or(|why| !why.is_connection())
+    response.as_ref().err().is_none_or(|why| !why.is_connection_error())
 }
 
 impl Connection for PooledConnection {

@@ -122,7 +122,7 @@ fn to_response(value: Value) -> Response {
         Value::Number(number) => Ok(Reply::Int(number)),
         Value::Text(bytes) => Ok(Reply::from(bytes)),
         Value::List(items) => items.into_iter().map(to_response).collect::<Result<_, _>>().map(Reply::List),
-        Value::Error(text) => Err(ValkeyError::from_answer(&text)),
+        Value::Error(text) => Err(ValkeyError::from_error_reply(&text)),
     }
 }
 

@@ -144,14 +144,14 @@ async fn drops_state_for_deleted_cluster() {
     let a = server.put(&cluster("ns", "a"));
     let ctx = start_watches(&server, &Namespaces::All).await;
     let controlled = run_controller(&ctx, |cluster, ctx: Arc<Ctx>| async move {
-        ctx.metrics.show_cluster(
+        ctx.metrics.set_cluster_gauges(
             "ns",
             &cluster.name_any(),
             &ClusterGauges { worker_spread: 1, ..ClusterGauges::default() },
         );
         // The pass is still running when the cluster is deleted.
         sleep(Duration::from_secs(2)).await;
-        ctx.metrics.show_cluster("ns", &cluster.name_any(), &ClusterGauges::default());
+        ctx.metrics.set_cluster_gauges("ns", &cluster.name_any(), &ClusterGauges::default());
         Ok(Action::requeue(Duration::from_mins(1)))
     });
     wait_until_idle().await;

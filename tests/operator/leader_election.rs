@@ -8,13 +8,15 @@ use simulation::api_server::{ApiServer, Fault};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
-use valkey_cluster_operator::kubernetes::leader_election::{Election, Ended, Leadership, LeaseSettings};
+use valkey_cluster_operator::kubernetes::leader_election::{
+    Election, ElectionOutcome, Leadership, LeaseSettings,
+};
 use valkey_cluster_operator::telemetry::Metrics;
 
 struct Candidate {
     leadership: Leadership,
     stop: CancellationToken,
-    task: JoinHandle<Ended>,
+    task: JoinHandle<ElectionOutcome>,
     metrics: Metrics,
 }
 
@@ -95,7 +97,7 @@ async fn exits_on_persistent_unauthorized() {
     assert!(!candidate.task.is_finished(), "briefly rejected tokens should be tolerated");
     refuse();
     let ended = timeout(Duration::from_secs(40), candidate.task).await.unwrap().unwrap();
-    assert_eq!(ended, Ended::Unauthorized);
+    assert_eq!(ended, ElectionOutcome::Unauthorized);
 }
 
 #[tokio::test(start_paused = true)]
@@ -146,7 +148,7 @@ async fn partitioned_leader_steps_down_before_takeover() {
         .await
         .expect("the old leader should notice the takeover within one retry")
         .unwrap();
-    assert_eq!(ended, Ended::Lost { holder: "new".into() });
+    assert_eq!(ended, ElectionOutcome::Lost { holder: "new".into() });
     assert!(!old.leadership.holds_lease());
     assert!(new.leadership.holds_lease());
 }
@@ -161,7 +163,7 @@ async fn shutdown_releases_lease() {
     assert_eq!(holder(&server), "first");
 
     first.stop.cancel();
-    assert_eq!(first.task.await.unwrap(), Ended::Stopped);
+    assert_eq!(first.task.await.unwrap(), ElectionOutcome::Stopped);
     assert!(!first.leadership.holds_lease());
     assert_eq!(holder(&server), "");
     timeout(Duration::from_millis(2100), second.leadership.acquired())
@@ -178,7 +180,7 @@ async fn standby_shutdown_leaves_lease_alone() {
     let standby = candidate(&server, "standby");
     sleep(Duration::from_secs(3)).await;
     standby.stop.cancel();
-    assert_eq!(standby.task.await.unwrap(), Ended::Stopped);
+    assert_eq!(standby.task.await.unwrap(), ElectionOutcome::Stopped);
     assert_eq!(holder(&server), "leader");
 }
 

@@ -6,7 +6,7 @@ use valkey_cluster_operator::model::{
     SlotMigration, Snapshot, Step,
 };
 use valkey_cluster_operator::plan::plan;
-use valkey_cluster_operator::telemetry::slot_traffic::{Moved, SlotTraffic};
+use valkey_cluster_operator::telemetry::slot_traffic::{MigrationActivity, SlotTraffic};
 
 fn node(s: &mut Snapshot, shard: u16, index: u16) -> &mut NodeReport {
     match s.valkey.nodes.get_mut(&PodUid::new(format!("u{shard}-{index}"))) {
@@ -25,12 +25,20 @@ fn with_migration_state(mut s: Snapshot, state: MigrationState) -> Snapshot {
 fn counts_moved_slots_once() {
     let mut traffic = SlotTraffic::default();
     let before = world(OUT, &["node 0-0 job=3-0:0-1364"], 0);
-    assert_eq!(traffic.see(&before), Moved::default(), "the first observation should count nothing");
+    assert_eq!(
+        traffic.record_snapshot(&before),
+        MigrationActivity::default(),
+        "the first observation should count nothing"
+    );
     let after =
         with_migration_state(world(HALF_OUT, &["node 0-0 job=3-0:0-1364"], 4000), MigrationState::Done);
-    let moved = Moved { slots: 2048, bytes: 2048 * SLOT_BYTES, jobs_ms: vec![4000], failed: 0 };
-    assert_eq!(traffic.see(&after), moved);
-    assert_eq!(traffic.see(&after), Moved::default(), "a finished migration should count only once");
+    let moved = MigrationActivity { slots: 2048, bytes: 2048 * SLOT_BYTES, jobs_ms: vec![4000], failed: 0 };
+    assert_eq!(traffic.record_snapshot(&after), moved);
+    assert_eq!(
+        traffic.record_snapshot(&after),
+        MigrationActivity::default(),
+        "a finished migration should count only once"
+    );
 }
 
 #[test]
@@ -44,8 +52,8 @@ fn times_migration_from_start() {
         .step;
     let Step::Node(NodeStep::MigrateSlots { on, slots, .. }) = &begin else { panic!("{begin}") };
     let mut traffic = SlotTraffic::default();
-    traffic.see(&s);
-    traffic.done(&begin, s.now);
+    traffic.record_snapshot(&s);
+    traffic.record_step(&begin, s.now);
     // The migration ended before the next observation.
     let job = format!("node {}-0 job=3-0:{}", on.shard, slots.to_string().replace(' ', ","));
     let mut next = world(OUT, &[&job], 700);
@@ -53,26 +61,26 @@ fn times_migration_from_start() {
         .slot_migrations
         .iter_mut()
         .for_each(|job| job.state = MigrationState::Done);
-    assert_eq!(traffic.see(&next).jobs_ms, [700]);
+    assert_eq!(traffic.record_snapshot(&next).jobs_ms, [700]);
 }
 
 #[test]
 fn failed_or_unobserved_migration_counts_no_slots() {
     let running = || world(OUT, &["node 0-0 job=3-0:0-1364"], 0);
     let mut traffic = SlotTraffic::default();
-    traffic.see(&running());
-    let failed = Moved { failed: 1, ..Moved::default() };
-    assert_eq!(traffic.see(&with_migration_state(running(), MigrationState::Failed)), failed);
+    traffic.record_snapshot(&running());
+    let failed = MigrationActivity { failed: 1, ..MigrationActivity::default() };
+    assert_eq!(traffic.record_snapshot(&with_migration_state(running(), MigrationState::Failed)), failed);
     assert_eq!(
-        traffic.see(&with_migration_state(running(), MigrationState::Failed)),
-        Moved::default(),
+        traffic.record_snapshot(&with_migration_state(running(), MigrationState::Failed)),
+        MigrationActivity::default(),
         "a failed migration should count only once"
     );
-    traffic.see(&running());
-    traffic.see(&world(OUT, &["node 0-0 silent=Timeout"], 0));
+    traffic.record_snapshot(&running());
+    traffic.record_snapshot(&world(OUT, &["node 0-0 silent=Timeout"], 0));
     assert_eq!(
-        traffic.see(&with_migration_state(running(), MigrationState::Done)),
-        Moved::default(),
+        traffic.record_snapshot(&with_migration_state(running(), MigrationState::Done)),
+        MigrationActivity::default(),
         "a migration should not count if its source was unresponsive"
     );
 }
@@ -90,23 +98,23 @@ fn ignores_slots_that_stay_in_shard() {
         [("a replica took over", &taken_over), ("the source still claims the slots", &claimed_twice)]
     {
         let mut traffic = SlotTraffic::default();
-        traffic.see(&before);
-        assert_eq!(traffic.see(s), Moved::default(), "{what}");
+        traffic.record_snapshot(&before);
+        assert_eq!(traffic.record_snapshot(s), MigrationActivity::default(), "{what}");
     }
 }
 
 #[test]
 fn counts_moves_from_unresponsive_source() {
     let mut traffic = SlotTraffic::default();
-    traffic.see(&world(OUT, &[], 0));
+    traffic.record_snapshot(&world(OUT, &[], 0));
     let unseen =
         world(OUT, &["node 0-0 silent=Timeout", "node 1-0 silent=Timeout", "node 3-0 silent=Timeout"], 0);
-    assert_eq!(traffic.see(&unseen), Moved::default());
+    assert_eq!(traffic.record_snapshot(&unseen), MigrationActivity::default());
     let arrived = world(HALF_OUT, &["node 0-0 silent=Timeout"], 0);
-    assert_eq!(traffic.see(&arrived).slots, 2048);
+    assert_eq!(traffic.record_snapshot(&arrived).slots, 2048);
     assert_eq!(
-        traffic.see(&world(HALF_OUT, &[], 0)),
-        Moved::default(),
+        traffic.record_snapshot(&world(HALF_OUT, &[], 0)),
+        MigrationActivity::default(),
         "slots should not be counted again when the source returns"
     );
 }

@@ -10,7 +10,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::process::Command;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
-use valkey_cluster_operator::valkey::{ConnectOptions, HealthMonitors, LinkSettings};
+use valkey_cluster_operator::valkey::{ConnectOptions, HealthMonitors, MonitorSettings};
 
 const CLUSTERS: usize = 200;
 const NODES: usize = 6;
@@ -60,11 +60,11 @@ async fn measure() {
         }
     };
     let (events, mut receiver) = mpsc::unbounded_channel();
-    let links = HealthMonitors::new(LinkSettings::default(), events);
+    let links = HealthMonitors::new(MonitorSettings::default(), events);
     let before = memory();
     let targets: Vec<(usize, SocketAddr)> = (0..NODES).map(|n| (n, addr)).collect();
     for cluster in 0..CLUSTERS {
-        links.keep(&cluster, &targets, &ConnectOptions::default());
+        links.set_members(&cluster, &targets, &ConnectOptions::default());
     }
     for _ in 0..600 {
         if links.counts().up == CLUSTERS * NODES {

@@ -221,7 +221,7 @@ struct Observer {
     sampler: ReportSampler,
     kept: ConnectionPool,
     access: ConnectOptions,
-    bounds: ProbeLimits,
+    probe_limits: ProbeLimits,
 }
 
 impl Observer {
@@ -238,7 +238,7 @@ impl Observer {
             sampler: ReportSampler::default(),
             kept: ConnectionPool::default(),
             access: ConnectOptions { limits, ..ConnectOptions::default() },
-            bounds: ProbeLimits { connect: long, reply: long, ..ProbeLimits::default() },
+            probe_limits: ProbeLimits { connect: long, reply: long, ..ProbeLimits::default() },
         }
     }
 
@@ -249,10 +249,11 @@ impl Observer {
             access: &self.access,
             connector: &FredConnector,
             kept: &self.kept,
-            bounds: self.bounds,
+            probe_limits: self.probe_limits,
             sampling: Sampling::default(),
         };
-        let context = ProbeContext { now: Moment(0), shards: &self.shards, long_silent: &BTreeSet::new() };
+        let context =
+            ProbeContext { now: Moment(0), shards: &self.shards, long_unreachable: &BTreeSet::new() };
         let seen = observe_sampled(&self.probes, &mut self.sampler, &context, &options).await;
         let reports: Vec<NodeReport> = seen.values().filter_map(Observed::reported).cloned().collect();
         assert_eq!(reports.len(), self.probes.len(), "not all nodes were seen");

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use valkey_cluster_core::model::Version;
-use valkey_cluster_core::model::transfer::Division;
+use valkey_cluster_core::model::transfer::EncodedLayout;
 use valkey_cluster_core::protocol::error::ValkeyError;
 use valkey_cluster_core::protocol::rdb::{RdbError, unknown_release_warning};
 
@@ -30,7 +30,7 @@ pub enum Error {
     Damaged(String),
     /// The operator must first reassign slots among the closed shards, which are still empty.
     #[error("the data requires a different slot layout")]
-    NeedsLayout(Division),
+    NeedsLayout(EncodedLayout),
 }
 
 /// The result of a transfer operation.

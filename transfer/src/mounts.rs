@@ -9,7 +9,7 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
 use valkey_cluster_core::model::transfer::{Follow, Place, SecretUse, Server, Storage, Task, secret_keys};
-use valkey_cluster_core::resources::pod::transfer::{folder_of, folders};
+use valkey_cluster_core::resources::pod::transfer::{folders, secret_directory};
 
 use crate::archive::{Archive, Keys};
 use crate::error::{Error, Result};
@@ -96,7 +96,7 @@ impl Mounts {
         let Some(need) = storage.secrets().into_iter().find(|need| need.purpose == purpose) else {
             return Ok(None);
         };
-        let secret = self.secret(folder_of(purpose), need.name);
+        let secret = self.secret(secret_directory(purpose), need.name);
         if secret.entries.is_empty() {
             return Err(Error::Refused(secret.describe_absence(&need.describe_keys())));
         }

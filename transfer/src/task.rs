@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use valkey_cluster_core::model::transfer::{Loaded, Storage, Task, TransferResult, Work};
-use valkey_cluster_core::resources::pod::transfer::{folder_of, folders};
+use valkey_cluster_core::resources::pod::transfer::{folders, secret_directory};
 use valkey_cluster_core::resources::system_users::{
     BACKUP_USER, EXPORTER_USER, JOURNAL_USER, REPLICATION_USER, RESTORE_USER, transfer_password,
 };
@@ -112,7 +112,8 @@ impl Environment for JournalPod {
             return Ok(Arc::clone(&open.archive));
         }
         let needs = self.storage.secrets();
-        let secrets: Vec<_> = needs.iter().map(|need| self.mounts.files(folder_of(need.purpose))).collect();
+        let secrets: Vec<_> =
+            needs.iter().map(|need| self.mounts.files(secret_directory(need.purpose))).collect();
         let archive = match opened.take().filter(|open| open.secrets == secrets) {
             Some(unchanged) => unchanged.archive,
             None => Arc::new(self.mounts.archive(&self.storage)?),

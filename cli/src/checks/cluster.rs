@@ -9,7 +9,7 @@ use valkey_cluster_core::api::{
 };
 use valkey_cluster_core::model::acl::Passwords;
 use valkey_cluster_core::model::{ClientAuth, Desired};
-use valkey_cluster_core::report::reason_of_error_reply;
+use valkey_cluster_core::report::reason_for_error_reply;
 use valkey_cluster_core::resources::valkey_conf;
 
 use super::backups::{check_backups, check_missing_backup};
@@ -215,7 +215,7 @@ fn check_writes(facts: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Findi
                 None
             }
             WriteResult::Refused(reply) => {
-                let next = reason_of_error_reply(reply)
+                let next = reason_for_error_reply(reply)
                     .and_then(|reason| remedy_for(&facts.cluster, reason.as_str()));
                 let default_advice = "compare the node's users and settings with the spec; an active operator \
                      restores them unless the cluster is paused";

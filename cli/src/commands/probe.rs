@@ -41,7 +41,7 @@ pub async fn run(connection: &Connection, arguments: &ProbeArguments) -> Result<
     options.rate = arguments.rate;
     options.timeout += TUNNEL_LATENCY;
     options.key_prefix.clone_from(&arguments.prefix);
-    options.counts_start = false;
+    options.counts_startup_gap = false;
     let writes = WriteChecker::start(options).await.context("cannot write to the cluster")?;
     if let Err(error) = writes.wait_started().await {
         let advice =

@@ -60,7 +60,7 @@ pub(super) fn notes(before: Option<&Desired>, after: &Desired) -> Vec<String> {
 
 /// Returns why the journal would not work.
 pub(super) fn obstacle(after: &Desired) -> Option<String> {
-    let version = journal_settings(after).and(known_faults::version_of_image(&after.template.image))?;
+    let version = journal_settings(after).and(known_faults::parse_image_version(&after.template.image))?;
     (version < REPLAY_SINCE)
         .then(|| "backup.continuous needs Valkey 8.1 or newer; choose a newer image".to_owned())
 }

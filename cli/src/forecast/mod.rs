@@ -207,7 +207,7 @@ fn search_note(desired: &Desired) -> Option<String> {
 
 /// Warns about known bugs in the Valkey version named by the image tag.
 fn known_bug_warning(desired: &Desired) -> Option<String> {
-    let version = known_faults::version_of_image(&desired.template.image)?;
+    let version = known_faults::parse_image_version(&desired.template.image)?;
     known_faults::running_version_warning(version, |key| desired.config.get(key).map(String::as_str))
         .map(|warning| warning.message)
 }
@@ -242,7 +242,7 @@ fn describe_shortage(Shortage { shard, needed, free }: Shortage) -> String {
 
 fn change_notes(old: &ValkeyCluster, before: &Desired, after: &Desired) -> Vec<String> {
     let mut notes = Vec::new();
-    let versions = [before, after].map(|desired| known_faults::version_of_image(&desired.template.image));
+    let versions = [before, after].map(|desired| known_faults::parse_image_version(&desired.template.image));
     if let [Some(from), Some(to)] = versions {
         notes.extend(known_faults::upgrade_faults_between(from, to).map(|fault| fault.warning.to_owned()));
         notes.extend(known_bug_warning(after).filter(|_| from != to));

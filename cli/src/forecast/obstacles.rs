@@ -22,7 +22,7 @@ const MIN_VERSION: Version = Version::new(8, 0, 0);
 /// Returns the problems that can be detected from the spec alone.
 pub fn spec_obstacles(desired: &Desired) -> Vec<String> {
     let image = &desired.template.image;
-    let is_too_old = known_faults::version_of_image(image).is_some_and(|version| version < MIN_VERSION);
+    let is_too_old = known_faults::parse_image_version(image).is_some_and(|version| version < MIN_VERSION);
     let old = is_too_old.then(|| format!("image {image} is older than Valkey 8.0; choose a newer one"));
     old.into_iter()
         .chain(maxmemory_obstacle(desired))
@@ -39,8 +39,8 @@ fn external_obstacle(desired: &Desired) -> Option<String> {
     if desired.is_open() {
         return Some(OPEN.to_owned());
     }
-    let version = known_faults::version_of_image(&desired.template.image)?;
-    (external.mode.has_own_ports() && version < CLIENT_PORTS_SINCE).then(|| {
+    let version = known_faults::parse_image_version(&desired.template.image)?;
+    (external.mode.remaps_ports() && version < CLIENT_PORTS_SINCE).then(|| {
         "networking.external: a port other than 6379 needs Valkey 9.0 or newer; choose a newer image"
             .to_owned()
     })

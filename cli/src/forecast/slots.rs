@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use valkey_cluster_core::api::ValkeyCluster;
-use valkey_cluster_core::model::balance::{Layout, LoadFacts, PerSlot, part_of};
+use valkey_cluster_core::model::balance::{Layout, LoadFacts, PerSlot, mul_div};
 use valkey_cluster_core::model::{Desired, Memory, Shard};
 use valkey_cluster_core::plan::algorithms::balance::scaled_layout;
 use valkey_cluster_core::plan::algorithms::fitted_layout::fitted_layout;
@@ -63,12 +63,12 @@ pub(super) fn forecast_slots(
     measured: &Measured,
     drops_keys: bool,
 ) -> SlotForecast {
-    let ends_balance = before.balance.is_some() && after.balance.is_none();
+    let is_disabling_balance = before.balance.is_some() && after.balance.is_none();
     let (owners, sizes) = (slots_by_shard(old), &measured.sizes);
     let recorded = after.balance.and_then(|_| recorded_layout(old)).filter(|_| !drops_keys);
     let is_recorded = |layout: &&Layout| layout.len() == usize::from(after.shards);
     let default_moves = match recorded.as_ref().filter(is_recorded) {
-        _ if before.shards == after.shards && !ends_balance => Vec::new(),
+        _ if before.shards == after.shards && !is_disabling_balance => Vec::new(),
         Some(layout) => moves_between(&owners, layout),
         None => balancing_moves(&owners, after.shards),
     };
@@ -101,7 +101,7 @@ pub(super) fn forecast_slots(
         Some(facts) => {
             Some(format!("slots are chosen by their {}, which may change before they move", facts.load.by))
         }
-        None => (ends_balance && before.shards == after.shards && !moves.is_empty())
+        None => (is_disabling_balance && before.shards == after.shards && !moves.is_empty())
             .then(|| "without spec.balance, slots are spread evenly across the shards again".to_owned()),
     };
     let evicts = room.may_evict() && shortage.is_none() && !moves.is_empty() && !drops_keys;
@@ -131,9 +131,9 @@ fn room_after(old: &ValkeyCluster, (before, after): (&Desired, &Desired), sizes:
                 .map(|shard| (Shard(shard), Memory { used: 0, data: 0, ..*smallest })),
         );
     }
-    let ends_balance =
+    let is_disabling_balance =
         after.balance.is_none() && before.shards == after.shards && recorded_layout(old).is_some();
-    Room { memory, shards: after.shards, is_scale_in: after.shards < before.shards, ends_balance }
+    Room { memory, shards: after.shards, is_scale_in: after.shards < before.shards, is_disabling_balance }
 }
 
 /// Returns the load if it was measured with the new spec's metric, or else why it is unavailable.
@@ -148,7 +148,7 @@ fn usable_load<'a>(after: &Desired, measured: &'a Measured) -> Result<&'a LoadFa
 /// Estimates how many bytes a move transfers, based on the measured slot sizes.
 fn measured_bytes(bytes: Option<&PerSlot>, m: &SlotMove, owners: &Layout, source: &Memory) -> Option<u64> {
     let all = bytes?.sum(owners.get(&m.from)?);
-    (all > 0).then_some(part_of(source.data, bytes?.sum(&m.slots), all))
+    (all > 0).then_some(mul_div(source.data, bytes?.sum(&m.slots), all))
 }
 
 /// Returns the bytes to move and the cluster's total bytes. Without measured sizes, assumes that all of

@@ -3,7 +3,7 @@
 use kube::ResourceExt as _;
 use valkey_cluster_core::api::ValkeyCluster;
 use valkey_cluster_core::api::balance::PlannedFor;
-use valkey_cluster_core::model::balance::{Layout, LoadFacts, Measure, SAMPLES_PER_WINDOW, part_of};
+use valkey_cluster_core::model::balance::{Layout, LoadFacts, Measure, SAMPLES_PER_WINDOW, mul_div};
 use valkey_cluster_core::model::{Moment, Shard, Slots};
 use valkey_cluster_core::plan::algorithms::balance::{BalanceRemedy, Imbalance, imbalance, round_layout};
 use valkey_cluster_core::plan::algorithms::slot_moves::{SlotMove, moves_between};
@@ -116,7 +116,7 @@ fn verdict_entries(cluster: &ValkeyCluster, facts: &LoadFacts, style: &Style) ->
                     VERDICT,
                     format!(
                         "hot slot: {excess}, and moving slots would not help because slot {slot} is {}",
-                        facts.load.by.excess_of_slot()
+                        facts.load.by.overload_phrase()
                     ),
                 ),
                 bad(
@@ -223,7 +223,7 @@ fn describe_excess(facts: &LoadFacts, shard: Shard) -> String {
 }
 
 fn is_above_tolerance(facts: &LoadFacts, load: u64) -> bool {
-    load > part_of(
+    load > mul_div(
         facts.load.mean(facts.owners.len()),
         100 + u64::from(facts.settings.tolerance_percent),
         100,
@@ -233,7 +233,7 @@ fn is_above_tolerance(facts: &LoadFacts, load: u64) -> bool {
 /// Formats a load as a percentage of the mean shard load.
 fn format_share(facts: &LoadFacts, load: u64) -> String {
     let mean = facts.load.mean(facts.owners.len());
-    match part_of(100, load, mean) {
+    match mul_div(100, load, mean) {
         _ if mean == 0 => "-".to_owned(),
         0 if load > 0 => "<1%".to_owned(),
         percent => format!("{percent}%"),

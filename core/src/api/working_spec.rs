@@ -8,7 +8,7 @@
 use std::borrow::Cow;
 
 use super::{ValkeyCluster, ValkeyClusterSpec, desired};
-use crate::model::spec_source::Proven;
+use crate::model::spec_source::ProvenTemplate;
 use crate::model::{Desired, SpecSource};
 
 /// Maximum size of the stored spec, in bytes. `kubectl apply` has the same limit.
@@ -43,12 +43,12 @@ pub fn to_store(
     cluster: &ValkeyCluster,
     stored: Option<&str>,
     source: &SpecSource,
-    proven: Proven,
+    proven: ProvenTemplate,
 ) -> Option<String> {
     let spec = match (source, proven) {
         (SpecSource::LastWorking(_) | SpecSource::Partial(_), _) => return stored.map(str::to_owned),
-        (SpecSource::Current, _) | (SpecSource::UntriedTemplate, Proven::All) => cluster.spec.clone(),
-        (SpecSource::UntriedTemplate, Proven::AllButImage) => {
+        (SpecSource::Current, _) | (SpecSource::UntriedTemplate, ProvenTemplate::All) => cluster.spec.clone(),
+        (SpecSource::UntriedTemplate, ProvenTemplate::AllButImage) => {
             ValkeyClusterSpec { image: parse(stored)?.image, ..cluster.spec.clone() }
         }
         (SpecSource::UntriedTemplate | SpecSource::PreviousTemplate, _) => {

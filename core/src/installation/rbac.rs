@@ -88,7 +88,7 @@ pub const NAMESPACED: &[Permission] = &[
 ];
 
 /// Additional permissions for an operator that watches all namespaces.
-pub const EVERYWHERE: &[Permission] = &[Permission::new(
+pub const WATCHING_ALL_NAMESPACES: &[Permission] = &[Permission::new(
     "",
     &["namespaces"],
     &["list", "watch"],
@@ -96,11 +96,11 @@ pub const EVERYWHERE: &[Permission] = &[Permission::new(
 )];
 
 /// Permissions for cluster-scoped objects.
-pub const GLOBAL: &[Permission] =
+pub const CLUSTER_SCOPED: &[Permission] =
     &[Permission::new("", &["nodes"], &["list", "watch"], "Decide where to place Valkey Pods.")];
 
 /// Permissions in the operator's own namespace.
-pub const OWN: &[Permission] = &[
+pub const OPERATOR_NAMESPACE: &[Permission] = &[
     Permission::new("coordination.k8s.io", &["leases"], &["get", "create", "update"], "Leader election."),
     Permission::new(
         "",

@@ -178,7 +178,7 @@ pub fn is_open(acl_line: &str) -> bool {
 }
 
 /// Returns the rules that reproduce this `ACL LIST` line on another node.
-pub fn rules_of(acl_line: &str) -> AclRules {
+pub fn rules_from_line(acl_line: &str) -> AclRules {
     let line: Vec<&str> = comparable_words(acl_line).collect();
     let words = ["reset"].iter().chain(&line).map(|word| (*word).to_owned()).collect();
     AclRules { words, line: Some(line.join(" ")) }

@@ -79,9 +79,9 @@ pub struct Certificates {
     /// A message listing the hostnames that the spec requires but the desired certificate does not
     /// cover. The certificate can still be published, but clients cannot be redirected to these
     /// hostnames.
-    pub without_names: Option<String>,
-    /// Like `without_names`, for the hostnames in `spec.networking.external`.
-    pub without_external_names: Option<String>,
+    pub uncovered_names: Option<String>,
+    /// Like `uncovered_names`, for the hostnames in `spec.networking.external`.
+    pub uncovered_external_names: Option<String>,
     /// The certificates that are published to the nodes; `None` before the first publication.
     pub published: Option<PublishedCertificates>,
     /// Whether the mounted Secret must be rewritten with the same contents, because it was deleted or

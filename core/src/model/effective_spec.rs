@@ -2,7 +2,7 @@
 
 use std::ops::{Deref, DerefMut};
 
-use super::addresses::external::Hold;
+use super::addresses::external::OpenUserHold;
 use super::desired::Desired;
 use super::node_timeout;
 
@@ -15,7 +15,7 @@ pub struct EffectiveSpec {
     /// Size of the largest node in bytes, or 0 if no node has a memory limit or has reported its usage.
     pub node_size: u64,
     /// Why users without a password stay disabled in an exposed cluster.
-    pub hold: Option<Hold>,
+    pub hold: Option<OpenUserHold>,
     /// Why the requested memory limit was rejected. `spec` then has the members' current limit.
     pub limit_refused: Option<String>,
 }

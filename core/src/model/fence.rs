@@ -45,7 +45,7 @@ pub const LONGEST_HOLD_MS: i64 = 4_500;
 /// How long the leader keeps renewing fences after it last renewed its Lease, in milliseconds. This
 /// tolerates one failed Lease renewal, and the fences still trip long before another process can
 /// acquire the Lease.
-pub const HOLD_MS: i64 = 4_500;
+pub const RENEW_WITHOUT_LEASE_MS: i64 = 4_500;
 
 /// The minimum node timeout for `spec.failoverPolicy.mode: Safe`, in milliseconds. With a shorter
 /// timeout, Valkey could elect a replica before the old primary's fence has tripped.

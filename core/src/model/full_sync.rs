@@ -82,7 +82,7 @@ pub struct CopyHistory {
     /// while still running.
     pub unresponsive_owners: BTreeSet<NodeId>,
     /// The last observed state of each responsive slot owner.
-    pub leading: BTreeMap<NodeId, LastSeenPrimary>,
+    pub last_seen_primaries: BTreeMap<NodeId, LastSeenPrimary>,
     /// Replicas that were not in `unresponsive_owners` when last seen. A role label that still marks such a
     /// replica as deposed is outdated.
     pub trusted_replicas: BTreeSet<NodeId>,

@@ -50,7 +50,7 @@ pub struct Functions {
 
 /// The desired state of a library on which the slot owners disagree.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Newest<'a> {
+pub enum NewestLibrary<'a> {
     /// The library with this digest.
     Is(&'a LibraryDigest),
     /// The library was deleted.
@@ -62,7 +62,7 @@ pub enum Newest<'a> {
 impl Functions {
     /// Returns the libraries whose state differs between slot owners, with the state that each
     /// should have.
-    pub fn differing(&self) -> impl Iterator<Item = (&str, Newest<'_>)> {
+    pub fn differing(&self) -> impl Iterator<Item = (&str, NewestLibrary<'_>)> {
         self.names().into_iter().filter(|name| !self.is_common(name)).map(|n| (n, self.newest(n)))
     }
 
@@ -91,7 +91,7 @@ impl Functions {
         states.all(|state| Some(state) == first)
     }
 
-    fn newest(&self, name: &str) -> Newest<'_> {
+    fn newest(&self, name: &str) -> NewestLibrary<'_> {
         let before = self.agreed.get(name);
         let states = self.by_node.values().map(|node| (node.libraries.get(name), node.deleted));
         let changed: BTreeSet<Option<&LibraryDigest>> = states
@@ -100,9 +100,9 @@ impl Functions {
             .collect();
         let mut changed = changed.into_iter();
         match (changed.next(), changed.next(), before) {
-            (Some(Some(digest)), None, _) | (None, None, Some(digest)) => Newest::Is(digest),
-            (Some(None), None, _) => Newest::Deleted,
-            _ => Newest::Unclear,
+            (Some(Some(digest)), None, _) | (None, None, Some(digest)) => NewestLibrary::Is(digest),
+            (Some(None), None, _) => NewestLibrary::Deleted,
+            _ => NewestLibrary::Unclear,
         }
     }
 }
@@ -126,9 +126,9 @@ mod tests {
 
     fn summary(f: &Functions) -> String {
         let describe = |(name, newest)| match newest {
-            Newest::Is(state) => format!("{name}={state}"),
-            Newest::Deleted => format!("{name}="),
-            Newest::Unclear => format!("{name}?"),
+            NewestLibrary::Is(state) => format!("{name}={state}"),
+            NewestLibrary::Deleted => format!("{name}="),
+            NewestLibrary::Unclear => format!("{name}?"),
         };
         f.differing().map(describe).collect::<Vec<_>>().join(" ")
     }

@@ -46,7 +46,7 @@ pub struct ObservationHistory {
     pub role_changes: Vec<RoleChange>,
     /// Each node's worker, kept while any peer lists the node. Removing or tainting a worker deletes
     /// its Pods, which leaves this as the only record of where the node ran.
-    pub worker_of_node: BTreeMap<NodeId, WorkerName>,
+    pub node_workers: BTreeMap<NodeId, WorkerName>,
     /// For replicas on an older minor version than their primary, when they were first seen out of
     /// sync.
     pub version_behind_primary_since: BTreeMap<NodeId, Moment>,

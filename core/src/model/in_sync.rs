@@ -91,7 +91,7 @@ impl InSyncSet {
 
     /// Returns the journal branch whose loss has been resolved, so that the primary's history no longer
     /// has to include it.
-    pub fn waived(&self) -> Option<&String> {
+    pub fn resolved_loss_branch(&self) -> Option<&String> {
         if self.is_in_doubt() { None } else { self.loss.as_ref()?.branch.as_ref() }
     }
 }

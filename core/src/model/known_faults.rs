@@ -158,12 +158,12 @@ pub fn upgrade_faults_between(from: Version, to: Version) -> impl Iterator<Item 
 /// Parses the version from an image tag such as `9.1.2-alpine`. A tag like `9.1` means the newest patch
 /// release. So does any `valkey-bundle` tag, because the bundle numbers its patch releases
 /// independently (bundle 9.0.3 contains Valkey 9.0.4). Returns `None` for a digest or any other tag.
-pub fn version_of_image(image: &str) -> Option<Version> {
+pub fn parse_image_version(image: &str) -> Option<Version> {
     parse_tag_version(image, u16::MAX - 1)
 }
 
 /// Returns the oldest version that an image tag can refer to, such as 9.0.0 for `9`.
-pub fn oldest_version_of_image(image: &str) -> Option<Version> {
+pub fn oldest_image_version(image: &str) -> Option<Version> {
     parse_tag_version(image, 0)
 }
 
@@ -197,7 +197,7 @@ mod tests {
             ("valkey:latest", None),
             ("valkey:9.x", None),
         ] {
-            assert_eq!(version_of_image(image), version.map(|(a, b, c)| Version::new(a, b, c)), "{image}");
+            assert_eq!(parse_image_version(image), version.map(|(a, b, c)| Version::new(a, b, c)), "{image}");
         }
     }
 

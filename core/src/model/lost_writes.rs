@@ -35,7 +35,7 @@ pub struct WriteHistory {
 
 /// What is known about lost writes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Extent {
+pub enum LossExtent {
     /// The successor lacks this many bytes of the replication stream.
     Bytes(u64),
     /// The node changed keys, but there is no way to tell whether its successor received all the
@@ -46,12 +46,12 @@ pub enum Extent {
 impl WriteHistory {
     /// Returns the extent of this former primary's writes that `successor` is missing. `changes_before`
     /// is its change counter when it became unresponsive, if known.
-    pub fn lost_for(&self, successor: &Self, changes_before: Option<u64>) -> Option<Extent> {
+    pub fn lost_for(&self, successor: &Self, changes_before: Option<u64>) -> Option<LossExtent> {
         let has_written = self.changes != changes_before.unwrap_or(0);
         match self.bytes_beyond(successor) {
             Some(0) => None,
-            Some(bytes) if bytes > HEARTBEAT_BYTES => Some(Extent::Bytes(bytes)),
-            Some(_) | None => has_written.then_some(Extent::Unknown),
+            Some(bytes) if bytes > HEARTBEAT_BYTES => Some(LossExtent::Bytes(bytes)),
+            Some(_) | None => has_written.then_some(LossExtent::Unknown),
         }
     }
 
@@ -125,7 +125,7 @@ impl Absence {
     }
 
     /// Records and returns the former primary's lost writes, unless they were already reported.
-    pub fn conclude(&mut self, extent: Extent, slots: &Slots, at: Moment) -> Option<LostWrites> {
+    pub fn conclude(&mut self, extent: LossExtent, slots: &Slots, at: Moment) -> Option<LostWrites> {
         if self.is_compared {
             return None;
         }
@@ -152,7 +152,7 @@ pub struct LostWrites {
     /// The slots of the shard.
     pub slots: Slots,
     /// How much is lost.
-    pub extent: Extent,
+    pub extent: LossExtent,
 }
 
 #[cfg(test)]
@@ -168,12 +168,12 @@ mod tests {
     fn detects_writes_missing_from_successor() {
         let successor = history(("new", 9000), Some(("old", 5000)), 80);
         let lost = |former: WriteHistory| former.lost_for(&successor, Some(70));
-        assert_eq!(lost(history(("old", 7000), None, 90)), Some(Extent::Bytes(2000)));
+        assert_eq!(lost(history(("old", 7000), None, 90)), Some(LossExtent::Bytes(2000)));
         assert_eq!(lost(history(("old", 5000), None, 75)), None, "the successor has all writes");
         assert_eq!(lost(history(("old", 5102), None, 70)), None, "only heartbeats");
-        assert_eq!(lost(history(("old", 5102), None, 71)), Some(Extent::Unknown), "one small write");
+        assert_eq!(lost(history(("old", 5102), None, 71)), Some(LossExtent::Unknown), "one small write");
         assert_eq!(lost(history(("new", 9000), Some(("old", 5000)), 80)), None, "after a partial sync");
-        assert_eq!(lost(history(("new", 9000), None, 90)), Some(Extent::Unknown), "after a full sync");
+        assert_eq!(lost(history(("new", 9000), None, 90)), Some(LossExtent::Unknown), "after a full sync");
         assert_eq!(lost(history(("new", 9000), None, 70)), None, "after a full sync of an idle shard");
     }
 
@@ -182,6 +182,6 @@ mod tests {
         let (elected, primary) =
             (history(("new", 6000), Some(("old", 5000)), 9), history(("old", 9000), None, 9));
         assert!(elected.has_branched_from(&primary));
-        assert_eq!(elected.lost_for(&primary, None), Some(Extent::Bytes(1000)));
+        assert_eq!(elected.lost_for(&primary, None), Some(LossExtent::Bytes(1000)));
     }
 }

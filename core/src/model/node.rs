@@ -39,7 +39,7 @@ impl Observed<NodeReport> {
     /// Discards a report that came from another Pod's node. The address was reused, so this Pod's node
     /// is no longer running.
     pub fn discard_if_other_pod(&mut self, pod: &PodName) {
-        if self.reported().is_some_and(|n| n.is_elsewhere(pod)) {
+        if self.reported().is_some_and(|n| n.is_in_other_pod(pod)) {
             *self = Observed::Unreachable(ProbeFailure::Refused);
         }
     }
@@ -207,7 +207,7 @@ impl NodeReport {
     }
 
     /// Whether the node runs in another Pod: the address was reused since this Pod was read.
-    pub fn is_elsewhere(&self, pod: &PodName) -> bool {
+    pub fn is_in_other_pod(&self, pod: &PodName) -> bool {
         self.pod().is_some_and(|name| name != *pod)
     }
 

@@ -41,7 +41,7 @@ pub struct NodeSummary {
     /// Addresses of the replicas with `state=online`.
     pub online_replicas: BTreeSet<IpAddr>,
     /// Whether a replica or client is waiting for a full sync from the node.
-    pub has_waiting: bool,
+    pub has_sync_waiters: bool,
     /// Number of keys.
     pub keys: u64,
     /// Memory usage, if the node owns slots.
@@ -69,7 +69,7 @@ impl NodeSummary {
     ///
     /// `last` is the node's last full report, taken `ago_ms` milliseconds ago.
     pub fn infer_report(&self, last: &NodeReport, ago_ms: i64, lines: &PeerEntries) -> Option<NodeReport> {
-        if last.id != self.id || self.has_waiting {
+        if last.id != self.id || self.has_sync_waiters {
             return None;
         }
         let listed = lines.get(&self.id).filter(|l| !l.handshake && l.epoch == self.epoch)?;

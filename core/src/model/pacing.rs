@@ -94,7 +94,7 @@ pub struct ForkSample {
     /// CPU time of the server process so far, in microseconds, if it is known.
     pub cpu_us: Option<u64>,
     /// Whether no fork is running or can start, so that only the replica buffer is at risk.
-    pub only_replicates: bool,
+    pub is_replication_only: bool,
     /// The running child process, if any.
     pub child: Option<Child>,
 }
@@ -359,7 +359,7 @@ impl Pacer {
 
     fn decide(&mut self, now: &ForkSample, limits: &ForkLimits) -> Pace {
         self.free_memory = None;
-        if now.only_replicates {
+        if now.is_replication_only {
             let headroom = Headroom { memory: u64::MAX, buffer: limits.replica_buffer };
             return if self.keeps_up(now.unread, limits) {
                 Pace::Free
@@ -414,7 +414,7 @@ impl Pacer {
     }
 
     fn longest_admission_ms(&self, now: &ForkSample, headroom: Headroom) -> u64 {
-        if self.is_batched && !now.only_replicates { 1 } else { headroom.safe_ms() }
+        if self.is_batched && !now.is_replication_only { 1 } else { headroom.safe_ms() }
     }
 
     /// Spreads the affordable write time evenly over the rest of the fork. Long waits are re-evaluated

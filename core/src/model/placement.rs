@@ -10,7 +10,7 @@ use super::ids::{PodUid, Zone};
 pub struct PlacementConstraints {
     /// Whether the Pod replaces a member that is still running. If so, it is exempt from the shard's
     /// anti-affinity until it is scheduled.
-    pub uncounted: bool,
+    pub skips_anti_affinity: bool,
     /// Zones that already have their share of the shard's copies.
     pub excluded_zones: BTreeSet<Zone>,
     /// The zone that the Pod is pinned to.
@@ -27,7 +27,7 @@ impl fmt::Display for PlacementConstraints {
         if let Some(zone) = &self.zone {
             write!(f, " in zone {zone}")?;
         }
-        if self.uncounted {
+        if self.skips_anti_affinity {
             write!(f, " uncounted")?;
         }
         if self.prestarted {

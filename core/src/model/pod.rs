@@ -51,7 +51,7 @@ pub struct Pod {
     pub has_host_name: bool,
     /// Whether the Pod's DNS name matches the Pod name. If not, that name is available for a stable
     /// address.
-    pub has_own_name: bool,
+    pub hostname_is_pod_name: bool,
     /// Whether the Pod has an exporter. The exporter keeps using the password that was current when the
     /// Pod was created.
     pub has_exporter: bool,
@@ -126,7 +126,7 @@ impl Pod {
             original_config: BTreeMap::new(),
             has_certificates: false,
             has_host_name: true,
-            has_own_name: true,
+            hostname_is_pod_name: true,
             has_exporter: false,
             notified_certificates: None,
             role_label: None,

@@ -21,7 +21,7 @@ use super::ids::{Moment, NodeId, PodName, PodUid, Revision, Shard, WorkerName};
 use super::in_sync::InSyncSets;
 use super::leadership::LeadershipState;
 use super::rollout::{Resize, Rollout};
-use super::spec_source::Proven;
+use super::spec_source::ProvenTemplate;
 use super::step::Object;
 use super::transfer::{
     BackupRecord, JournalRecord, Origin, RefillSource, RestoreRecord, RewindPhase, RewindRecord, Transfers,
@@ -333,13 +333,13 @@ impl Snapshot {
     }
 
     /// Returns how much of the current Pod template is known to work.
-    pub fn proven_template(&self) -> Proven {
+    pub fn proven_template(&self) -> ProvenTemplate {
         if self.is_revision_in_service() {
-            Proven::All
+            ProvenTemplate::All
         } else if self.rollout.held.values().any(|held| self.has_pod_in_service(&held.revision)) {
-            Proven::AllButImage
+            ProvenTemplate::AllButImage
         } else {
-            Proven::Nothing
+            ProvenTemplate::Nothing
         }
     }
 

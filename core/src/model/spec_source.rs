@@ -30,7 +30,7 @@ impl SpecSource {
 
 /// How much of a Pod template is known to produce a working Pod.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Proven {
+pub enum ProvenTemplate {
     /// None of it.
     Nothing,
     /// All except the image, in a shard that a canary holds back.

@@ -12,7 +12,7 @@ use super::modules::ON_WRITE_ERROR;
 use super::node::{DIRECTORY, NODENAME, NodeReport, PRIMARY_USER};
 use super::pod::Pod;
 use super::setting_values;
-use super::transfer::journal::TERMS;
+use super::transfer::journal::CONFIRMATION_POLICY;
 use super::writes::{MAX_LAG, MIN_REPLICAS, STOP_AFTER_FAILED_SNAPSHOT};
 
 /// Node timeout during formation, in milliseconds. `cluster_state` becomes ok once a majority has
@@ -116,7 +116,7 @@ pub const SYNC_DELAY: &str = "repl-diskless-sync-delay";
 
 /// The maximum [`SYNC_DELAY`], which postpones full syncs until the operator lowers it. Waiting
 /// replicas keep their keys.
-pub const SYNCS_WAIT: &str = "2147483647";
+pub const POSTPONE_SYNCS: &str = "2147483647";
 
 /// Setting for the number of waiting replicas that starts a full sync regardless of [`SYNC_DELAY`].
 /// Under a memory limit, it is either 0 (never) or [`GUARDED`].
@@ -226,7 +226,7 @@ pub fn settings_to_read<'a>(desired: &'a Desired, pods: impl IntoIterator<Item =
         PRIMARY_USER,
         MIN_REPLICAS,
         MAX_LAG,
-        TERMS,
+        CONFIRMATION_POLICY,
         STOP_AFTER_FAILED_SNAPSHOT,
         IMPORT_MODE,
         ON_WRITE_ERROR,

@@ -26,7 +26,7 @@ pub struct WriteState {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum WriteRefusal {
     /// `MISCONF`: it cannot write its append-only file.
-    FailingLog,
+    FailingAof,
     /// `MISCONF`: it cannot write its snapshots.
     FailedSnapshot,
     /// `NOREPLICAS`: it has too few healthy replicas.
@@ -47,7 +47,7 @@ impl WriteState {
         let setting = |key: &str| config.get(key).map(String::as_str);
         let Self { paused_ms, good_replicas, is_aof_failing, has_failed_snapshot } = self;
         if is_aof_failing {
-            return Some(WriteRefusal::FailingLog);
+            return Some(WriteRefusal::FailingAof);
         }
         if has_failed_snapshot
             && setting("save").is_some_and(|times| !times.is_empty())

@@ -22,7 +22,7 @@ pub struct Application {
 }
 
 /// Extracts the application connections from a `CLIENT LIST` reply.
-pub fn applications_in(list: &str) -> impl Iterator<Item = Application> {
+pub fn parse_applications(list: &str) -> impl Iterator<Item = Application> {
     list.lines().filter_map(|line| {
         let (command, flags) =
             (client_field(line, "cmd=")?.split('|').next()?, client_field(line, "flags=")?);
@@ -47,7 +47,7 @@ pub fn is_blocked(line: &str) -> bool {
 }
 
 /// Returns the total size in bytes of the commands that blocked clients have queued.
-pub fn queued_bytes_in(list: &str) -> u64 {
+pub fn parse_queued_bytes(list: &str) -> u64 {
     let blocked = list.lines().filter(|line| is_blocked(line));
     let sizes =
         blocked.flat_map(|line| ["qbuf=", "argv-mem=", "multi-mem="].map(|name| client_field(line, name)));
@@ -67,6 +67,6 @@ id=4 addr=/dev/shm/valkey.sock:0 flags=U cmd=ping user=default
 id=5 addr=[fd00::5]:1 flags=r cmd=get user=app";
         let source = "fd00::5".parse().unwrap();
         let reader = Application { id: 5, source, is_subscriber: false, is_reader: true };
-        assert_eq!(applications_in(list).collect::<Vec<_>>(), [reader]);
+        assert_eq!(parse_applications(list).collect::<Vec<_>>(), [reader]);
     }
 }

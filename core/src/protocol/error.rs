@@ -83,7 +83,7 @@ impl ValkeyError {
     }
 
     /// Parses an error reply by its first word.
-    pub fn from_answer(text: &str) -> Self {
+    pub fn from_error_reply(text: &str) -> Self {
         match text.split_whitespace().next().unwrap_or_default() {
             "NOAUTH" | "WRONGPASS" => Self::Auth(text.to_owned()),
             "NOPERM" => Self::Denied(text.to_owned()),
@@ -104,7 +104,7 @@ impl ValkeyError {
     }
 
     /// Whether the connection is unusable, so that reconnecting may help.
-    pub fn is_connection(&self) -> bool {
+    pub fn is_connection_error(&self) -> bool {
         matches!(self, Self::Refused | Self::Unreachable | Self::Reset | Self::Timeout | Self::Auth(_))
     }
 
@@ -149,17 +149,19 @@ mod tests {
             ("", "Server"),
         ];
         for (text, code) in cases {
-            assert_eq!(ValkeyError::from_answer(text).code(), code, "{text}");
+            assert_eq!(ValkeyError::from_error_reply(text).code(), code, "{text}");
         }
-        let full = ValkeyError::from_answer("ERR max number of clients + cluster connections reached");
+        let full = ValkeyError::from_error_reply("ERR max number of clients + cluster connections reached");
         assert_eq!(full.probe_failure(), ProbeFailure::TooManyClients);
-        let long = ValkeyError::from_answer(&format!("ERR one\r\ntwo{}", "!".repeat(100_000))).to_string();
+        let long =
+            ValkeyError::from_error_reply(&format!("ERR one\r\ntwo{}", "!".repeat(100_000))).to_string();
         assert!(long.starts_with("the node returned an error: ERR one  two!"), "{long}");
         assert!(long.len() < 2 * MAX_SHOWN_CHARS, "{long}");
-        let unknown = ValkeyError::from_answer("ERR Unknown node 0000000000000000000000000000000000000000");
-        assert!(unknown.is_unknown_node() && !unknown.is_unknown_command() && !unknown.is_connection());
+        let unknown =
+            ValkeyError::from_error_reply("ERR Unknown node 0000000000000000000000000000000000000000");
+        assert!(unknown.is_unknown_node() && !unknown.is_unknown_command() && !unknown.is_connection_error());
         assert!(
-            ValkeyError::from_answer("ERR unknown subcommand 'MIGRATESLOTS'. Try CLUSTER HELP.")
+            ValkeyError::from_error_reply("ERR unknown subcommand 'MIGRATESLOTS'. Try CLUSTER HELP.")
                 .is_unknown_command()
         );
     }

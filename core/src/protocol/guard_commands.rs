@@ -4,7 +4,7 @@
 use super::Info;
 use crate::model::fork_guard::{CHILD_EXIT_MS, Owner, Reading};
 use crate::model::slots::{Slots, slot_of};
-use crate::model::valkey_config::{COMPRESSION, GUARD_MARK, GUARDED, SYNC_DELAY, SYNCS_WAIT};
+use crate::model::valkey_config::{COMPRESSION, GUARD_MARK, GUARDED, POSTPONE_SYNCS, SYNC_DELAY};
 
 /// A pipeline of commands, each given as a list of arguments.
 pub type Burst = Vec<Vec<String>>;
@@ -23,7 +23,7 @@ const SWITCH_KEYS: &str = "valkey-operator:switch:";
 const WAIT: &str = "WAIT 1000000";
 
 /// Builds a reading for a fork that runs on the primary itself. `at_ms` is the time of the reply.
-pub fn reading_of(primary: &Info, at_ms: u64) -> Reading {
+pub fn reading_from_info(primary: &Info, at_ms: u64) -> Reading {
     Reading {
         sample: primary.fork_sample(at_ms),
         syncs: primary.full_syncs(),
@@ -53,7 +53,7 @@ pub fn admit(admit_ms: u64, pause_ms: u64) -> Burst {
 
 /// Allows or postpones the fork for a full sync.
 pub fn allow_sync(allows: bool) -> Burst {
-    burst(&format!("CONFIG SET {COMPRESSION} no {SYNC_DELAY} {}", if allows { "0" } else { SYNCS_WAIT }))
+    burst(&format!("CONFIG SET {COMPRESSION} no {SYNC_DELAY} {}", if allows { "0" } else { POSTPONE_SYNCS }))
 }
 
 /// Records that the node's pause belongs to a guard, or removes the record.

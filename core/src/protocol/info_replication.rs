@@ -163,7 +163,7 @@ impl Info {
             cpu_us: cpu_us("used_cpu_sys")
                 .zip(cpu_us("used_cpu_user"))
                 .map(|(sys, user)| sys.saturating_add(user)),
-            only_replicates: false,
+            is_replication_only: false,
             child: self.is_forked().then(|| Child {
                 number: self.count("total_forks"),
                 copied: self.count("current_cow_size"),

@@ -63,7 +63,7 @@ impl Segment {
 /// # Errors
 /// If the header is malformed or its chunk lengths do not add up to `following`.
 pub fn parse_header(line: &[u8], following: u64) -> Result<Header, String> {
-    let (header, _): (Header, _) = first_line(line)?;
+    let (header, _): (Header, _) = parse_first_line(line)?;
     let listed = header.chunks.iter().map(|chunk| chunk.length).fold(0, u64::saturating_add);
     if listed == following { Ok(header) } else { Err("its size does not match its header".to_owned()) }
 }
@@ -79,7 +79,7 @@ pub fn json_line(value: &impl Serialize) -> Vec<u8> {
 ///
 /// # Errors
 /// If the line is missing or malformed.
-pub fn first_line<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, usize), String> {
+pub fn parse_first_line<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, usize), String> {
     let line = bytes.split_inclusive(|byte| *byte == b'\n').next().filter(|line| line.ends_with(b"\n"));
     let line = line.ok_or("it has no first line")?;
     let value =

@@ -49,7 +49,7 @@ fn is_restore_candidate(status: &BackupStatus, name: &str) -> bool {
 
 /// Warns if the running or desired Valkey version may write snapshots that the operator cannot read.
 fn unknown_version(v: &ClusterView<'_>) -> Option<String> {
-    let desired_version = known_faults::oldest_version_of_image(&v.snapshot.desired.template.image);
+    let desired_version = known_faults::oldest_image_version(&v.snapshot.desired.template.image);
     let all: BTreeSet<Version> =
         v.responding().map(|(_, node)| node.version).chain(desired_version).collect();
     unknown_release_warning(*all.last()?)

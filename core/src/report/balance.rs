@@ -10,7 +10,7 @@ use crate::api::balance::{BalanceStatus, PlannedFor};
 use crate::api::{StatusReason, ValkeyClusterStatus};
 use crate::model::Shard;
 use crate::model::balance::{
-    BalanceRecord, Layout, LayoutPurpose, LoadFacts, Measure, covers_all_slots_once, part_of,
+    BalanceRecord, Layout, LayoutPurpose, LoadFacts, Measure, covers_all_slots_once, mul_div,
 };
 use crate::model::event::EventNote;
 use crate::plan::algorithms::balance::{
@@ -146,7 +146,7 @@ fn sticky_remedy(
 /// Returns the shards above the tolerance that have nearly as much load as the busiest one.
 fn busiest_shards(facts: &LoadFacts) -> Vec<Shard> {
     let loads = facts.load.weights.by_shard(&facts.owners);
-    let threshold = part_of(loads.values().copied().max().unwrap_or(0), SIMILAR_PERCENT, 100);
+    let threshold = mul_div(loads.values().copied().max().unwrap_or(0), SIMILAR_PERCENT, 100);
     let is_above = |shard: &Shard| facts.load.samples_above(*shard, facts.settings.tolerance_percent) > 0;
     loads
         .into_iter()
@@ -157,7 +157,7 @@ fn busiest_shards(facts: &LoadFacts) -> Vec<Shard> {
 }
 
 fn hot_slot_text(by: Measure, slot: u16) -> String {
-    let excess = by.excess_of_slot();
+    let excess = by.overload_phrase();
     format!(
         ", and moving slots would not help because slot {slot} is {excess}; list its keys with CLUSTER \
          GETKEYSINSLOT {slot} 10, and spread them across more key names or hash tags, or give the nodes \
@@ -230,7 +230,7 @@ fn describe_round(facts: &LoadFacts, layout: &Layout) -> String {
     let moves = short_list(moves_between(&facts.owners, layout).iter().map(describe).collect());
     let percent = |layout: &Layout| {
         let busiest = facts.load.busiest(layout).map_or(0, |(_, load)| load);
-        part_of(100, busiest, facts.load.mean(layout.len()))
+        mul_div(100, busiest, facts.load.mean(layout.len()))
     };
     format!(
         "{moves}, which takes the busiest shard's {} from {}% to {}% of the mean",

@@ -11,7 +11,7 @@ use crate::model::event::EventNote;
 use crate::model::in_sync::InSyncSet;
 use crate::model::transfer::journal::{JournalReport, SegmentId, Span};
 use crate::model::transfer::{
-    JournalRecord, RestoreReason, SILENT_MS, TransferKind, TransferResult, TransferState, Work,
+    JOURNAL_TIMEOUT_MS, JournalRecord, RestoreReason, TransferKind, TransferResult, TransferState, Work,
 };
 use crate::model::{Moment, Snapshot, StepResult};
 use crate::plan::analysis::journal::{
@@ -178,7 +178,7 @@ fn interruption(v: &ClusterView<'_>, status: &ContinuousStatus) -> Option<String
     if let Some(TransferState::Pending(Some(problem))) = pods.active_journal().map(|(_, pod)| &pod.state) {
         return Some(problem.clone());
     }
-    if pods.contact.as_ref().is_some_and(|contact| contact.silent_ms >= SILENT_MS) {
+    if pods.contact.as_ref().is_some_and(|contact| contact.silent_ms >= JOURNAL_TIMEOUT_MS) {
         return Some("the journal Pod is not responding to the operator on port 8080".to_owned());
     }
     let Some(report) = journal_report(s).filter(|report| report.has_begun || report.problem.is_some()) else {

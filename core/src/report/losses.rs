@@ -5,7 +5,7 @@ use super::types::{api_time, moment_of};
 use crate::api::StatusReason;
 use crate::api::status::DataLoss;
 use crate::model::in_sync::{InSyncSet, Recovery};
-use crate::model::lost_writes::{Extent, LostWrites};
+use crate::model::lost_writes::{LossExtent, LostWrites};
 use crate::model::step::FailoverBasis;
 use crate::model::{ApiStep, Moment, NodeStep, Outcome, PodName, Shard, Slots, Step, StepResult};
 use crate::plan::analysis::closed_shards::closed_shards;
@@ -90,12 +90,12 @@ fn former_primary_loss(lost: &LostWrites) -> Loss {
     let shard = lost.shard;
     let pod = lost.pod.as_ref().map_or("a node whose Pod no longer exists", PodName::as_str);
     let message = match lost.extent {
-        Extent::Bytes(bytes) => format!(
+        LossExtent::Bytes(bytes) => format!(
             "Writes to shard {shard} were lost: {pod} was replaced as the primary during a network \
              partition or a stall, and had accepted about {bytes} bytes of writes that the new primary is \
              missing"
         ),
-        Extent::Unknown => format!(
+        LossExtent::Unknown => format!(
             "The last writes to shard {shard} may have been lost: {pod} was replaced as the primary during \
              a network partition or a stall, and may have accepted writes that the new primary is missing"
         ),
@@ -168,7 +168,7 @@ mod tests {
 
     fn lost(at_ms: i64, slots: &str) -> LostWrites {
         let (pod, slots) = (Some(PodName::new("p")), slots.parse().unwrap());
-        LostWrites { at: Moment(at_ms), pod, shard: Shard(0), slots, extent: Extent::Unknown }
+        LostWrites { at: Moment(at_ms), pod, shard: Shard(0), slots, extent: LossExtent::Unknown }
     }
 
     #[test]

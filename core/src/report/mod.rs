@@ -58,7 +58,7 @@ use health::Health;
 pub use in_sync::{in_sync_status, recorded_in_sync};
 pub use origin::origin_of;
 pub use recorded::{hand_over_request, recorded_state};
-pub use refused_writes::reason_of_error_reply;
+pub use refused_writes::reason_for_error_reply;
 pub use scheduler_messages::explain_unscheduled_transfer;
 
 /// Builds the report for a pass. `previous` is the last written status, which supplies values such as

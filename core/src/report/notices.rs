@@ -12,7 +12,7 @@ use super::rollout::failed_resize;
 use super::types::Problem;
 use crate::api::StatusReason;
 use crate::model::advice::Warning;
-use crate::model::functions::Newest;
+use crate::model::functions::NewestLibrary;
 use crate::model::valkey_config::MAXMEMORY;
 use crate::plan::analysis::faults::{running_faults, upgrade_faults};
 use crate::plan::analysis::forks;
@@ -52,7 +52,8 @@ pub(super) fn known_faults(health: &Health<'_, '_>) -> Vec<Warning> {
 /// which is newest.
 fn functions_differ(v: &ClusterView<'_>) -> Option<String> {
     let functions = &v.snapshot.valkey.functions;
-    let unclear = functions.differing().filter(|(_, newest)| functions.settled && *newest == Newest::Unclear);
+    let unclear =
+        functions.differing().filter(|(_, newest)| functions.settled && *newest == NewestLibrary::Unclear);
     let names: Vec<String> = unclear.map(|(name, _)| name.to_owned()).collect();
     (!names.is_empty()).then(|| {
         format!(

@@ -48,7 +48,7 @@ impl ErrorReply {
 }
 
 /// Maps a server's error reply to a status reason, if there is one.
-pub fn reason_of_error_reply(reply: &str) -> Option<StatusReason> {
+pub fn reason_for_error_reply(reply: &str) -> Option<StatusReason> {
     ERROR_REPLIES.into_iter().find(|error| reply.starts_with(error.prefix)).map(|error| error.reason)
 }
 
@@ -97,7 +97,7 @@ fn is_caused_by_operator(
             let changes_roles = s.history.handing_over(s.now).any(|change| change.shard == member.pod.shard);
             wanted <= u64::from(s.desired.replicas) && (changes_roles || !s.recorded.formation_complete)
         }
-        WriteRefusal::FailingLog | WriteRefusal::FailedSnapshot => false,
+        WriteRefusal::FailingAof | WriteRefusal::FailedSnapshot => false,
     }
 }
 
@@ -108,7 +108,7 @@ fn refusal_problem(v: &ClusterView<'_>, refusal: WriteRefusal, members: &[&Membe
         MISCONF.into_problem(&pods, rest, &format!("{setting} was set manually, but Pods have no disk"))
     };
     match refusal {
-        WriteRefusal::FailingLog => persistence_problem("Errors writing to the AOF file", "appendonly"),
+        WriteRefusal::FailingAof => persistence_problem("Errors writing to the AOF file", "appendonly"),
         WriteRefusal::FailedSnapshot => persistence_problem(
             "Valkey is configured to save RDB snapshots, but it's currently unable to persist to disk",
             "save",

@@ -28,7 +28,7 @@ pub const ROLE: &str = "valkey.io/role";
 pub const PRIMARY: &str = RoleLabel::Primary.as_str();
 /// Label: the Pod counts towards its shard's anti-affinity and spread constraints. Only set if
 /// spreading is `Required`.
-pub const APART: &str = "valkey.io/apart";
+pub const ANTI_AFFINITY: &str = "valkey.io/apart";
 /// Backup or restore Pod label: the cluster's UID. These Pods have neither [`CLUSTER`] nor
 /// [`CLUSTER_UID`], which Services and disruption budgets use to select members.
 pub const TRANSFER_OF: &str = "valkey.io/transfer-of";
@@ -40,7 +40,7 @@ pub const FOLLOW: &str = "valkey.io/follow";
 /// Pod or Service annotation: the labels and annotations added from the spec.
 pub const ADDED_METADATA: &str = "valkey.io/given";
 /// Annotation on an operator-routed Service: the name of the selected Pod.
-pub const LEADS_TO: &str = "valkey.io/leads-to";
+pub const SELECTED_POD: &str = "valkey.io/leads-to";
 /// Annotation on an operator-routed Service: the node that holds the address, as `NODE_ID POD_IP`.
 pub const HOLDER: &str = "valkey.io/holder";
 /// Pod annotation: the worker that the operator chose.
@@ -51,7 +51,7 @@ pub const IMAGE: &str = "valkey.io/image";
 /// Pod annotation: the module paths, one per line.
 pub const MODULES: &str = "valkey.io/modules";
 /// Pod annotation: the UID of the member being replaced, if that member is only being relocated.
-pub const INSTEAD_OF: &str = "valkey.io/instead-of";
+pub const REPLACES: &str = "valkey.io/instead-of";
 /// Pod annotation: `true` for a replacement that was created ahead of its shard's turn.
 pub const PRESTARTED: &str = "valkey.io/prestarted";
 /// Pod annotation: the Pod's revision.
@@ -75,7 +75,7 @@ pub const GENERATED_FOR: &str = "valkey.io/generated-for";
 pub const EXPORTER_SINCE: &str = "valkey.io/exporter-since";
 /// Pod annotation prefix: a setting's original value, from before `spec.config` first changed it at
 /// runtime.
-pub const BEFORE: &str = "before.valkey.io/";
+pub const ORIGINAL_VALUE_PREFIX: &str = "before.valkey.io/";
 /// The Pod's readiness gate condition, which the operator sets.
 pub const READINESS_GATE: &str = "valkey.io/member-ready";
 
@@ -193,7 +193,7 @@ pub fn shard_and_index(pod: &str) -> Option<(Shard, u16)> {
 
 /// Returns the annotation key that stores a setting's original value.
 pub fn former_value_annotation(key: &str) -> String {
-    format!("{BEFORE}{key}")
+    format!("{ORIGINAL_VALUE_PREFIX}{key}")
 }
 
 /// Returns the recommended labels (`app.kubernetes.io/…`) and those that identify the cluster.

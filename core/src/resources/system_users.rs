@@ -207,7 +207,7 @@ impl Credentials {
 
     /// Drops the operator's previous password.
     #[must_use]
-    pub fn without_former(self) -> Self {
+    pub fn without_previous_password(self) -> Self {
         Self { former: None, ..self }
     }
 
@@ -321,7 +321,9 @@ mod tests {
         let read = Credentials::from_secret(&secret(next.secret_data(true))).unwrap();
         assert_eq!(read, next);
         assert_eq!(
-            Credentials::from_secret(&secret(read.without_former().secret_data(true))).unwrap().former,
+            Credentials::from_secret(&secret(read.without_previous_password().secret_data(true)))
+                .unwrap()
+                .former,
             None
         );
     }

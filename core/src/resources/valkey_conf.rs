@@ -103,7 +103,7 @@ include {ACCESS_DIR}/{PRIMARY_FILE}
 }
 
 /// Parses the `spec.config` settings from the output of [`valkey_conf`].
-pub fn spec_settings_in(text: &str) -> BTreeMap<String, String> {
+pub fn parse_spec_settings(text: &str) -> BTreeMap<String, String> {
     let settings = text.split_once(FROM_SPEC).map_or("", |(_, rest)| rest);
     let pair = |line: &str| line.split_once(' ').map(|(key, value)| (key.to_owned(), unquote_value(value)));
     settings.lines().filter_map(pair).collect()
@@ -170,7 +170,7 @@ mod tests {
             EffectiveSpec::unadjusted(Desired { config: config.clone(), ..Desired::default() })
         };
         let at_start = config.iter().filter(|(k, _)| *k != "maxmemory").map(|(k, v)| (k.clone(), v.clone()));
-        assert_eq!(spec_settings_in(&valkey_conf(&with(&config))), at_start.collect());
-        assert_eq!(spec_settings_in(&valkey_conf(&with(&BTreeMap::new()))), BTreeMap::new());
+        assert_eq!(parse_spec_settings(&valkey_conf(&with(&config))), at_start.collect());
+        assert_eq!(parse_spec_settings(&valkey_conf(&with(&BTreeMap::new()))), BTreeMap::new());
     }
 }

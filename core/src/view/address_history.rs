@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use crate::model::addresses::external::{ServiceState, ServiceTarget};
-use crate::model::addresses::history::{Announced, ClientHistory, PrimaryRecord, SERVICE_TIMEOUT_MS, Visit};
+use crate::model::addresses::history::{
+    Announced, ClientHistory, PrimaryRecord, RouteUse, SERVICE_TIMEOUT_MS,
+};
 use crate::model::addresses::probes::{Probe, Verdict};
 use crate::model::ids::{Moment, NodeId, Shard};
 use crate::model::leadership::LeadershipState;
@@ -28,7 +30,7 @@ fn record_new_nodes(history: &mut ClientHistory, s: &Snapshot) {
         if s.desired.access.has_primary_service
             && (was_primary || node.redirects > 0 || node.refuses_clients())
         {
-            let visit = Visit::Ended(s.now.plus_ms(-SERVICE_TIMEOUT_MS - 1));
+            let visit = RouteUse::Ended(s.now.plus_ms(-SERVICE_TIMEOUT_MS - 1));
             history.visits.entry(node.id.clone()).or_default().insert(ServiceTarget::Primary, visit);
             history.closed_at.insert(node.id.clone(), s.now.plus_ms(-1));
         }
@@ -150,15 +152,15 @@ fn record_visits(history: &mut ClientHistory, s: &Snapshot) {
         s.history.clients.probes.verdict(&Probe::Route(ip, next.clone())) == Verdict::Works
     };
     for (target, visit) in history.visits.values_mut().flatten() {
-        if let Visit::Open(selected_at) = *visit
+        if let RouteUse::Open(selected_at) = *visit
             && (is_new_route_working(*target) || s.now.since(selected_at) >= SERVICE_TIMEOUT_MS)
         {
-            *visit = Visit::Ended(s.now);
+            *visit = RouteUse::Ended(s.now);
         }
     }
     for (target, route) in s.kubernetes.routes() {
         if let Some(&id) = nodes.get(&route.to) {
-            history.visits.entry(id.clone()).or_default().insert(target, Visit::Open(s.now));
+            history.visits.entry(id.clone()).or_default().insert(target, RouteUse::Open(s.now));
         }
     }
 }

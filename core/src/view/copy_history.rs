@@ -47,7 +47,7 @@ impl CopyHistory {
     pub(super) fn retain(&mut self, is_known: impl Fn(&NodeId) -> bool) {
         self.attempts.retain(|id, _| is_known(id));
         self.unresponsive_owners.retain(&is_known);
-        self.leading.retain(|id, _| is_known(id));
+        self.last_seen_primaries.retain(|id, _| is_known(id));
         self.trusted_replicas.retain(&is_known);
         self.unlinked_since.retain(|id, _| is_known(id));
         self.behind.retain(&is_known);
@@ -114,7 +114,8 @@ fn record_attempts(history: &mut CopyHistory, nodes: &Nodes<'_>, s: &Snapshot) {
 /// Records the primaries that were deposed between two observations, as when this process was frozen.
 fn record_unseen_failovers(history: &mut CopyHistory, nodes: &Nodes<'_>) {
     for (id, (pod, node)) in nodes {
-        let Some((before, successor)) = history.leading.get(id).zip(primary_of(node, nodes)) else {
+        let Some((before, successor)) = history.last_seen_primaries.get(id).zip(primary_of(node, nodes))
+        else {
             continue;
         };
         let has_handed_over = before.hand_overs != node.hand_overs || before.asked_at.is_some();
@@ -128,7 +129,7 @@ fn record_unseen_failovers(history: &mut CopyHistory, nodes: &Nodes<'_>) {
 
 fn record_current_primaries(history: &mut CopyHistory, nodes: &Nodes<'_>, now: Moment) {
     for (id, (_, node)) in nodes {
-        let before = history.leading.remove(id);
+        let before = history.last_seen_primaries.remove(id);
         if node.slots().is_empty() {
             continue;
         }
@@ -140,7 +141,7 @@ fn record_current_primaries(history: &mut CopyHistory, nodes: &Nodes<'_>, now: M
         };
         let stream = node.write_history.end.id.clone();
         history
-            .leading
+            .last_seen_primaries
             .insert((*id).clone(), LastSeenPrimary { stream, hand_overs: node.hand_overs, asked_at });
     }
 }

@@ -26,7 +26,7 @@ pub fn record_snapshot(history: &mut ObservationHistory, s: &Snapshot) {
     if !reports.is_empty() {
         drop_unlisted_nodes(history, &reports);
     }
-    if history.worker_of_node.is_empty() {
+    if history.node_workers.is_empty() {
         copy_history::record_former_primaries(&mut history.copies, s);
     }
     address_history::record_clients(&mut history.clients, s);
@@ -57,14 +57,14 @@ fn drop_unlisted_nodes(history: &mut ObservationHistory, reports: &[&NodeReport]
     let lists: Vec<_> = one_per_peer_list(reports.iter().copied()).collect();
     let is_known = |id: &NodeId| responding.contains(id) || lists.iter().any(|n| n.peers.contains_key(id));
     history.synced.retain(|id, _| is_known(id));
-    history.worker_of_node.retain(|id, _| is_known(id));
+    history.node_workers.retain(|id, _| is_known(id));
     history.copies.retain(is_known);
     history.clients.retain(is_known);
 }
 
 fn record_workers(history: &mut ObservationHistory, s: &Snapshot) {
     let worker_of = |p: &Pod| Some((s.valkey.nodes.get(&p.uid)?.reported()?.id.clone(), p.worker.clone()?));
-    history.worker_of_node.extend(s.kubernetes.pods.values().filter_map(worker_of));
+    history.node_workers.extend(s.kubernetes.pods.values().filter_map(worker_of));
 }
 
 /// Records which primary each replica is in sync with, and how long replicas with an older version than
@@ -107,7 +107,7 @@ fn record_replication(history: &mut ObservationHistory, s: &Snapshot, reports: &
 /// is removed, or it has been back for some time.
 fn record_departed_nodes(history: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
     let is_lost = |worker: &WorkerName| s.kubernetes.workers.get(worker).is_some_and(Worker::is_given_up);
-    for (id, worker) in history.worker_of_node.iter().filter(|(_, worker)| is_lost(worker)) {
+    for (id, worker) in history.node_workers.iter().filter(|(_, worker)| is_lost(worker)) {
         if let Some(ip) = reports.iter().find_map(|node| node.peers.get(id)?.ip) {
             history
                 .departed

@@ -2,7 +2,7 @@
 //! writes with the current primary's.
 
 use crate::model::history::ObservationHistory;
-use crate::model::lost_writes::{Absence, Extent, LossHistory, LostWrites, WriteHistory};
+use crate::model::lost_writes::{Absence, LossExtent, LossHistory, LostWrites, WriteHistory};
 use crate::model::node::one_per_peer_list;
 use crate::model::pod::RoleLabel;
 use crate::model::{NodeReport, Observed, Peer, Pod, ProbeFailure, Role, Shard, Slots, Snapshot};
@@ -79,7 +79,7 @@ fn record_unknown_podless(losses: &mut LossHistory, s: &Snapshot) {
     for shard in s.desired.shards() {
         let Some((primary, _)) = primary_of(s, shard) else { continue };
         for node in &podless {
-            if let Some(Extent::Bytes(_)) = node.write_history.lost_for(&primary.write_history, None) {
+            if let Some(LossExtent::Bytes(_)) = node.write_history.lost_for(&primary.write_history, None) {
                 losses.absent.entry(node.id.clone()).or_insert(Absence {
                     pod: None,
                     shard,
@@ -102,7 +102,7 @@ fn record_locked_out(losses: &mut LossHistory, s: &Snapshot, lists: &[&NodeRepor
         let refuses = s.valkey.podless_nodes.get(id) == Some(&Observed::Unreachable(ProbeFailure::Auth));
         let is_back = lists.iter().any(|node| node.peers.get(id).is_some_and(Peer::is_reached));
         if refuses && is_back {
-            losses.found.extend(absence.conclude(Extent::Unknown, &Slots::none(), s.now));
+            losses.found.extend(absence.conclude(LossExtent::Unknown, &Slots::none(), s.now));
         }
     }
 }

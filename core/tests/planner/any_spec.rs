@@ -9,7 +9,7 @@ use serde_json::{Value, from_value, json};
 use testkit::objects::generate_object;
 use testkit::plan_world::parse_world;
 use valkey_cluster_core::api::{self, Salvage, ValkeyCluster, working_spec};
-use valkey_cluster_core::model::spec_source::Proven;
+use valkey_cluster_core::model::spec_source::ProvenTemplate;
 use valkey_cluster_core::model::{Desired, FailureBackoff, NodeStep, Snapshot, SpecSource, Step, StepKind};
 use valkey_cluster_core::plan::plan;
 use valkey_cluster_core::resources::pod_revision;
@@ -24,7 +24,7 @@ fn cluster(spec: &Value) -> ValkeyCluster {
 }
 
 fn store(spec: &Value) -> Option<String> {
-    working_spec::to_store(&cluster(spec), None, &SpecSource::Current, Proven::All)
+    working_spec::to_store(&cluster(spec), None, &SpecSource::Current, ProvenTemplate::All)
 }
 
 fn cluster_with_crashed_primary(shards: u16) -> Snapshot {
@@ -102,7 +102,9 @@ fn stores_only_proven_pod_templates() {
     let stored = store(&json!({"shards": 1, "image": "old"}));
     let changed = cluster(&json!({"shards": 2, "image": "new"}));
     let source = working_spec::choose(&changed, stored.as_deref(), false).unwrap().source;
-    for (proven, image) in [(Proven::Nothing, "old"), (Proven::AllButImage, "old"), (Proven::All, "new")] {
+    for (proven, image) in
+        [(ProvenTemplate::Nothing, "old"), (ProvenTemplate::AllButImage, "old"), (ProvenTemplate::All, "new")]
+    {
         let next = working_spec::to_store(&changed, stored.as_deref(), &source, proven);
         assert_eq!(next, store(&json!({"shards": 2, "image": image})));
     }

@@ -406,7 +406,7 @@ fn required_spread_uses_hard_constraints() {
     desired.template.scheduling.affinity = affinity;
     let replacement = PodPlan {
         constraints: PlacementConstraints {
-            uncounted: true,
+            skips_anti_affinity: true,
             excluded_zones: ["b".into()].into(),
             ..PlacementConstraints::default()
         },
@@ -418,7 +418,8 @@ fn required_spread_uses_hard_constraints() {
         "core/tests/golden/pod-spread.yaml",
         &yaml(&render(&replacement).spec.unwrap().topology_spread_constraints),
     );
-    let has_label = |plan: &PodPlan| render(plan).metadata.labels.unwrap().contains_key(labels::APART);
+    let has_label =
+        |plan: &PodPlan| render(plan).metadata.labels.unwrap().contains_key(labels::ANTI_AFFINITY);
     assert!(
         has_label(&plan()) && !has_label(&replacement),
         "only a replacement should start without the anti-affinity label"

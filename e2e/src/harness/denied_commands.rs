@@ -60,7 +60,7 @@ async fn acl_log(cluster: &Cluster, node: SocketAddr, what: &str) -> Result<Repl
 ///
 /// # Errors
 /// If a node logged a failed login or is unreachable.
-pub(crate) async fn no_wrong_password(cluster: &Cluster, user: &str) -> Result<()> {
+pub(crate) async fn ensure_no_failed_logins(cluster: &Cluster, user: &str) -> Result<()> {
     for (pod, node) in cluster.addresses().await? {
         let log = acl_log(cluster, node, ALL).await.with_context(|| pod.clone())?;
         let wrong = |entry: &Reply| field(entry, "username") == Some(user) && is_auth_failure(entry);

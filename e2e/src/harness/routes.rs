@@ -77,7 +77,7 @@ where
 }
 
 fn is_stable(service: &Service) -> bool {
-    service.annotations().contains_key(labels::LEADS_TO)
+    service.annotations().contains_key(labels::SELECTED_POD)
 }
 
 fn holder(service: &Service) -> Option<IpAddr> {

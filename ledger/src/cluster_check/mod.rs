@@ -33,7 +33,7 @@ const PAUSE: Duration = Duration::from_millis(20);
 const MAX_LISTED_PROBLEMS: usize = 12;
 
 impl ClusterCheck {
-    /// Queries all nodes once, with a timeout of 500 ms plus [`Access::slack`].
+    /// Queries all nodes once, with a timeout of 500 ms plus [`Access::extra_latency`].
     pub async fn run(access: &Access, nodes: &[SocketAddr]) -> Self {
         Self { seen: Prober::with_default_timeout(access.clone()).ask(nodes).await }
     }

@@ -49,9 +49,9 @@ impl Prober {
         Self { access, limit, connections: BTreeMap::new() }
     }
 
-    /// Creates a prober with the default timeout of 500 ms plus [`Access::slack`].
+    /// Creates a prober with the default timeout of 500 ms plus [`Access::extra_latency`].
     pub fn with_default_timeout(access: Access) -> Self {
-        let limit = super::REPLY_TIMEOUT + access.slack;
+        let limit = super::REPLY_TIMEOUT + access.extra_latency;
         Self::new(access, limit)
     }
 

@@ -89,7 +89,7 @@ impl Sampler {
         follow: Option<AddressMap>,
         period: Duration,
     ) -> SamplerHandle {
-        let limit = REPLY_TIMEOUT + access.slack;
+        let limit = REPLY_TIMEOUT + access.extra_latency;
         let (nodes, seeds) = watch::channel(nodes);
         let (latest_check, latest) = watch::channel(ClusterCheck::default());
         let (samples, stop, start_time) = (Arc::default(), CancellationToken::new(), Instant::now());

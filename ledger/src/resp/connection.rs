@@ -68,7 +68,7 @@ pub struct Access {
     pub credentials: Credentials,
     /// Extra latency that the transport may add to any reply: zero for a local socket, or a few seconds
     /// through an API server. Callers add it to their timeouts.
-    pub slack: Duration,
+    pub extra_latency: Duration,
     /// Extra connect timeout for setting up a tunnel. Zero if the connector needs no tunnel.
     pub tunnel_setup: Duration,
 }
@@ -79,7 +79,7 @@ impl Default for Access {
             connector: direct_connector(),
             relayed: false,
             credentials: Credentials::default(),
-            slack: Duration::ZERO,
+            extra_latency: Duration::ZERO,
             tunnel_setup: Duration::ZERO,
         }
     }
@@ -91,9 +91,9 @@ impl Access {
         Self { connector, relayed: true, ..Self::default() }
     }
 
-    /// Uses a connector that opens port-forwards, which add `slack` to any reply.
-    pub fn through_api_server(connector: Connector, slack: Duration) -> Self {
-        Self { slack, tunnel_setup: PORT_FORWARD_SETUP, ..Self::through(connector) }
+    /// Uses a connector that opens port-forwards, which add `extra_latency` to any reply.
+    pub fn through_api_server(connector: Connector, extra_latency: Duration) -> Self {
+        Self { extra_latency, tunnel_setup: PORT_FORWARD_SETUP, ..Self::through(connector) }
     }
 
     /// Sets the credentials.

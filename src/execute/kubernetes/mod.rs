@@ -91,7 +91,7 @@ impl Executor<'_> {
                 self.set_label(name, uid, labels::ROLE, role.map(RoleLabel::as_str)).await
             }
             ApiStep::SetAntiAffinityLabel { pod: PodRef { name, uid, .. }, counts } => {
-                self.set_label(name, uid, labels::APART, counts.then_some("true")).await
+                self.set_label(name, uid, labels::ANTI_AFFINITY, counts.then_some("true")).await
             }
             ApiStep::SetMetadata { pod, .. } => self.apply_spec_metadata(&pod.name, &pod.uid).await,
             ApiStep::NotifyKubelet { pod: PodRef { name, uid, .. }, of } => {

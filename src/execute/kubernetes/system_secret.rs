@@ -80,8 +80,11 @@ impl Executor<'_> {
         match self.read_system_secret().await? {
             Ok((_, current_credentials)) if current_credentials.former.is_none() => Ok(Outcome::Done),
             Ok((live, current_credentials)) => {
-                self.write_system_secret(self.build_replacement(&live), current_credentials.without_former())
-                    .await
+                self.write_system_secret(
+                    self.build_replacement(&live),
+                    current_credentials.without_previous_password(),
+                )
+                .await
             }
             Err(why) => Ok(Outcome::Stale(why)),
         }

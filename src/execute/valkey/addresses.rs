@@ -6,7 +6,7 @@ use super::ValkeyExecutor;
 use super::outcome::{Done, refusal_error};
 use crate::model::Target;
 use crate::model::acl::is_on;
-use crate::model::addresses::refusal::{marker_of, refused_users};
+use crate::model::addresses::refusal::{marker_name, refused_users};
 use crate::model::step::Clients;
 use crate::valkey::protocol::client_list::client_field;
 use crate::valkey::{Connection, ValkeyError, commands, pause};
@@ -55,7 +55,7 @@ async fn disable_users(node: &dyn Connection) -> Result<(), ValkeyError> {
         if is_on(&rules) && !user.starts_with('_') {
             // Pipeline both commands. Otherwise an operator that stalls between them could disable a
             // user whose marker has since been deleted.
-            let marker = marker_of(&user);
+            let marker = marker_name(&user);
             let pipeline = [&marker, &user].map(|name| vec!["ACL", "SETUSER", name, "off"]);
             node.call_many(&pipeline).await.into_iter().try_for_each(|reply| reply?.ok())?;
         }
@@ -91,7 +91,7 @@ async fn enable_users(node: &dyn Connection) -> Result<(), ValkeyError> {
 
 async fn delete_markers(node: &dyn Connection) -> Result<(), ValkeyError> {
     for user in refused_users(&commands::acl_list(node).await?) {
-        commands::acl_deluser(node, &marker_of(user)).await?;
+        commands::acl_deluser(node, &marker_name(user)).await?;
     }
     Ok(())
 }

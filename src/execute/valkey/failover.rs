@@ -156,8 +156,8 @@ impl ValkeyExecutor {
             Err(error) => Err(error),
         };
         match answer {
-            Ok(id) if id == *request.dead => AddressOwner::Itself,
-            Ok(_) | Err(ValkeyError::Auth(_)) => AddressOwner::Another,
+            Ok(id) if id == *request.dead => AddressOwner::SamePrimary,
+            Ok(_) | Err(ValkeyError::Auth(_)) => AddressOwner::OtherProcess,
             Err(ValkeyError::Refused | ValkeyError::Unreachable | ValkeyError::Timeout) => AddressOwner::Free,
             Err(_) => AddressOwner::Unclear,
         }

@@ -22,9 +22,9 @@ pub enum AddressOwner {
     /// Nothing is listening, or the probe timed out.
     Free,
     /// Another process.
-    Another,
+    OtherProcess,
     /// The primary itself.
-    Itself,
+    SamePrimary,
     /// A process that does not identify itself.
     Unclear,
 }
@@ -71,9 +71,9 @@ pub fn check_forced_failover(
         Some(_) | None => return Err(format!("it no longer replicates from {dead}")),
     }
     match facts.address_owner {
-        AddressOwner::Itself => return Err(format!("{dead} is responding, so it is alive")),
+        AddressOwner::SamePrimary => return Err(format!("{dead} is responding, so it is alive")),
         AddressOwner::Unclear => return Err(format!("an unknown process responds at the address of {dead}")),
-        AddressOwner::Free | AddressOwner::Another => {}
+        AddressOwner::Free | AddressOwner::OtherProcess => {}
     }
     let Some(link) = facts.link else { return Err("it does not report its replication state".to_owned()) };
     if link.syncing {

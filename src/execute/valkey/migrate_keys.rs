@@ -1,5 +1,5 @@
 //! Migrates slots key by key. This is used when a node predates Valkey 9.0 and its atomic slot migration, or
-//! when that would be unsafe (see `is_by_key` in the planner).
+//! when that would be unsafe (see `must_migrate_by_key` in the planner).
 //!
 //! A migration left unfinished by an earlier pass or operator process is completed, unless it has stalled and
 //! is [rolled back](roll_back). No data is lost, even after an intervening crash or failover (measured with

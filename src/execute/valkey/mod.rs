@@ -172,8 +172,8 @@ impl ValkeyExecutor {
             NodeStep::CancelRetirement { on } => self.cancel_retirement(on).await,
             NodeStep::MigrateSlots { on, to, slots } => self.migrate_slots(on, to, slots).await,
             NodeStep::MigrateSlotsByKey { on, to, slots } => self.migrate_by_key(on, to, slots).await,
-            NodeStep::RollBackSlots { on, to, slots, most_bytes } => {
-                Box::pin(self.roll_back_slots(on, to, slots, *most_bytes)).await
+            NodeStep::RollBackSlots { on, to, slots, max_bytes } => {
+                Box::pin(self.roll_back_slots(on, to, slots, *max_bytes)).await
             }
             NodeStep::ClearMigrationState { on, slots } => self.clear_migration_state(on, slots).await,
             NodeStep::ClaimImportedSlots { on, from, at, slots } => {

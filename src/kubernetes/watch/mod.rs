@@ -85,7 +85,7 @@ pub struct Stores {
 impl Stores {
     /// Waits for the initial sync of all required stores. Blocks for as long as the API server rejects
     /// a watch, in which case the watch logs the reason.
-    pub async fn filled(&self) {
+    pub async fn wait_until_synced(&self) {
         self.synced.cancelled().await;
     }
 

@@ -15,7 +15,7 @@ use crate::model::addresses::external::ServiceTarget;
 use crate::model::addresses::probes::Probe;
 use crate::model::{NodeId, Object, Shard, Snapshot};
 use crate::plan::analysis::addresses::connections::is_departing;
-use crate::plan::analysis::addresses::probes::{domain_of_names, select_probes};
+use crate::plan::analysis::addresses::probes::{probe_domain, select_probes};
 use crate::resources::addresses::services::service_name;
 use crate::state::ClusterMemory;
 use crate::state::context::Ctx;
@@ -115,7 +115,7 @@ impl Prober<'_> {
 
     async fn try_name(&self, shard: Shard, index: u16) -> Option<bool> {
         let (s, target) = (self.view.snapshot, ServiceTarget::Member(shard, index));
-        let host = format!("{}.{}.", service_name(&s.desired.key.name, target), domain_of_names(&self.view)?);
+        let host = format!("{}.{}.", service_name(&s.desired.key.name, target), probe_domain(&self.view)?);
         let found = self.resolve(&host).await?;
         if s.desired.access.has_stable_addresses() {
             return Some(found.contains(&s.kubernetes.service(target)?.ip?));

@@ -12,7 +12,7 @@ use crate::model::{ClusterKey, Desired, KubernetesState, Snapshot};
 use crate::observe::failed_reads::failed_read;
 use crate::plan::analysis::addresses::services::{MAX_SERVICES_PER_PASS, desired_targets};
 use crate::resources::addresses::services::{
-    observed_service, recorded_route, service_name, target_of_service,
+    observed_service, parse_service_target, recorded_route, service_name,
 };
 use crate::resources::ownership;
 use crate::state::context::Ctx;
@@ -33,7 +33,7 @@ pub(crate) fn observe_services(
     state: &KubernetesState,
 ) -> BTreeMap<ServiceTarget, ServiceState> {
     let observe = |live: &Service| {
-        let target = target_of_service(&desired.key.name, live.metadata.name.as_ref()?)?;
+        let target = parse_service_target(&desired.key.name, live.metadata.name.as_ref()?)?;
         Some((target, ServiceState::Present(observed_service(desired, target, live, state))))
     };
     services.iter().filter_map(|live| observe(live)).collect()

@@ -94,7 +94,7 @@ fn library(reply: &str) -> String {
     format!("#!lua name=lib\nserver.register_function('f', function(keys) return '{reply}' end)")
 }
 
-fn changes(f: &Functions) -> Vec<(&str, Newest<'_>)> {
+fn changes(f: &Functions) -> Vec<(&str, NewestLibrary<'_>)> {
     f.differing().collect()
 }
 
@@ -123,21 +123,21 @@ async fn detects_library_changes_on_real_servers() {
             let observed = pair.observe_at(ms).await;
             assert_eq!(
                 (changes(&observed), observed.settled),
-                (vec![("lib", Newest::Is(&two))], settled),
+                (vec![("lib", NewestLibrary::Is(&two))], settled),
                 "{ms}"
             );
         }
         // A restarted operator waits again, and knows from the status which library is newer.
         pair.cache = LibraryWatch::default();
         let observed = pair.observe_at(60_000).await;
-        assert_eq!((changes(&observed), observed.settled), (vec![("lib", Newest::Is(&two))], false));
+        assert_eq!((changes(&observed), observed.settled), (vec![("lib", NewestLibrary::Is(&two))], false));
 
         // The client updates the second node, then deletes the library from it.
         pair.load(1, "two").await;
         pair.observe_at(70_000).await;
         assert_eq!(pair.agreed["lib"], two);
         pair.call(1, &["FUNCTION", "DELETE", "lib"]).await;
-        assert_eq!(changes(&pair.observe_at(80_000).await), [("lib", Newest::Deleted)]);
+        assert_eq!(changes(&pair.observe_at(80_000).await), [("lib", NewestLibrary::Deleted)]);
         pair.call(0, &["FUNCTION", "FLUSH"]).await;
         pair.observe_at(90_000).await;
         assert!(pair.agreed.is_empty());

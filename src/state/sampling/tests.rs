@@ -9,7 +9,7 @@ use crate::model::{PodName, ReplicationLink, Role, Slots, Stage, Version};
 
 const SHARDS: u16 = 30;
 const COPIES: u16 = 2;
-const SAMPLING: Sampling = Sampling { above: 50, owners: 3, others: 1 };
+const SAMPLING: Sampling = Sampling { node_threshold: 50, owners: 3, others: 1 };
 
 fn uid(n: u16) -> PodUid {
     PodUid::new(format!("u{n:03}"))
@@ -90,11 +90,11 @@ impl Cluster {
         }
     }
 
-    fn probe_result(&self, n: u16, whole: bool) -> ProbeResult {
+    fn probe_result(&self, n: u16, needs_full_report: bool) -> ProbeResult {
         let shared_counters = self.lagging.get(&n).copied().unwrap_or(self.shared_counters);
         if self.silent.contains(&n) {
             ProbeResult::Silent(ProbeFailure::Timeout)
-        } else if whole {
+        } else if needs_full_report {
             ProbeResult::Full(Box::new(self.report(n)), shared_counters)
         } else {
             ProbeResult::Summary(Box::new(NodeSummary {
@@ -105,7 +105,7 @@ impl Cluster {
                 primary_link: primary(n).map(|of| (ip(of), UP)),
                 slots: own_slots(n),
                 online_replicas: BTreeSet::new(),
-                has_waiting: false,
+                has_sync_waiters: false,
                 keys: 0,
                 memory: None,
                 primary_password: None,
@@ -127,17 +127,17 @@ impl Cluster {
         is_long_unreachable: bool,
     ) -> (BTreeSet<PodUid>, BTreeSet<PodUid>, Vec<NodeReport>) {
         let first = self.sampler.first_round(&all(), SAMPLING, Moment(0)).unwrap();
-        let numbered = |n: u16| (uid(n), self.probe_result(n, first.whole.contains(&uid(n))));
+        let numbered = |n: u16| (uid(n), self.probe_result(n, first.needs_full_report.contains(&uid(n))));
         let answers = (0..SHARDS * COPIES).map(numbered).collect();
         let shards = Self::shards();
         let second = self.sampler.second_round(&first, &answers, &shards, |_| is_long_unreachable);
-        let queried = (0..SHARDS * COPIES).filter(|n| second.whole.contains(&uid(*n)));
+        let queried = (0..SHARDS * COPIES).filter(|n| second.needs_full_report.contains(&uid(*n)));
         let follow_up = queried.map(|n| (uid(n), self.probe_result(n, true))).collect();
-        let second_round_nodes = second.whole.clone();
+        let second_round_nodes = second.needs_full_report.clone();
         let reports = self.sampler.finish(second, answers, follow_up);
         assert_eq!(reports.len(), usize::from(SHARDS * COPIES));
         (
-            first.whole,
+            first.needs_full_report,
             second_round_nodes,
             reports.into_values().filter_map(|s| s.reported().cloned()).collect(),
         )
@@ -155,15 +155,15 @@ fn queries_all_nodes_then_rotates() {
     let mut c = Cluster::new();
     let (first, follow_up, _) = c.observe(false);
     assert_eq!((first, follow_up.len()), (all(), 0));
-    let mut whole = BTreeSet::new();
+    let mut needs_full_report = BTreeSet::new();
     for _ in 0..60 {
         let (first, follow_up, reports) = c.observe(false);
         assert!(first.len() <= 4 && follow_up.is_empty(), "{first:?} {follow_up:?}");
         assert!(reports.iter().all(|n| n.peers.len() == 59), "every peer list should be complete");
         assert_eq!(reports.iter().filter(|n| n.peers.is_inferred()).count(), 60 - first.len());
-        whole.extend(first);
+        needs_full_report.extend(first);
     }
-    assert_eq!(whole, all(), "the rotation should cover every node");
+    assert_eq!(needs_full_report, all(), "the rotation should cover every node");
 }
 
 #[test]
@@ -249,8 +249,9 @@ fn unsettled_shards_give_full_reports() {
     let mut c = Cluster::new();
     c.observe(false);
     let first = c.sampler.first_round(&all(), SAMPLING, Moment(0)).unwrap();
-    let answers: BTreeMap<PodUid, ProbeResult> =
-        (0..SHARDS * COPIES).map(|n| (uid(n), c.probe_result(n, first.whole.contains(&uid(n))))).collect();
+    let answers: BTreeMap<PodUid, ProbeResult> = (0..SHARDS * COPIES)
+        .map(|n| (uid(n), c.probe_result(n, first.needs_full_report.contains(&uid(n)))))
+        .collect();
     let second = c.sampler.second_round(&first, &answers, &shards, |_| false);
-    assert_eq!(second.whole, BTreeSet::from([uid(10), uid(11)]));
+    assert_eq!(second.needs_full_report, BTreeSet::from([uid(10), uid(11)]));
 }

@@ -36,9 +36,9 @@ fn gauges(blocked: &[(&str, i64)]) -> ClusterGauges {
 #[test]
 fn replaces_and_removes_cluster_gauges() {
     let metrics = Metrics::new().unwrap();
-    metrics.show_cluster("ns", "a", &gauges(&[("Foreign", 2), ("Silent", 1)]));
-    metrics.show_cluster("ns", "b", &gauges(&[]));
-    metrics.show_cluster("ns", "a", &gauges(&[("Silent", 3)]));
+    metrics.set_cluster_gauges("ns", "a", &gauges(&[("Foreign", 2), ("Silent", 1)]));
+    metrics.set_cluster_gauges("ns", "b", &gauges(&[]));
+    metrics.set_cluster_gauges("ns", "a", &gauges(&[("Silent", 3)]));
     let text = page(&metrics);
     assert!(!text.contains("Foreign"), "{text}");
     assert!(
@@ -66,9 +66,13 @@ fn replaces_and_removes_cluster_gauges() {
 #[test]
 fn counts_migrations_per_cluster() {
     let metrics = Metrics::new().unwrap();
-    metrics.moved("ns", "still", &Moved::default());
-    metrics.moved("ns", "a", &Moved { slots: 100, bytes: 4096, jobs_ms: vec![250, 1500], failed: 0 });
-    metrics.moved("ns", "a", &Moved { slots: 28, bytes: 0, jobs_ms: vec![-1], failed: 2 });
+    metrics.moved("ns", "still", &MigrationActivity::default());
+    metrics.moved(
+        "ns",
+        "a",
+        &MigrationActivity { slots: 100, bytes: 4096, jobs_ms: vec![250, 1500], failed: 0 },
+    );
+    metrics.moved("ns", "a", &MigrationActivity { slots: 28, bytes: 0, jobs_ms: vec![-1], failed: 2 });
     let text = page(&metrics);
     for line in [
         r#"valkey_operator_migrated_slots_total{cluster="a",namespace="ns"} 128"#,

@@ -102,7 +102,8 @@ pub(super) async fn run_fork_guard(
         began: Instant::now(),
     };
     let error = task.guard(&mut inbox).await.err();
-    let is_source_lost = task.guard.is_forked() && error.as_ref().is_some_and(ValkeyError::is_connection);
+    let is_source_lost =
+        task.guard.is_forked() && error.as_ref().is_some_and(ValkeyError::is_connection_error);
     let mut failure = task.guard.failure();
     if failure.is_none() && is_source_lost {
         failure = Some(GuardFailure::SourceLost);
@@ -164,7 +165,7 @@ impl Task {
         let node = self.primary.node.as_ref();
         let info = commands::info(node, &SECTIONS).await?;
         let at_ms = u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX);
-        let mut reading = guard_commands::reading_of(&info, at_ms);
+        let mut reading = guard_commands::reading_from_info(&info, at_ms);
         if self.guard.asks_for_exports(at_ms) {
             reading.is_exporting = commands::is_exporting_slots(node).await?;
         }
@@ -205,7 +206,7 @@ impl Task {
                 self.switch = renewed.or(self.switch.take());
             }
             Action::Disarm => self.switch = None,
-            Action::EndCopy => {
+            Action::AbortFork => {
                 let syncs = &self.reading.syncs;
                 commands::disconnect_replicas(node, |ip| syncs.is_forked && syncs.receivers.contains(&ip))
                     .await?;

@@ -30,7 +30,7 @@ static INFO: LazyLock<Vec<u8>> = LazyLock::new(|| encode([health_info::COMMAND])
 
 /// A monitor's intervals and timeouts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct LinkSettings {
+pub struct MonitorSettings {
     /// Interval between `INFO` polls.
     pub interval: Duration,
     /// Interval between heartbeats to a primary that has a replica to fail over to.
@@ -56,7 +56,7 @@ pub struct LinkSettings {
     pub max_retry_delay: Duration,
 }
 
-impl Default for LinkSettings {
+impl Default for MonitorSettings {
     fn default() -> Self {
         Self {
             interval: Duration::from_secs(1),
@@ -72,7 +72,7 @@ impl Default for LinkSettings {
     }
 }
 
-impl LinkSettings {
+impl MonitorSettings {
     fn retry_delay(&self, attempt: u32, retrying_for: Duration) -> Duration {
         let max_delay = if retrying_for < self.startup_period {
             self.max_startup_retry_delay
@@ -150,7 +150,7 @@ pub(super) struct Link {
 pub(crate) struct HealthMonitor {
     pub(crate) addr: SocketAddr,
     pub(super) link: Arc<Mutex<Link>>,
-    pub(crate) settings: LinkSettings,
+    pub(crate) settings: MonitorSettings,
     /// Records each `INFO` reply.
     pub(super) contact: Arc<Mutex<ContactLog>>,
     /// Limits concurrent connection attempts across all monitors.
@@ -249,7 +249,7 @@ impl HealthMonitor {
 /// Returns the reply to a health check, or `Nil` if the node rejects it. `LOADING` and `BUSY` show that it is alive.
 async fn check(node: &mut Session, command: &[u8]) -> Result<Reply, ValkeyError> {
     match node.call(command).await? {
-        Err(why) if !why.is_connection() => Ok(Reply::Nil),
+        Err(why) if !why.is_connection_error() => Ok(Reply::Nil),
         response => response,
     }
 }
@@ -260,7 +260,7 @@ mod tests {
 
     #[test]
     fn reconnect_backoff_has_two_caps() {
-        let s = LinkSettings::default();
+        let s = MonitorSettings::default();
         let ms = |attempt, trying_s| s.retry_delay(attempt, Duration::from_secs(trying_s)).as_millis();
         assert_eq!([ms(0, 0), ms(1, 0), ms(2, 0), ms(3, 0), ms(40, 1)], [20, 40, 80, 100, 100]);
         assert_eq!([ms(5, 20), ms(7, 20), ms(4_000_000_000, 60)], [640, 2000, 2000]);

@@ -19,7 +19,7 @@ use super::session::SharedConnection;
 use crate::model::fence::LastContact;
 use crate::util::mutex::lock;
 use crate::util::ticks::last_tick;
-use connection::{Change, Event, HealthMonitor, Link, LinkSettings};
+use connection::{Change, Event, HealthMonitor, Link, MonitorSettings};
 use contact::ContactLog;
 
 /// Maximum concurrent connection attempts. This allows a thousand nodes per second without a spike at
@@ -35,7 +35,7 @@ pub type Interrupt = Arc<dyn Fn() -> bool + Send + Sync>;
 
 /// Runs one monitor per member. `C` identifies a cluster, and `M` a member within it.
 pub struct HealthMonitors<C, M> {
-    settings: LinkSettings,
+    settings: MonitorSettings,
     connect_permits: Arc<Semaphore>,
     started: Instant,
     events: mpsc::UnboundedSender<Event<C, M>>,
@@ -104,7 +104,7 @@ where
 {
     /// Creates an empty set of monitors. Every change is sent to `events`; a closed receiver is
     /// ignored.
-    pub fn new(settings: LinkSettings, events: mpsc::UnboundedSender<Event<C, M>>) -> Self {
+    pub fn new(settings: MonitorSettings, events: mpsc::UnboundedSender<Event<C, M>>) -> Self {
         let connect_permits = Arc::new(Semaphore::new(MAX_CONCURRENT_CONNECTS));
         let (handles, counts, losses) = (Mutex::default(), Arc::default(), Arc::default());
         Self { settings, connect_permits, started: Instant::now(), events, handles, counts, losses }
@@ -113,7 +113,7 @@ where
     /// Reconciles the cluster's monitors with `members`: starts missing monitors, stops obsolete ones,
     /// and restarts any whose address changed. New credentials only apply on the next reconnect,
     /// because the node might reject a new connection.
-    pub fn keep(&self, cluster: &C, members: &[(M, SocketAddr)], access: &ConnectOptions) {
+    pub fn set_members(&self, cluster: &C, members: &[(M, SocketAddr)], access: &ConnectOptions) {
         let mut all = lock(&self.handles);
         let links = all.entry(cluster.clone()).or_default();
         links.retain(|member, handle| members.iter().any(|(m, addr)| m == member && *addr == handle.addr));

@@ -11,10 +11,10 @@ type Events = mpsc::UnboundedReceiver<Event<&'static str, u8>>;
 
 fn monitors() -> (HealthMonitors<&'static str, u8>, Events) {
     let (sender, events) = mpsc::unbounded_channel();
-    let settings = LinkSettings {
+    let settings = MonitorSettings {
         interval: Duration::from_millis(50),
         timeout: Duration::from_millis(200),
-        ..LinkSettings::default()
+        ..MonitorSettings::default()
     };
     (HealthMonitors::new(settings, sender), events)
 }
@@ -31,11 +31,11 @@ async fn next(events: &mut Events) -> Event<&'static str, u8> {
 async fn detects_exit_and_restart_without_polling() {
     let (sender, mut events) = mpsc::unbounded_channel();
     let never = Duration::from_hours(1);
-    let settings = LinkSettings { interval: never, heartbeat: never, ..LinkSettings::default() };
+    let settings = MonitorSettings { interval: never, heartbeat: never, ..MonitorSettings::default() };
     let monitors = HealthMonitors::new(settings, sender);
     let server = MockServer::start(|_| None).await;
     let addr = server.addr;
-    monitors.keep(&"a", &[(1, addr)], &access());
+    monitors.set_members(&"a", &[(1, addr)], &access());
     let up = next(&mut events).await;
     assert_eq!((up.cluster, up.member, up.change), ("a", 1, Change::Up));
     assert!(monitors.is_up(&"a", &1));
@@ -66,7 +66,7 @@ async fn unresponsive_node_is_lost_after_timeout() {
         }
     };
     let server = MockServer::start(script).await;
-    monitors.keep(&"a", &[(1, server.addr)], &access());
+    monitors.set_members(&"a", &[(1, server.addr)], &access());
     assert_eq!(next(&mut events).await.change, Change::Up);
     is_hung.store(true, std::sync::atomic::Ordering::SeqCst);
     let stuck = Instant::now();
@@ -81,7 +81,7 @@ async fn unresponsive_node_is_lost_after_timeout() {
 async fn primary_with_replica_gets_heartbeats() {
     let (sender, _events) = mpsc::unbounded_channel();
     let (interval, heartbeat) = (Duration::from_millis(500), Duration::from_millis(1));
-    let settings = LinkSettings { interval, heartbeat, ..LinkSettings::default() };
+    let settings = MonitorSettings { interval, heartbeat, ..MonitorSettings::default() };
     let monitors = HealthMonitors::new(settings, sender);
     let (commands, mut received) = mpsc::unbounded_channel();
     let primary = move |argv: &[String]| {
@@ -89,7 +89,7 @@ async fn primary_with_replica_gets_heartbeats() {
         is_poll(argv).then(|| bulk("slave0:ip=10.0.0.2,state=online\r\n"))
     };
     let server = MockServer::start(primary).await;
-    monitors.keep(&"a", &[(1, server.addr)], &access());
+    monitors.set_members(&"a", &[(1, server.addr)], &access());
     let three_pings_in_a_row = async {
         let mut pings = 0;
         while pings < 3 {
@@ -111,7 +111,7 @@ async fn loading_server_counts_as_up() {
     let (monitors, mut events) = monitors();
     let loading = |argv: &[String]| is_poll(argv).then(|| "-LOADING wait\r\n".to_owned());
     let server = MockServer::start(loading).await;
-    monitors.keep(&"a", &[(1, server.addr)], &access());
+    monitors.set_members(&"a", &[(1, server.addr)], &access());
     assert_eq!(next(&mut events).await.change, Change::Up);
     // Wait for several polling intervals.
     tokio::time::sleep(Duration::from_millis(300)).await;
@@ -122,26 +122,26 @@ async fn loading_server_counts_as_up() {
 async fn closes_only_obsolete_connections() {
     let (monitors, mut events) = monitors();
     let (mut one, mut two) = (MockServer::start(|_| None).await, MockServer::start(|_| None).await);
-    monitors.keep(&"a", &[(1, one.addr), (2, two.addr)], &access());
-    monitors.keep(&"b", &[(1, two.addr)], &access());
+    monitors.set_members(&"a", &[(1, one.addr), (2, two.addr)], &access());
+    monitors.set_members(&"b", &[(1, two.addr)], &access());
     for _ in 0..3 {
         assert_eq!(next(&mut events).await.change, Change::Up);
     }
-    monitors.keep(&"a", &[(1, one.addr)], &access());
+    monitors.set_members(&"a", &[(1, one.addr)], &access());
     two.wait_for_connections(1).await;
     one.wait_for_connections(1).await;
     assert!(monitors.is_up(&"a", &1) && !monitors.is_up(&"a", &2));
 
     // A new address causes a reconnect, but new credentials do not.
-    monitors.keep(&"a", &[(1, two.addr)], &access());
+    monitors.set_members(&"a", &[(1, two.addr)], &access());
     assert_eq!(next(&mut events).await.member, 1);
     one.wait_for_connections(0).await;
     let other = ConnectOptions { password: Some("new".to_owned()), ..access() };
-    monitors.keep(&"a", &[(1, two.addr)], &other);
+    monitors.set_members(&"a", &[(1, two.addr)], &other);
     assert!(monitors.is_up(&"a", &1));
 
     monitors.forget(&"a");
-    monitors.keep(&"b", &[], &access());
+    monitors.set_members(&"b", &[], &access());
     two.wait_for_connections(0).await;
     assert_eq!(monitors.counts().monitored, 0);
     assert!(events.try_recv().is_err(), "closing a connection deliberately should not report a loss");
@@ -151,7 +151,7 @@ async fn closes_only_obsolete_connections() {
 async fn reports_only_slow_minority() {
     let (sender, mut events) = mpsc::unbounded_channel();
     let (interval, slow) = (Duration::from_millis(20), Duration::from_millis(100));
-    let settings = LinkSettings { interval, slow, ..LinkSettings::default() };
+    let settings = MonitorSettings { interval, slow, ..MonitorSettings::default() };
     let monitors = HealthMonitors::new(settings, sender);
     let slow_script = |argv: &[String]| {
         if is_poll(argv) {
@@ -161,7 +161,7 @@ async fn reports_only_slow_minority() {
     };
     let servers = [MockServer::start(slow_script).await, MockServer::start(|_| None).await];
     let third = MockServer::start(|_| None).await;
-    monitors.keep(&"a", &[(1, servers[0].addr), (2, servers[1].addr), (3, third.addr)], &access());
+    monitors.set_members(&"a", &[(1, servers[0].addr), (2, servers[1].addr), (3, third.addr)], &access());
     for _ in 0..3 {
         assert_eq!(next(&mut events).await.change, Change::Up);
     }
@@ -169,7 +169,7 @@ async fn reports_only_slow_minority() {
     assert_eq!((event.member, event.change), (1, Change::Slow(true)));
     assert_eq!(monitors.slow(&"a"), BTreeSet::from([1]));
     assert!(monitors.is_up(&"a", &1), "a slow node should count as up");
-    monitors.keep(&"a", &[(1, servers[0].addr), (2, servers[1].addr)], &access());
+    monitors.set_members(&"a", &[(1, servers[0].addr), (2, servers[1].addr)], &access());
     assert!(monitors.slow(&"a").is_empty(), "no node should be reported if half are slow");
     assert!(monitors.slow(&"b").is_empty(), "an unknown cluster should have no slow nodes");
 }
@@ -186,7 +186,7 @@ async fn reports_waiting_sync_once() {
         })
     };
     let server = MockServer::start(waiting_sync_script).await;
-    monitors.keep(&"a", &[(1, server.addr)], &access());
+    monitors.set_members(&"a", &[(1, server.addr)], &access());
     assert_eq!(next(&mut events).await.change, Change::Up);
     assert_eq!(next(&mut events).await.change, Change::Unsettled);
     let _three_replies = polls.acquire_many(3).await.unwrap();
@@ -204,7 +204,7 @@ async fn reports_command_run_by_hand() {
         })
     };
     let server = MockServer::start(changes).await;
-    monitors.keep(&"a", &[(1, server.addr)], &access());
+    monitors.set_members(&"a", &[(1, server.addr)], &access());
     assert_eq!(next(&mut events).await.change, Change::Up);
     assert_eq!(next(&mut events).await.change, Change::Unsettled);
 }
@@ -215,7 +215,7 @@ async fn shared_connection_keeps_replies_in_order() {
     let server =
         MockServer::start(scripted_replies(&[("A", ":1\r\n"), ("B", "-BUSY script\r\n"), ("STOP", SILENCE)]))
             .await;
-    monitors.keep(&"a", &[(1, server.addr)], &access());
+    monitors.set_members(&"a", &[(1, server.addr)], &access());
     assert_eq!(next(&mut events).await.change, Change::Up);
     let shared = monitors.shared_connections(&"a").remove(&server.addr).unwrap();
     // A command that is cancelled while it is queued must not be sent.
@@ -233,6 +233,6 @@ async fn logs_in_with_previous_password() {
     let server =
         MockServer::start(|argv| argv.contains(&"new".into()).then(|| "-WRONGPASS no\r\n".into())).await;
     let rotating = ConnectOptions { password: Some("new".into()), former: Some("old".into()), ..access() };
-    monitors.keep(&"a", &[(1, server.addr)], &rotating);
+    monitors.set_members(&"a", &[(1, server.addr)], &rotating);
     assert_eq!(next(&mut events).await.change, Change::Up);
 }

@@ -109,12 +109,12 @@ async fn run_operator(
     let metrics = Metrics::new().unwrap();
     let (stores, wakes, drive) = watch::start_watches(&client, &Namespaces::All, &metrics);
     tokio::spawn(drive);
-    stores.filled().await;
+    stores.wait_until_synced().await;
     let mut ctx =
         Ctx::new(Clients::all(&client), (stores, wakes), metrics, Leadership::always(), "run".into());
     ctx.connector = Arc::new(FaultyConnector(Arc::clone(&process)));
     if sampled {
-        ctx.sampling = Sampling { above: 1, owners: 1, others: 1 };
+        ctx.sampling = Sampling { node_threshold: 1, owners: 1, others: 1 };
     }
     let concurrency = NonZeroU16::new(4).unwrap();
     let passes = move |cluster, ctx: Arc<Ctx>| {

@@ -62,7 +62,7 @@ pub fn brief(
         state_ok: report.state_ok,
         epoch: report.epoch,
         online_replicas: report.online_replicas,
-        has_waiting: !report.syncs.receivers.is_empty(),
+        has_sync_waiters: !report.syncs.receivers.is_empty(),
         keys: report.keys,
         primary_password: report.primary_password,
         config: report.config,

@@ -12,7 +12,7 @@ use valkey_cluster_core::model::{
     PodUid, ProbeFailure, RecordedState, ReplicationLink, Revision, Role, SecretState, Shard, Slots,
     Snapshot, SyncRecord, Version, Worker, WorkerName, Zone, valkey_config,
 };
-use valkey_cluster_core::plan::configuration::users::users_of_acl_file;
+use valkey_cluster_core::plan::configuration::users::initial_acl_users;
 
 use crate::defaults;
 
@@ -232,7 +232,7 @@ fn report(s: &Snapshot, shard: Shard, index: u16) -> NodeReport {
         },
         epoch: u64::from(shard.0) + 1,
         keys: 10,
-        users: Some(users_of_acl_file(&SystemUserHashes::default())),
+        users: Some(initial_acl_users(&SystemUserHashes::default())),
         config,
         ..NodeReport::empty(id(shard, index), version)
     }

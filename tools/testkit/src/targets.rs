@@ -21,7 +21,7 @@ use valkey_cluster_core::protocol::node_metrics::{Detail, NodeLabels, NodeMetric
 use valkey_cluster_core::protocol::rdb;
 use valkey_cluster_core::protocol::replication_stream::{Scanner, split_command};
 use valkey_cluster_core::protocol::reply::Reply;
-use valkey_cluster_core::protocol::segment::{Envelope, Segment, first_line};
+use valkey_cluster_core::protocol::segment::{Envelope, Segment, parse_first_line};
 use valkey_cluster_core::protocol::writes::{Effect, Write};
 use valkey_cluster_core::protocol::{
     AclUser, ClusterInfo, Info, parse_acl_list, parse_cluster_nodes, parse_owned_slots,
@@ -325,7 +325,7 @@ fn spec(text: &str) {
 /// Parses journal segments separated by form feeds. Both stream parsers must agree on command
 /// boundaries, and a replay must cover each slot exactly once, without gaps in the stream.
 fn segments(text: &str) {
-    drop(first_line::<Envelope>(text.as_bytes()));
+    drop(parse_first_line::<Envelope>(text.as_bytes()));
     let position = StreamPosition { id: "a".to_owned(), offset: 0 };
     let snapshot = Snapshot { shard: 0, position, slots: Slots::all(), imported_slots: Slots::none() };
     let mut routes = Routes::new(&[snapshot], None);

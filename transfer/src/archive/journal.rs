@@ -16,7 +16,7 @@ use ring::rand::{SecureRandom as _, SystemRandom};
 use valkey_cluster_core::model::transfer::journal::{Bookmark, Header, NeededSegments, SegmentId};
 use valkey_cluster_core::model::{ClusterKey, Moment};
 use valkey_cluster_core::protocol::segment::{
-    Envelope, FORMAT, Segment, first_line, json_line, parse_header,
+    Envelope, FORMAT, Segment, json_line, parse_first_line, parse_header,
 };
 use zstd::zstd_safe::get_frame_content_size;
 
@@ -192,7 +192,7 @@ impl Journal<'_> {
         let damaged = |why: &dyn std::fmt::Display| Error::Damaged(format!("{path} is damaged: {why}"));
         let file = self.archive.storage.get(&path)?;
         let mut file = file.ok_or_else(|| Error::Damaged(format!("{path} is missing")))?.bytes;
-        let (envelope, size): (Envelope, _) = first_line(&file).map_err(|why| damaged(&why))?;
+        let (envelope, size): (Envelope, _) = parse_first_line(&file).map_err(|why| damaged(&why))?;
         if envelope.format > FORMAT {
             return Err(Error::Refused(format!(
                 "{path} was written in format {} by a newer release; upgrade the operator",

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use valkey_cluster_core::model::balance::{PerSlot, part_of};
+use valkey_cluster_core::model::balance::{PerSlot, mul_div};
 use valkey_cluster_core::model::lost_writes::StreamPosition;
 use valkey_cluster_core::model::transfer::Consistency;
 use valkey_cluster_core::model::transfer::catalog::{Backup, Contents, Ledger, Lineage};
@@ -205,7 +205,7 @@ impl ShardFile {
     /// Estimates the memory needed for each owned or imported slot, in bytes.
     pub(crate) fn memory_by_slot(&self) -> Vec<(u16, u64)> {
         let all = self.slot_bytes.iter().copied().fold(0, u64::saturating_add);
-        let memory = self.slot_bytes.iter().map(|bytes| part_of(self.dataset_bytes, *bytes, all));
+        let memory = self.slot_bytes.iter().map(|bytes| mul_div(self.dataset_bytes, *bytes, all));
         self.slots_with_keys().iter().zip(memory).collect()
     }
 }

@@ -32,7 +32,9 @@ impl Archive {
         let predecessors: BTreeSet<&ClusterKey> = catalog
             .newest_first()
             .filter(|backup| {
-                backup.journal.is_some() && backup.has_name_of(cluster) && !backup.is_made_by(cluster)
+                backup.journal.is_some()
+                    && backup.is_from_cluster_named(cluster)
+                    && !backup.is_made_by(cluster)
             })
             .map(|backup| &backup.cluster)
             .collect();

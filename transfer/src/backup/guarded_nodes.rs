@@ -15,7 +15,7 @@ use valkey_cluster_core::model::fork_guard::{Action, ForkGuard, Order, Owner, Re
 use valkey_cluster_core::model::full_sync::SyncPermission;
 use valkey_cluster_core::model::pacing::ForkLimits;
 use valkey_cluster_core::model::transfer::NodeMemory;
-use valkey_cluster_core::protocol::client_list::queued_bytes_in;
+use valkey_cluster_core::protocol::client_list::parse_queued_bytes;
 use valkey_cluster_core::protocol::guard_commands::{self, Burst, SECTIONS, SENT, switch_key_in};
 
 use crate::error::{Error, Result};
@@ -139,7 +139,7 @@ impl GuardedNodes {
     /// Samples the nodes. Fails if the backup would obstruct a full sync or slot migration.
     fn read(&mut self) -> Result<Reading> {
         let at_ms = self.elapsed_ms();
-        let mut reading = guard_commands::reading_of(&self.primary.info(&SECTIONS)?, at_ms);
+        let mut reading = guard_commands::reading_from_info(&self.primary.info(&SECTIONS)?, at_ms);
         if !reading.is_primary {
             return Err(Error::Interrupted("its shard has failed over".to_owned()));
         }
@@ -165,7 +165,7 @@ impl GuardedNodes {
         }
         if self.guard.asks_for_queues() {
             reading.queued =
-                queued_bytes_in(&self.primary.call(&["CLIENT", "LIST", "TYPE", "normal"])?.text());
+                parse_queued_bytes(&self.primary.call(&["CLIENT", "LIST", "TYPE", "normal"])?.text());
         }
         Ok(reading)
     }
@@ -198,7 +198,7 @@ impl GuardedNodes {
                 self.dead_man_switch = Some(dead_man_switch);
             }
             Action::Disarm => self.dead_man_switch = None,
-            Action::EndCopy => self.end_copy(),
+            Action::AbortFork => self.end_copy(),
             Action::AllowSync(_) | Action::Mark(_) | Action::Confirm => {}
         }
         Ok(())

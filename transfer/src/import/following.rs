@@ -54,7 +54,7 @@ impl<'a> Following<'a> {
         if progress.current().import.is_some() {
             self.report(progress, None, None);
         }
-        locked(&self.copied_at).take().map_or(Duration::ZERO, |copied_at| following_since.elapsed())
+        locked(&self.copied_at).take().map_or(Duration::ZERO, |copied_at| copied_at.elapsed())
     }
 
     pub(super) fn report(

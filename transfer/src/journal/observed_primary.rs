@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use valkey_cluster_core::model::fence::WriteCondition;
-use valkey_cluster_core::model::transfer::journal::{Primary, Replica, Replicas, TERMS, Terms};
+use valkey_cluster_core::model::transfer::journal::{
+    CONFIRMATION_POLICY, ConfirmationPolicy, Primary, Replica, Replicas,
+};
 use valkey_cluster_core::model::writes::{MAX_LAG, MIN_REPLICAS};
 use valkey_cluster_core::model::{Fingerprint, NodeId, Slots};
 use valkey_cluster_core::protocol::{Direction, Flag, Info, NodeLine, Replication, parse_cluster_nodes};
@@ -48,7 +50,7 @@ pub(super) fn send_queries(node: &mut Connection) -> Result<()> {
     let commands: [&[&str]; 3] = [
         &["INFO", "server", "clients", "memory", "replication", "keyspace", "commandstats"],
         &["CLUSTER", "NODES"],
-        &["CONFIG", "GET", MIN_REPLICAS, MAX_LAG, TERMS],
+        &["CONFIG", "GET", MIN_REPLICAS, MAX_LAG, CONFIRMATION_POLICY],
     ];
     node.send_all(commands)
 }
@@ -73,7 +75,7 @@ pub(super) fn read_reply(node: &mut Connection, storage: &Fingerprint) -> Result
             .map(|line| Replica { ip: line.ip, offset: line.offset, lag_s: line.lag.max(0).unsigned_abs() })
             .collect(),
         listed: lines.iter().filter(|line| line.primary.as_ref() == Some(&own.id)).count(),
-        terms: Terms::in_settings(&settings),
+        terms: ConfirmationPolicy::in_settings(&settings),
         condition: WriteCondition::in_settings(&settings).ok_or_else(incomplete)?,
     };
     let observed = ObservedPrimary {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use valkey_cluster_core::model::memory_budget::percent_of;
 use valkey_cluster_core::model::transfer::journal::PeakMemory;
-use valkey_cluster_core::model::transfer::{Division, Loaded, NodeMemory, Task, fingerprint_of_owners};
+use valkey_cluster_core::model::transfer::{EncodedLayout, Loaded, NodeMemory, Task, owners_fingerprint};
 use valkey_cluster_core::model::valkey_config::IMPORT_MODE;
 use valkey_cluster_core::model::{NodeId, SLOTS, Slots, Version};
 use valkey_cluster_core::plan::algorithms::restore_layout::{LayoutChoice, SourceData, choose_layout};
@@ -151,7 +151,7 @@ impl<'a> Targets<'a> {
     }
 
     /// Like [`Self::check`], but changes nothing. Returns the slot layout if the data needs a different one.
-    pub(crate) fn layout_for(&self, task: &Task, needs: &Requirements) -> Result<Option<Division>> {
+    pub(crate) fn layout_for(&self, task: &Task, needs: &Requirements) -> Result<Option<EncodedLayout>> {
         self.on_each(|target, node| {
             check_version(target.version, needs.version)?;
             check_databases(node, needs.databases)?;
@@ -241,7 +241,7 @@ pub(crate) fn summarize_load(source: String, shards: &[LoadedShard], skipped: Op
     Loaded {
         source,
         keys: shards.iter().map(|shard| shard.keys).sum(),
-        owners: fingerprint_of_owners(shards.iter().map(|shard| (&shard.id, &shard.slots))),
+        owners: owners_fingerprint(shards.iter().map(|shard| (&shard.id, &shard.slots))),
         is_complete: warning.is_none(),
         warning,
         ..Loaded::default()

@@ -2,7 +2,7 @@
 
 use std::io::{BufRead, Write};
 
-use valkey_cluster_core::model::balance::part_of;
+use valkey_cluster_core::model::balance::mul_div;
 use valkey_cluster_core::model::slots::slot_of;
 use valkey_cluster_core::model::{SLOTS, Version};
 use valkey_cluster_core::plan::algorithms::restore_layout::SourceData;
@@ -56,7 +56,7 @@ impl Survey {
         let minimum = reader.position() + all_keys * KEY_OVERHEAD;
         let memory = reader.properties().used_memory.unwrap_or(0).clamp(minimum, minimum * MAX_EXPANSION);
         let used_slots = (0..).zip(sizes).filter(|(_, size)| *size > 0);
-        this.memory = used_slots.map(|(slot, size)| (slot, part_of(memory, size, minimum))).collect();
+        this.memory = used_slots.map(|(slot, size)| (slot, mul_div(memory, size, minimum))).collect();
         this.version = reader.properties().valkey_version;
         Ok(this)
     }

@@ -87,7 +87,7 @@ impl<'a> Sources<'a> {
         let is_allowed = |backup: &&Backup| match choice {
             BackupChoice::Named(name) => backup.name == *name,
             BackupChoice::LatestOfAny => true,
-            _ => backup.has_name_of(&self.task.cluster),
+            _ => backup.is_from_cluster_named(&self.task.cluster),
         };
         let allowed: Vec<&Backup> = self
             .catalog

@@ -4,7 +4,7 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
 
 use valkey_cluster_core::model::transfer::{Consistency, NodeMemory, Task};
-use valkey_cluster_core::model::valkey_config::{SYNC_DELAY, SYNCS_WAIT};
+use valkey_cluster_core::model::valkey_config::{POSTPONE_SYNCS, SYNC_DELAY};
 use valkey_cluster_transfer::Error;
 
 use crate::support::{
@@ -123,12 +123,12 @@ fn blocks_other_forks_under_memory_limit() {
     fill_large(&source);
     source.wait_until_ready();
     let replica = &source.replicas[0];
-    call(replica, &format!("CONFIG SET {SYNC_DELAY} {SYNCS_WAIT}"));
+    call(replica, &format!("CONFIG SET {SYNC_DELAY} {POSTPONE_SYNCS}"));
     let memory = Some(NodeMemory { limit: 1 << 30, data: 512 << 20, replica_buffer: 128 << 20 });
     let (task, folder) = (Task { memory, ..source.task() }, Folder::new());
     let check = || {
         let delay = || call(replica, &format!("CONFIG GET {SYNC_DELAY}")).items()[1].text();
-        wait_until("full syncs are blocked", || delay() == SYNCS_WAIT);
+        wait_until("full syncs are blocked", || delay() == POSTPONE_SYNCS);
         source.client().run("SET writes go-on");
     };
     let report = folder.interrupt(FIRST_PART, |archive| back_up(&task, archive, Consistency::Cluster), check);

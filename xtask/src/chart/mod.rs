@@ -15,7 +15,9 @@ use std::path::Path;
 use anyhow::Result;
 use serde_json::{Value, json};
 use valkey_cluster_core::api;
-use valkey_cluster_core::installation::rbac::{EVERYWHERE, GLOBAL, NAMESPACED, OWN, Permission};
+use valkey_cluster_core::installation::rbac::{
+    CLUSTER_SCOPED, NAMESPACED, OPERATOR_NAMESPACE, Permission, WATCHING_ALL_NAMESPACES,
+};
 use valkey_cluster_core::resources::labels::OPERATOR;
 
 use crate::files::{File, read_files, read_text};
@@ -104,9 +106,9 @@ fn template_data(image: &str) -> Result<Vec<File>> {
 fn rbac_rules() -> Value {
     json!({
         "managedNamespace": policy_rules(NAMESPACED),
-        "allNamespaces": policy_rules(EVERYWHERE),
-        "clusterScoped": policy_rules(GLOBAL),
-        "ownNamespace": policy_rules(OWN),
+        "allNamespaces": policy_rules(WATCHING_ALL_NAMESPACES),
+        "clusterScoped": policy_rules(CLUSTER_SCOPED),
+        "ownNamespace": policy_rules(OPERATOR_NAMESPACE),
     })
 }
 

@@ -217,7 +217,7 @@ fn first_primary(cluster: &ValkeyCluster) -> Option<&str> {
 /// Returns the Valkey version that a node reports, falling back to the image tag.
 async fn running_version(nodes: &Nodes, cluster: &ValkeyCluster) -> Option<Version> {
     let reported = async { nodes.info(first_primary(cluster)?).await.ok()?.version().ok() };
-    reported.await.or_else(|| known_faults::version_of_image(&cluster.spec.image))
+    reported.await.or_else(|| known_faults::parse_image_version(&cluster.spec.image))
 }
 
 /// Returns each shard's image as the operator determines it: from the shard's newest Pod that has been

@@ -237,7 +237,7 @@ async fn try_backups(
     let is_changed = before.is_none_or(|before| before.desired.backup != after.desired.backup);
     let results = needs::try_backup(cache, &after.desired, &after.needs).await;
     add_results(forecast, results, (!is_changed).then_some("the next backup will fail"));
-    let version = known_faults::oldest_version_of_image(&after.desired.template.image);
+    let version = known_faults::oldest_image_version(&after.desired.template.image);
     forecast.notes.extend(version.and_then(unknown_release_warning));
     if is_changed {
         forecast.unchecked.push(format!("whether {} accepts a backup", backup.storage));

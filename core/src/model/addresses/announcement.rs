@@ -47,7 +47,7 @@ pub fn address_settings(ip: Option<IpAddr>) -> [(&'static str, String); 2] {
 }
 
 /// Returns the address that these settings announce instead of the Pod IP.
-pub fn address_in(settings: &BTreeMap<String, String>) -> Option<IpAddr> {
+pub fn announced_address_in(settings: &BTreeMap<String, String>) -> Option<IpAddr> {
     [CLIENT_IPV4, CLIENT_IPV6].into_iter().find_map(|key| settings.get(key)?.parse().ok())
 }
 
@@ -63,7 +63,7 @@ impl Endpoint {
 impl NodeReport {
     /// Returns the address that the node announces instead of its Pod IP.
     pub fn announced_ip(&self) -> Option<IpAddr> {
-        address_in(&self.config)
+        announced_address_in(&self.config)
     }
 
     /// Returns the node's announced hostname and port, or `None` if it has no hostname.

@@ -40,7 +40,7 @@ impl Access {
 
 /// Why passwordless users are not applied to an exposed cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Hold {
+pub enum OpenUserHold {
     /// The spec would allow unauthenticated access.
     SpecIsOpen,
     /// The spec requires client certificates instead of passwords, but not every node enforces them
@@ -85,7 +85,7 @@ impl ExternalMode {
     }
 
     /// Whether clients connect to a different port than the Pods listen on.
-    pub fn has_own_ports(self) -> bool {
+    pub fn remaps_ports(self) -> bool {
         !matches!(self, Self::Sni(CLIENT_PORT) | Self::LoadBalancer)
     }
 }

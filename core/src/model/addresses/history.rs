@@ -44,14 +44,14 @@ pub struct ClientHistory {
     /// Current and former slot owners.
     pub primaries: BTreeMap<NodeId, PrimaryRecord>,
     /// The Services that have routed to each node. Established connections survive a route change.
-    pub visits: BTreeMap<NodeId, BTreeMap<ServiceTarget, Visit>>,
+    pub visits: BTreeMap<NodeId, BTreeMap<ServiceTarget, RouteUse>>,
     /// When each node last closed its client connections.
     pub closed_at: BTreeMap<NodeId, Moment>,
 }
 
 /// Whether a Service may still route to a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Visit {
+pub enum RouteUse {
     /// The Service last selected the node at this time, and no new route has been verified since.
     Open(Moment),
     /// The operator verified the Service's new route at this time.

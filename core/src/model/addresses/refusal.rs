@@ -11,7 +11,7 @@ use crate::model::acl::AclList;
 const MARKER_PREFIX: &str = "_refused:";
 
 /// Returns the name of a user's marker.
-pub fn marker_of(user: &str) -> String {
+pub fn marker_name(user: &str) -> String {
     format!("{MARKER_PREFIX}{user}")
 }
 

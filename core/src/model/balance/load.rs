@@ -69,7 +69,7 @@ impl fmt::Debug for PerSlot {
 }
 
 /// Returns `amount * part / whole`, rounded down; 0 if `whole` is 0.
-pub fn part_of(amount: u64, part: u64, whole: u64) -> u64 {
+pub fn mul_div(amount: u64, part: u64, whole: u64) -> u64 {
     let exact = (u128::from(amount) * u128::from(part)).checked_div(u128::from(whole)).unwrap_or(0);
     u64::try_from(exact).unwrap_or(u64::MAX)
 }
@@ -108,7 +108,7 @@ impl Load {
         let is_above = |sample: &&BTreeMap<Shard, u64>| {
             let total = sample.values().copied().fold(0, u64::saturating_add);
             let shards = u64::try_from(sample.len()).unwrap_or(u64::MAX);
-            let limit = part_of(total, 100 + u64::from(tolerance_percent), shards.saturating_mul(100));
+            let limit = mul_div(total, 100 + u64::from(tolerance_percent), shards.saturating_mul(100));
             sample.get(&shard).is_some_and(|load| *load > limit)
         };
         self.looks.iter().filter(is_above).count()

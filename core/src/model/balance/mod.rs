@@ -13,7 +13,7 @@ mod survey;
 mod window;
 
 pub use facts::LoadFacts;
-pub use load::{Load, LoadObservation, PerSlot, part_of};
+pub use load::{Load, LoadObservation, PerSlot, mul_div};
 pub use record::{BalanceRecord, Layout, LayoutPurpose, covers_all_slots_once};
 pub use settings::{BalanceSettings, Measure, SAMPLES_PER_WINDOW};
 pub use sizes::{SizeObservation, SlotSizes};

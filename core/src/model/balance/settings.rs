@@ -30,7 +30,7 @@ impl Measure {
 
 impl Measure {
     /// Returns the phrase for a single slot whose load exceeds a whole shard's share.
-    pub fn excess_of_slot(self) -> &'static str {
+    pub fn overload_phrase(self) -> &'static str {
         match self {
             Self::Cpu | Self::Traffic => "too hot",
             Self::Memory => "too large",

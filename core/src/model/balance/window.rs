@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use super::load::{Load, PerSlot, part_of};
+use super::load::{Load, PerSlot, mul_div};
 use super::record::{Layout, covers_all_slots_once};
 use super::settings::{BalanceSettings, Measure, SAMPLES_PER_WINDOW};
 use crate::model::ids::{Moment, NodeId, Shard};
@@ -60,7 +60,7 @@ impl Reading {
     /// times its mean key size.
     pub(super) fn slot_bytes(&self, key_sizes: &PerSlot) -> Vec<(u16, u64)> {
         let keys = self.slots.iter().map(|s| s.keys).fold(0, u64::saturating_add);
-        let mean_key_size = part_of(self.data, 1, keys);
+        let mean_key_size = mul_div(self.data, 1, keys);
         let size = |slot| Some(key_sizes.of(slot)).filter(|size| *size > 0).unwrap_or(mean_key_size);
         divide(self.data, self.slots.iter().map(|s| (s.slot, s.keys.saturating_mul(size(s.slot)))).collect())
     }
@@ -148,7 +148,7 @@ impl LoadWindow {
     fn mean_weights(&self) -> PerSlot {
         let count = u64::try_from(self.intervals.len()).unwrap_or(u64::MAX);
         let sum = |slot| self.intervals.iter().map(|weights| weights.of(slot)).fold(0, u64::saturating_add);
-        (0..SLOTS).map(|slot| (slot, part_of(sum(slot), 1, count))).collect()
+        (0..SLOTS).map(|slot| (slot, mul_div(sum(slot), 1, count))).collect()
     }
 
     /// Returns the weights between two samples, or `None` if the samples are not comparable.
@@ -162,13 +162,13 @@ impl LoadWindow {
             match self.by {
                 Measure::Memory => Some(now.slots.iter().map(|s| (s.slot, bytes.of(s.slot))).collect()),
                 Measure::Traffic => {
-                    let per_second = |(slot, bytes)| (slot, part_of(bytes, 1_000_000, elapsed_us));
+                    let per_second = |(slot, bytes)| (slot, mul_div(bytes, 1_000_000, elapsed_us));
                     Some(increases(before, now, |s| s.network_bytes)?.into_iter().map(per_second).collect())
                 }
                 // The slot counters exclude I/O, which accounts for up to 95% of the time. They are
                 // therefore only comparable within a shard.
                 Measure::Cpu => {
-                    let busy = part_of(now.busy_us?.checked_sub(before.busy_us?)?, 1_000_000_000, elapsed_us);
+                    let busy = mul_div(now.busy_us?.checked_sub(before.busy_us?)?, 1_000_000_000, elapsed_us);
                     Some(divide(busy, command_times(before, now)?))
                 }
             }
@@ -222,7 +222,7 @@ fn increases(
 fn divide(amount: u64, shares: Vec<(u16, u64)>) -> Vec<(u16, u64)> {
     let total = shares.iter().map(|(_, share)| *share).fold(0, u64::saturating_add);
     let count = u64::try_from(shares.len()).unwrap_or(u64::MAX);
-    let part = |share| if total == 0 { part_of(amount, 1, count) } else { part_of(amount, share, total) };
+    let part = |share| if total == 0 { mul_div(amount, 1, count) } else { mul_div(amount, share, total) };
     shares.into_iter().map(|(slot, share)| (slot, part(share))).collect()
 }
 

@@ -72,7 +72,7 @@ pub enum Action {
     /// Disarms the dead man's switch.
     Disarm,
     /// Disconnects the fork's receivers and cancels slot migrations, so that the node terminates its child.
-    EndCopy,
+    AbortFork,
     /// Reports that the guard's latest [`Order`](super::Order) has taken effect.
     Confirm,
 }

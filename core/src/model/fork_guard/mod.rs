@@ -315,7 +315,7 @@ impl ForkGuard {
     /// longer.
     fn throttle_writes(&mut self, now: &Reading) -> Result<Vec<Action>, GuardFailure> {
         let mut reading = now.clone();
-        reading.sample.only_replicates = self.fork.is_none();
+        reading.sample.is_replication_only = self.fork.is_none();
         let delayed_before_ms = self.writers.delayed_ms();
         let actions = self.writers.pace(&reading, &self.order.limits)?;
         if self.writers.delayed_ms() > delayed_before_ms {
@@ -416,7 +416,7 @@ impl ForkGuard {
         self.phase = Phase::AwaitingChildExit { since_ms: now.sample.at_ms };
         // Forbid syncs even if someone else allowed this one, or the replica would start another.
         self.allows_sync = false;
-        vec![Action::AllowSync(false), Action::EndCopy]
+        vec![Action::AllowSync(false), Action::AbortFork]
     }
 
     fn await_child_exit(&mut self, now: &Reading, since_ms: u64) -> Vec<Action> {

@@ -58,7 +58,7 @@ fn stop_unpauses_writes_after_child_exits() {
     let mut guard = new_guard(Owner::Operator, false);
     guard.next_actions(&full_memory(0, Some(1)));
     assert_eq!(guard.stop(), []);
-    assert_eq!(guard.next_actions(&full_memory(5, Some(1))), [Action::AllowSync(false), Action::EndCopy]);
+    assert_eq!(guard.next_actions(&full_memory(5, Some(1))), [Action::AllowSync(false), Action::AbortFork]);
     assert_eq!(guard.next_actions(&full_memory(10, Some(1))), [Action::Sleep(POLL_MS)]);
     assert_eq!(
         guard.next_actions(&full_memory(30, None)),
@@ -86,13 +86,13 @@ fn failure_cancels_queued_migration_before_unpausing() {
     for at_ms in [10, 15, 20] {
         let mut no_room = full_memory(at_ms, None);
         no_room.sample.allocated = 127 * MIB;
-        no_room.is_exporting = guard.asks_for_exports(at_ms) && !actions.contains(&Action::EndCopy);
+        no_room.is_exporting = guard.asks_for_exports(at_ms) && !actions.contains(&Action::AbortFork);
         actions.extend(guard.next_actions(&no_room));
     }
     assert_eq!(guard.failure(), Some(GuardFailure::NoRoom));
     assert_eq!(
         actions,
-        [Action::AllowSync(false), Action::EndCopy, Action::Disarm, Action::Lift, Action::Mark(false)]
+        [Action::AllowSync(false), Action::AbortFork, Action::Disarm, Action::Lift, Action::Mark(false)]
     );
 }
 

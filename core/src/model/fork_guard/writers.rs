@@ -147,7 +147,7 @@ impl Writers {
             if wait_ms > 0 {
                 actions.push(self.delay_writes(wait_ms));
             }
-            if !now.only_replicates && self.may_have_queued() {
+            if !now.is_replication_only && self.may_have_queued() {
                 self.next_reading = NextReading::ChecksQueues;
             } else {
                 actions.extend(self.admit(now, admit_ms, self.pause_ms(now, limits)));
@@ -315,12 +315,12 @@ impl Writers {
     /// Whether writes are admitted in batches instead of for a time. An operator that is
     /// killed during a timed admission would leave the fork running with writes unpaused.
     fn is_batched(&self, now: &ForkSample) -> bool {
-        self.owner == Owner::Operator && !now.only_replicates
+        self.owner == Owner::Operator && !now.is_replication_only
     }
 
     /// Returns how long the pause lasts unless it is renewed or lifted, in milliseconds.
     fn pause_ms(&self, now: &ForkSample, limits: &ForkLimits) -> u64 {
-        if now.only_replicates {
+        if now.is_replication_only {
             return SHORT_PAUSE_MS;
         }
         if self.owner == Owner::Backup {

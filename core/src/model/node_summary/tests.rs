@@ -58,7 +58,7 @@ fn summary(n: u8, slots: &str, primary: Option<u8>) -> NodeSummary {
         primary_link: primary.map(|of| (ip(of), UP)),
         slots: slots.parse().unwrap(),
         online_replicas: BTreeSet::from([ip(2)]),
-        has_waiting: false,
+        has_sync_waiters: false,
         keys: 12,
         memory: None,
         primary_password: None,

@@ -126,8 +126,12 @@ fn oversized_queue_keeps_writes_paused() {
 #[test]
 fn only_replica_lag_throttles_without_fork() {
     let limits = ForkLimits { memory: 128 * MIB, replica_buffer: 15 * MIB, copy: 0, cautious: true };
-    let sample =
-        |unread| ForkSample { resident: 126 * MIB, unread, only_replicates: true, ..ForkSample::default() };
+    let sample = |unread| ForkSample {
+        resident: 126 * MIB,
+        unread,
+        is_replication_only: true,
+        ..ForkSample::default()
+    };
     assert_eq!(Pacer::default().pace(sample(MIB), &limits), Pace::Free);
     assert_eq!(
         Pacer::default().pace(sample(8 * MIB), &limits),

@@ -15,7 +15,7 @@ mod target;
 
 use std::fmt;
 
-use super::addresses::announcement::address_in;
+use super::addresses::announcement::announced_address_in;
 use super::ids::{PodName, Shard, WorkerName};
 use super::transfer::TransferKind;
 
@@ -86,7 +86,7 @@ impl Step {
             Self::Api(ApiStep::Apply(object)) => *object == Object::Endpoints,
             Self::Api(ApiStep::PublishUnready { .. }) => true,
             Self::Node(NodeStep::CloseClients { which, .. }) => *which != Clients::All,
-            Self::Node(NodeStep::Configure { settings, .. }) => address_in(settings).is_some(),
+            Self::Node(NodeStep::Configure { settings, .. }) => announced_address_in(settings).is_some(),
             _ => false,
         }
     }

@@ -45,7 +45,7 @@ pub enum NodeStep {
         /// The slots.
         slots: Slots,
         /// A slot is not rolled back if the target already holds more than this many bytes of it.
-        most_bytes: u64,
+        max_bytes: u64,
     },
     /// Assigns slots to the target of their key-by-key migration, because the source and all its
     /// replicas are dead.

@@ -15,9 +15,9 @@ const MAX_ENCODED_BYTES: usize = 4000;
 /// most 3,100 bytes.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct Division(String);
+pub struct EncodedLayout(String);
 
-impl Division {
+impl EncodedLayout {
     /// Encodes non-overlapping parts. Returns `None` if the encoding would be too long.
     pub fn of(parts: &[Slots]) -> Option<Self> {
         let numbered = parts.iter().enumerate();
@@ -59,22 +59,22 @@ mod tests {
     #[test]
     fn round_trips_only_with_matching_slot_count() {
         let parts: Vec<Slots> = ["5-9 20-24 40", "0-4 30", "25-29"].map(|text| text.parse().unwrap()).into();
-        let (division, all) = (Division::of(&parts).unwrap(), "0-9 20-30 40".parse().unwrap());
+        let (division, all) = (EncodedLayout::of(&parts).unwrap(), "0-9 20-30 40".parse().unwrap());
         assert_eq!(division.0, "5:1 10:0 5:2 1:1 1:0");
         assert_eq!(division.parts(&all), Some(parts));
         for other in ["0-9 20-30", "0-9 20-30 40-41"] {
             assert_eq!(division.parts(&other.parse().unwrap()), None);
         }
         for text in ["", "22:1", "x", "22:65535", "11 11:x"] {
-            assert_eq!(Division(text.to_owned()).parts(&all), None, "{text}");
+            assert_eq!(EncodedLayout(text.to_owned()).parts(&all), None, "{text}");
         }
     }
 
     #[test]
     fn largest_cluster_fits_unless_fragmented() {
         let shares: Vec<Slots> = (0..1000).map(|shard| Slots::share(shard, 1000)).collect();
-        assert_eq!(Division::of(&shares).unwrap().parts(&Slots::all()), Some(shares));
+        assert_eq!(EncodedLayout::of(&shares).unwrap().parts(&Slots::all()), Some(shares));
         let scattered = [0, 1].map(|first| (first..16384).step_by(2).collect());
-        assert_eq!(Division::of(&scattered), None);
+        assert_eq!(EncodedLayout::of(&scattered), None);
     }
 }

@@ -16,11 +16,11 @@ mod settings;
 mod storage;
 mod task;
 
-pub use division::Division;
+pub use division::EncodedLayout;
 pub use import::{Findings, Follow, ImportReport, Readiness};
 pub use key_filter::{KeyFilter, matches_pattern};
 pub use origin::{LineageCause, Origin};
-pub use pod::{JournalContact, SILENT_MS, TransferPod, TransferState, Transfers};
+pub use pod::{JOURNAL_TIMEOUT_MS, JournalContact, TransferPod, TransferState, Transfers};
 pub use records::{
     BackupRecord, JournalRecord, LastRun, RefillSource, RestoreReason, RestoreRecord, VerificationRecord,
 };
@@ -28,14 +28,13 @@ pub use result::{BackedUp, BackupEntry, HeldBackup, HoldReason, Loaded, Transfer
 pub use rewind::{RewindPhase, RewindRecord, RewindRequest};
 pub use schedule::next_scheduled;
 pub use settings::{
-    BackupChoice, BackupSettings, Consistency, LATEST, PodSettings, RdbFiles, RestoreSettings, Retention,
-    Server, TransferKind, Turn, Work,
+    BackupChoice, BackupSettings, Consistency, JournalTurn, LATEST, PodSettings, RdbFiles, RestoreSettings,
+    Retention, Server, TransferKind, Work,
 };
 pub use storage::{
     AzureContainer, Bucket, GcsBucket, Place, Proxy, RequiredSecret, SecretUse, ServerSideEncryption,
     Storage, secret_keys,
 };
 pub use task::{
-    JournalLink, NodeMemory, Order, Task, TransferPhase, TransferProgress, fingerprint_of,
-    fingerprint_of_owners,
+    JournalLink, NodeMemory, Order, Task, TransferPhase, TransferProgress, fingerprint_of, owners_fingerprint,
 };

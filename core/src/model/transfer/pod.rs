@@ -5,12 +5,12 @@ use std::net::IpAddr;
 use super::import::Follow;
 use super::journal::JournalReport;
 use super::result::TransferResult;
-use super::settings::{TransferKind, Turn, Work};
+use super::settings::{JournalTurn, TransferKind, Work};
 use super::task::{Task, TransferProgress};
 use crate::model::ids::{PodUid, WorkerName};
 
 /// How long the journal Pod may be unresponsive before it counts as gone, in milliseconds.
-pub const SILENT_MS: u64 = 10_000;
+pub const JOURNAL_TIMEOUT_MS: u64 = 10_000;
 
 /// A cluster's transfer Pods. They have fixed names, which prevents duplicates.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -19,7 +19,7 @@ pub struct Transfers {
     pub backup: Option<TransferPod>,
     /// The Pod that loads closed shards.
     pub restore: Option<TransferPod>,
-    /// The journal Pods, in [`Turn::ALL`] order.
+    /// The journal Pods, in [`JournalTurn::ALL`] order.
     pub journals: [Option<TransferPod>; 2],
     /// The last reply from the [active](Self::active_journal) journal Pod, while it is running.
     pub contact: Option<JournalContact>,
@@ -37,7 +37,7 @@ pub struct JournalContact {
 impl JournalContact {
     /// Whether the Pod has replied before, and has now missed several requests.
     pub fn has_stopped_responding(&self) -> bool {
-        self.report.is_some() && self.silent_ms >= SILENT_MS
+        self.report.is_some() && self.silent_ms >= JOURNAL_TIMEOUT_MS
     }
 }
 
@@ -52,9 +52,10 @@ impl Transfers {
     }
 
     /// Returns the journal Pod that has not exited and is not terminating.
-    pub fn active_journal(&self) -> Option<(Turn, &TransferPod)> {
-        let mut all =
-            Turn::ALL.into_iter().filter_map(|turn| Some((turn, self.of(TransferKind::Journal(turn))?)));
+    pub fn active_journal(&self) -> Option<(JournalTurn, &TransferPod)> {
+        let mut all = JournalTurn::ALL
+            .into_iter()
+            .filter_map(|turn| Some((turn, self.of(TransferKind::Journal(turn))?)));
         all.find(|(_, pod)| !pod.terminating && pod.result().is_none())
     }
 

@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::division::Division;
+use super::division::EncodedLayout;
 use super::origin::LineageCause;
 use crate::model::ids::{Fingerprint, Moment};
 
@@ -29,7 +29,7 @@ pub enum TransferResult {
     Loaded(Loaded),
     /// The shards are still empty. The task's slots must be redistributed like this before the data can
     /// be loaded.
-    NeedsLayout(Division),
+    NeedsLayout(EncodedLayout),
     /// The journal Pod stored its buffered writes and shut down on request.
     Stopped,
     /// The transfer failed with this error.
@@ -154,7 +154,7 @@ pub struct Loaded {
     pub source: String,
     /// The number of keys in the loaded shards.
     pub keys: u64,
-    /// The primaries that have the data; see [`fingerprint_of_owners`](super::fingerprint_of_owners).
+    /// The primaries that have the data; see [`owners_fingerprint`](super::owners_fingerprint).
     pub owners: Fingerprint,
     /// Why the loaded data may differ from what the user expects.
     pub warning: Option<String>,

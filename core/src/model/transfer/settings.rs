@@ -54,20 +54,20 @@ pub enum TransferKind {
     /// Loads data into closed shards from a backup, RDB files or a server.
     Restore,
     /// Records the journal.
-    Journal(Turn),
+    Journal(JournalTurn),
 }
 
 /// Journal Pods alternate between two names, because each Pod keeps running until its successor has
 /// taken over.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub enum Turn {
+pub enum JournalTurn {
     /// The first name.
     A,
     /// The second name.
     B,
 }
 
-impl Turn {
+impl JournalTurn {
     /// Both turns.
     pub const ALL: [Self; 2] = [Self::A, Self::B];
 }
@@ -88,8 +88,8 @@ impl fmt::Display for TransferKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Backup | Self::Restore => self.component(),
-            Self::Journal(Turn::A) => "journal-a",
-            Self::Journal(Turn::B) => "journal-b",
+            Self::Journal(JournalTurn::A) => "journal-a",
+            Self::Journal(JournalTurn::B) => "journal-b",
         })
     }
 }
@@ -142,7 +142,7 @@ pub enum Work {
         /// The segment interval, in milliseconds.
         interval_ms: u32,
         /// Which name the Pod has.
-        turn: Turn,
+        turn: JournalTurn,
     },
 }
 

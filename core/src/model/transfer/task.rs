@@ -66,7 +66,7 @@ pub struct JournalLink {
     /// The last segment that is known to be stored.
     pub last_segment: Option<SegmentId>,
     /// Identifies this Pod's storage and encryption keys; see
-    /// [`Terms::storage`](super::journal::Terms::storage).
+    /// [`ConfirmationPolicy::storage`](super::journal::ConfirmationPolicy::storage).
     pub storage: Fingerprint,
 }
 
@@ -163,6 +163,6 @@ pub fn fingerprint_of(value: &impl Serialize) -> Fingerprint {
 
 /// Returns an order-independent fingerprint of primaries and their slots. A restarted node always gets
 /// a new ID, so an unchanged fingerprint means that the loaded data is still there.
-pub fn fingerprint_of_owners<'a>(owners: impl Iterator<Item = (&'a NodeId, &'a Slots)>) -> Fingerprint {
+pub fn owners_fingerprint<'a>(owners: impl Iterator<Item = (&'a NodeId, &'a Slots)>) -> Fingerprint {
     fingerprint_of(&owners.collect::<BTreeMap<_, _>>())
 }

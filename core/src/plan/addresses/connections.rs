@@ -8,7 +8,7 @@
 //! idle clients, and then for as long as it keeps rejecting commands.
 
 use crate::model::addresses::external::ServiceTarget;
-use crate::model::addresses::history::{SERVICE_TIMEOUT_MS, Visit};
+use crate::model::addresses::history::{RouteUse, SERVICE_TIMEOUT_MS};
 use crate::model::step::Clients;
 use crate::model::{NodeReport, NodeStep, Plan, Proposal, Reason, Stage};
 use crate::plan::analysis::addresses::connections::{
@@ -27,7 +27,7 @@ pub(crate) fn close_misrouted_connections(v: &ClusterView<'_>) -> Plan {
         for (target, visit) in visits(v, &node.id) {
             let other = primary_behind(v, target).filter(|primary| primary.pod.uid != member.pod.uid);
             let Some(primary) = other else { continue };
-            if let Visit::Ended(at) = visit {
+            if let RouteUse::Ended(at) = visit {
                 let deadline = propagation_deadline(v, at);
                 if has_disconnected_clients_since(v, &node.id, deadline) {
                     continue;

@@ -9,7 +9,7 @@ use super::size_spread::{spread_by_count, spread_by_size};
 use crate::model::advice::Remedy;
 use crate::model::balance::{Layout, PerSlot};
 use crate::model::memory_budget::{MemoryBudget, percent_of};
-use crate::model::transfer::{Division, NodeMemory, Task};
+use crate::model::transfer::{EncodedLayout, NodeMemory, Task};
 use crate::model::{Shard, Slots};
 
 /// How full a shard may be, in percent, before a better layout justifies running a second Pod. It
@@ -20,7 +20,7 @@ const COMFORTABLE_PERCENT: u64 = 75;
 const AS_GOOD_PERCENT: u64 = 105;
 
 /// How many large slots to place individually. The counts are tried in order until the layout can be
-/// encoded as a [`Division`], which always works with the last count.
+/// encoded as a [`EncodedLayout`], which always works with the last count.
 const HEAVY_SLOTS: [usize; 3] = [256, 64, 0];
 
 /// The maximum value of `spec.shards`.
@@ -45,7 +45,7 @@ pub enum LayoutChoice {
     /// Load the data into the current layout.
     Keep,
     /// Empty the shards and exit, so that the operator can move the slots.
-    Change(Division),
+    Change(EncodedLayout),
     /// Fail without modifying any keys.
     TooLarge(TooLarge),
 }
@@ -81,7 +81,7 @@ pub fn choose_layout(task: &Task, current: &[Slots], maxmemory: u64, data: &Sour
     if can_keep_layout && check.is_as_good(current, &best) {
         return LayoutChoice::Keep;
     }
-    let division = Division::of(&best).filter(|_| check.fits(&best, 100));
+    let division = EncodedLayout::of(&best).filter(|_| check.fits(&best, 100));
     division.map_or_else(|| LayoutChoice::TooLarge(check.remedies(&best)), LayoutChoice::Change)
 }
 
@@ -136,7 +136,7 @@ impl CapacityCheck<'_> {
         if self.fits(&even, COMFORTABLE_PERCENT) {
             return even;
         }
-        let can_report = |parts: &Vec<Slots>| parts.len() == count && Division::of(parts).is_some();
+        let can_report = |parts: &Vec<Slots>| parts.len() == count && EncodedLayout::of(parts).is_some();
         let spreads =
             HEAVY_SLOTS.map(|heavy| move || spread_by_size(&self.data.bytes, self.slots, count, heavy));
         let spread = spreads.into_iter().map(|spread| spread()).find(can_report).unwrap_or_default();

@@ -55,7 +55,7 @@ pub struct Room {
     /// Whether the shard count decreases.
     pub is_scale_in: bool,
     /// Whether slots move only because `spec.balance` was removed.
-    pub ends_balance: bool,
+    pub is_disabling_balance: bool,
 }
 
 impl Room {
@@ -72,7 +72,7 @@ impl Room {
             let moved_bytes = bytes(m);
             let unevictable = unevictable_bytes(moved_bytes, source, target);
             let retained_bytes = if may_evict { unevictable } else { moved_bytes };
-            let bytes_needing_margin = match (self.ends_balance, self.is_scale_in) {
+            let bytes_needing_margin = match (self.is_disabling_balance, self.is_scale_in) {
                 (true, _) => moved_bytes,
                 (false, true) => unevictable,
                 (false, false) => 0,
@@ -112,7 +112,8 @@ impl Room {
             (used, limit) = (used.saturating_add(memory.used), limit.saturating_add(memory.limit));
         }
         let leaving = self.memory.range(Shard(self.shards)..).map(|(_, memory)| memory.data);
-        !self.ends_balance && leaving.fold(used, u64::saturating_add) >= percent_of(limit, FULL_PERCENT)
+        !self.is_disabling_balance
+            && leaving.fold(used, u64::saturating_add) >= percent_of(limit, FULL_PERCENT)
     }
 }
 

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::model::balance::{Layout, LoadFacts, PerSlot, part_of};
+use crate::model::balance::{Layout, LoadFacts, PerSlot, mul_div};
 use crate::model::memory_budget::percent_of;
 use crate::model::{SLOTS, Shard, SlotRange, Slots};
 
@@ -171,7 +171,7 @@ impl<'f> Shards<'f> {
                 break;
             }
             run.push(*slot);
-            let min_weight = percent_of(part_of(self.total, count, SLOTS.into()), RUN_PERCENT);
+            let min_weight = percent_of(mul_div(self.total, count, SLOTS.into()), RUN_PERCENT);
             if load.weights.of(*slot) > 0 && weight >= min_weight {
                 worthwhile_len = run.len();
             }

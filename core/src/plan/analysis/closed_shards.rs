@@ -18,7 +18,7 @@ use super::shards::has_slots;
 use crate::model::acl::is_on;
 use crate::model::in_sync::Recovery;
 use crate::model::transfer::{
-    BackupChoice, Follow, PodSettings, RestoreReason, Work, fingerprint_of, fingerprint_of_owners,
+    BackupChoice, Follow, PodSettings, RestoreReason, Work, fingerprint_of, owners_fingerprint,
 };
 use crate::model::{Fingerprint, NodeReport, Shard, Slots};
 use crate::resources::system_users::RESTORE_USER;
@@ -164,5 +164,5 @@ pub(crate) fn closed_owners(v: &ClusterView<'_>) -> Option<(Slots, Fingerprint)>
     let owners =
         with_slots.map(|shard| v.primary(shard).map(|(_, node)| node)).collect::<Option<Vec<_>>>()?;
     let slots = owners.iter().fold(Slots::none(), |all, node| all.or(node.slots()));
-    Some((slots, fingerprint_of_owners(owners.iter().map(|node| (&node.id, node.slots())))))
+    Some((slots, owners_fingerprint(owners.iter().map(|node| (&node.id, node.slots())))))
 }

@@ -25,7 +25,7 @@ pub(crate) fn upgrade_faults(v: &ClusterView<'_>) -> Option<Warning> {
         v.responding().filter(|(_, n)| n.keys > 0).map(|(_, n)| n.version).collect();
     // If the image tag has no version, use the version reported by the first Pod of this revision.
     let is_current = |(m, _): &(&Member<'_>, _)| m.pod.revision == v.snapshot.revision;
-    let target_version = known_faults::version_of_image(&v.snapshot.desired.template.image)
+    let target_version = known_faults::parse_image_version(&v.snapshot.desired.template.image)
         .or_else(|| Some(v.responding().find(is_current)?.1.version))?;
     let faults: BTreeMap<&str, &str> = running_versions
         .into_iter()

@@ -8,7 +8,7 @@ use super::failure_domains::FailureDomains;
 use super::missing_primaries::{
     MissingPrimary, evidence_about, is_listed, may_hold_copy, may_run_unseen, possibly_alive_replicas,
 };
-use crate::model::fence::{HOLD_MS, SUSPENDED_TIMEOUT_MS, WriteCondition};
+use crate::model::fence::{RENEW_WITHOUT_LEASE_MS, SUSPENDED_TIMEOUT_MS, WriteCondition};
 use crate::model::valkey_config::NODE_TIMEOUT;
 use crate::model::{LeadershipState, NodeId, NodeReport, Observed, Peer, Shard, Slots, Snapshot};
 use crate::view::{ClusterView, Member};
@@ -75,7 +75,7 @@ impl OtherCopies {
 /// sync and is leaving, or this process cannot reach the API server and has not seen the newest Pods.
 fn may_be_promoted<'a>(v: &ClusterView<'a>, replica: &'a NodeId, primary: &NodeReport) -> bool {
     let was_in_sync = v.snapshot.history.synced_with(replica, &primary.id).is_some();
-    (was_in_sync || !may_hold_fences(v.snapshot))
+    (was_in_sync || !may_renew_fences(v.snapshot))
         && evidence_about(v, replica, Slots::none()).proof_of_death(v).is_none()
 }
 
@@ -99,8 +99,8 @@ pub(crate) fn is_reached_by_all_replicas(v: &ClusterView<'_>, shard: Shard) -> b
 
 /// Whether this process may renew the fence of a node whose other copies are unreachable. If so, no
 /// other process can acquire the Lease before the renewed fences trip.
-pub fn may_hold_fences(s: &Snapshot) -> bool {
-    s.leadership == LeadershipState::Leader && s.api_silence_ms <= HOLD_MS
+pub fn may_renew_fences(s: &Snapshot) -> bool {
+    s.leadership == LeadershipState::Leader && s.api_silence_ms <= RENEW_WITHOUT_LEASE_MS
 }
 
 /// Whether the node has a tripped fence's settings instead of the spec's.

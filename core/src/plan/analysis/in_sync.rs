@@ -72,7 +72,7 @@ pub(crate) fn missing_branch<'a>(
             report.confirmed.missing_from(&Ancestry::of_primary(history.branch.as_slice(), &history.end.id))
         }
     };
-    branch.filter(|branch| set.waived() != Some(&branch.end.id))
+    branch.filter(|branch| set.resolved_loss_branch() != Some(&branch.end.id))
 }
 
 /// Whether the shard lacks confirmed writes, even if that has not been recorded yet.
@@ -103,7 +103,7 @@ pub(crate) fn has_unseen_successor<'a>(v: &ClusterView<'a>, set: &'a InSyncSet) 
 /// continue without that replica.
 ///
 /// `Fast` skips this after a crash, so that the failover does not wait for the API server.
-pub fn claim_before(s: &Snapshot, step: &Step) -> Option<SetChanges> {
+pub fn required_successor_claim(s: &Snapshot, step: &Step) -> Option<SetChanges> {
     let Step::Node(NodeStep::ForceFailover { on, by, .. }) = step else { return None };
     let is_needed = if s.desired.failover.is_safe {
         !by.needs_votes()

@@ -3,7 +3,7 @@
 
 use crate::model::acl::is_on;
 use crate::model::transfer::journal::{JournalReport, REPLAY_SINCE};
-use crate::model::transfer::{BackupSettings, SILENT_MS, TransferState, fingerprint_of};
+use crate::model::transfer::{BackupSettings, JOURNAL_TIMEOUT_MS, TransferState, fingerprint_of};
 use crate::model::{Fingerprint, NodeReport, Snapshot, Version};
 use crate::resources::system_users::JOURNAL_USER;
 use crate::view::{ClusterView, Member};
@@ -18,7 +18,8 @@ pub fn journal_settings(s: &Snapshot) -> Option<&BackupSettings> {
 
 /// Returns the journal Pod's report, unless the Pod has stopped responding.
 pub fn journal_report(s: &Snapshot) -> Option<&JournalReport> {
-    let contact = s.kubernetes.transfers.contact.as_ref().filter(|contact| contact.silent_ms < SILENT_MS)?;
+    let contact =
+        s.kubernetes.transfers.contact.as_ref().filter(|contact| contact.silent_ms < JOURNAL_TIMEOUT_MS)?;
     journal_settings(s).and(contact.report.as_ref())
 }
 

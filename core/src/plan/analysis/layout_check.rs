@@ -28,7 +28,7 @@ pub(crate) fn room_for(v: &ClusterView<'_>, shards: u16) -> Room {
         memory: v.shards().filter_map(|(shard, _)| Some((shard, memory(shard)?))).collect(),
         shards,
         is_scale_in,
-        ends_balance: former_layout.is_some_and(|record| record.layout.len() == usize::from(shards)),
+        is_disabling_balance: former_layout.is_some_and(|record| record.layout.len() == usize::from(shards)),
     }
 }
 
@@ -130,7 +130,7 @@ fn refusal(
         None => " (worst case, because the slots have not been measured)",
     };
     let message = format!(
-        "{what}: shard {shard} needs {needed} bytes of free memory for the keys that would move to \
+        "{subject}: shard {shard} needs {needed} bytes of free memory for the keys that would move to \
          it{unmeasured}, but has {free} bytes under maxmemory; {remedy}"
     );
     Blocked::new(BlockReason::WouldNotFit, None, message).with_remedies([Remedy::RaiseMemoryLimit])

@@ -226,7 +226,7 @@ impl<'a> MissingPrimary<'_, 'a> {
     pub(crate) fn worker(&self, v: &ClusterView<'a>) -> Option<&'a WorkerName> {
         match self.pod {
             Some(m) => m.pod.worker.as_ref(),
-            None => v.snapshot.history.worker_of_node.get(self.id),
+            None => v.snapshot.history.node_workers.get(self.id),
         }
     }
 

@@ -10,7 +10,7 @@ use super::missing_primaries::may_hold_copy;
 use super::missing_writes::has_closed_acl;
 use super::users::{UserRules, users_state};
 use crate::model::in_sync::InSyncSet;
-use crate::model::transfer::journal::{JournalReport, Terms};
+use crate::model::transfer::journal::{ConfirmationPolicy, JournalReport};
 use crate::model::transfer::{RewindPhase, RewindRecord, RewindRequest, Work, fingerprint_of};
 use crate::model::{Fingerprint, Moment, Snapshot};
 use crate::view::{ClusterView, Member};
@@ -110,7 +110,7 @@ pub(crate) fn is_journal_locked_out(v: &ClusterView<'_>) -> bool {
     let (users, storage) = (UserRules::new(v), confirming_storage(v.snapshot));
     v.responding().all(|(_, node)| has_closed_acl(&users, node))
         && v.responding_owners()
-            .filter_map(|node| Terms::in_settings(&node.config))
+            .filter_map(|node| ConfirmationPolicy::in_settings(&node.config))
             .all(|terms| terms.storage == storage)
 }
 

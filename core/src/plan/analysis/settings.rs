@@ -10,11 +10,11 @@ use super::shard_memory::{backlog_would_evict, default_maxmemory, largest_backlo
 use crate::model::fence::is_fence_setting;
 use crate::model::memory_budget::MemoryBudget;
 use crate::model::modules::is_module_setting;
-use crate::model::transfer::journal::TERMS;
+use crate::model::transfer::journal::CONFIRMATION_POLICY;
 use crate::model::transfer::{BackupChoice, RestoreReason, Work};
 use crate::model::valkey_config::{
     BACKLOG, CLUSTER_DATABASES, COMPRESSION, DATABASES, DUAL_CHANNEL, GUARD_MARK, IMPORT_MODE, MAXMEMORY,
-    SERVE_STALE_DATA, SYNC_DELAY, SYNC_LOAD, SYNCS_WAIT, WITHOUT_FILES, WITHOUT_SWAP, check_start_value,
+    POSTPONE_SYNCS, SERVE_STALE_DATA, SYNC_DELAY, SYNC_LOAD, WITHOUT_FILES, WITHOUT_SWAP, check_start_value,
     is_in_effect, is_live, is_live_on, is_marked_by_guard, is_reported_immutable, stored_refusal,
 };
 use crate::model::{NodeReport, harmful_settings, setting_values};
@@ -150,7 +150,7 @@ pub(crate) fn memory_settings(
         }
     }
     let is_gated = forks::are_syncs_gated(v, member);
-    let delay = if is_gated { SYNCS_WAIT.to_owned() } else { forks::sync_delay_s(v, node).to_string() };
+    let delay = if is_gated { POSTPONE_SYNCS.to_owned() } else { forks::sync_delay_s(v, node).to_string() };
     for (key, value) in [(SYNC_DELAY, delay), (COMPRESSION, "no".to_owned())] {
         if !desired.config.contains_key(key) || is_overridden(v, member, key) {
             values.insert(key.to_owned(), value);
@@ -223,7 +223,7 @@ fn maxmemory_for_replay(v: &ClusterView<'_>, member: &Member<'_>) -> Option<u64>
 pub(crate) fn is_overridden(v: &ClusterView<'_>, member: &Member<'_>, key: &str) -> bool {
     match key {
         SYNC_LOAD => true,
-        TERMS => v.snapshot.desired.has_journal(),
+        CONFIRMATION_POLICY => v.snapshot.desired.has_journal(),
         MAXMEMORY => {
             maxmemory_for_replay(v, member).is_some()
                 || waits_for_smaller_member(v, member)

@@ -1,6 +1,6 @@
 //! Estimates slot sizes and decides how much data one migration moves.
 
-use crate::model::balance::{PerSlot, part_of};
+use crate::model::balance::{PerSlot, mul_div};
 use crate::model::memory_budget::MIGRATIONS_IN_BUFFER;
 use crate::model::{NodeReport, Slots};
 use crate::plan::algorithms::room::{bytes_in_slots, can_take};
@@ -76,7 +76,7 @@ pub(crate) fn bytes_in(v: &ClusterView<'_>, node: &NodeReport, slots: &Slots) ->
     let measured = &v.snapshot.valkey.sizes.latest.bytes;
     match measured.sum(node.slots()) {
         0 => bytes_in_slots(data_size(node), slots, node.slots()),
-        total => part_of(data_size(node), measured.sum(slots), total),
+        total => mul_div(data_size(node), measured.sum(slots), total),
     }
 }
 
@@ -91,7 +91,7 @@ pub(crate) fn estimated_slot_sizes(v: &ClusterView<'_>) -> PerSlot {
     let (measured, mut bytes) = (&v.snapshot.valkey.sizes.latest.bytes, PerSlot::default());
     for (_, node) in v.shards().filter_map(|(shard, _)| v.primary(shard)) {
         let (share, total) = shares_of(measured, node);
-        bytes.extend(node.slots().iter().map(|slot| (slot, part_of(data_size(node), share(slot), total))));
+        bytes.extend(node.slots().iter().map(|slot| (slot, mul_div(data_size(node), share(slot), total))));
     }
     bytes
 }
@@ -108,7 +108,7 @@ pub(crate) fn first_slots_within(v: &ClusterView<'_>, node: &NodeReport, slots: 
     let sizes = &v.snapshot.valkey.sizes.latest;
     let count_within = |limit: u64, amount: u64, measured: &PerSlot| {
         let (share, total) = shares_of(measured, node);
-        let allowed = if amount == 0 { u64::MAX } else { part_of(total, limit, amount) };
+        let allowed = if amount == 0 { u64::MAX } else { mul_div(total, limit, amount) };
         let take = |left: &mut u64, slot| left.checked_sub(share(slot)).map(|rest| *left = rest);
         slots.iter().scan(allowed, take).count()
     };

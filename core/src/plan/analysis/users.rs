@@ -7,10 +7,10 @@ use super::closed_shards::{admits_restore, closed_shards};
 use super::generated_secrets;
 use super::user_databases::{database_rules, unenforceable_limits};
 use crate::model::acl::{
-    AclList, AclRules, Digest, Passwords, User, is_in_effect, is_open, password_digests, rules_of,
+    AclList, AclRules, Digest, Passwords, User, is_in_effect, is_open, password_digests, rules_from_line,
     stored_refusal,
 };
-use crate::model::addresses::external::Hold;
+use crate::model::addresses::external::OpenUserHold;
 use crate::model::{BlockReason, Blocked, NodeReport, Shard};
 use crate::resources::addresses::external::requires_certificates;
 use crate::view::{ClusterView, Member};
@@ -139,7 +139,7 @@ impl<'v, 'a> UserRules<'v, 'a> {
             .filter(|(.., acl_line)| !must_stay_closed || !is_open(acl_line))
             .filter(|(_, n, _)| !self.is_closed(n) && !n.refuses_clients())
             .min_by_key(|(m, n, _)| (!m.is_in_service(), n.keys == 0, m.pod.created, &m.pod.name));
-        match established.map(|(.., acl_line)| self.on_node(node, &rules_of(acl_line)).into_owned()) {
+        match established.map(|(.., acl_line)| self.on_node(node, &rules_from_line(acl_line)).into_owned()) {
             Some(rules) if !is_in_effect(&node.id, user, line, &rules, &self.v.snapshot.valkey.applied) => {
                 UserChange::Set(rules.words)
             }
@@ -152,7 +152,7 @@ impl<'v, 'a> UserRules<'v, 'a> {
 /// exposed cluster unauthenticated, and without these users no client could log in.
 fn kept_users<'a>(v: &ClusterView<'a>) -> BTreeSet<&'a str> {
     let desired = &v.snapshot.desired;
-    if desired.hold != Some(Hold::SpecIsOpen) || desired.access.external.is_none() {
+    if desired.hold != Some(OpenUserHold::SpecIsOpen) || desired.access.external.is_none() {
         return BTreeSet::new();
     }
     let node_users =
@@ -193,7 +193,7 @@ pub(crate) fn desired_rules(v: &ClusterView<'_>, user: &str) -> Option<Vec<Strin
             }
         }
     };
-    Some(rules_of_user(spec, digests))
+    Some(user_acl_rules(spec, digests))
 }
 
 /// Returns the passwords of a user that a rewind has locked out. The user must regain key access even
@@ -206,7 +206,7 @@ fn passwords_before_rewind(v: &ClusterView<'_>, user: &str) -> Option<Vec<Digest
 }
 
 /// Returns the rules for a user with these passwords.
-pub fn rules_of_user(spec: &User, digests: &[Digest]) -> Vec<String> {
+pub fn user_acl_rules(spec: &User, digests: &[Digest]) -> Vec<String> {
     let mut rules = vec!["reset".to_owned(), if spec.enabled { "on" } else { "off" }.to_owned()];
     rules.extend((spec.passwords == Passwords::Any).then(|| "nopass".to_owned()));
     rules.extend(digests.iter().map(|d| format!("#{d}")));

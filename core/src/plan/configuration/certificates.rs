@@ -21,7 +21,7 @@ pub(crate) fn publish_certificates(v: &ClusterView<'_>) -> Plan {
             .push(publish_step(published.clone(), "the node certificates Secret is missing or outdated"));
         return plan;
     }
-    if let Some(why) = &certificates.without_names {
+    if let Some(why) = &certificates.uncovered_names {
         plan.blocked.push(certificate_refusal(
             why,
             "; until then, clients are still redirected to the same names or addresses",

@@ -4,7 +4,7 @@
 //! The rule waits while a user may still be changing a library on all nodes. It never acts where
 //! the library was changed in two different ways (see `model::functions`).
 
-use crate::model::functions::Newest;
+use crate::model::functions::NewestLibrary;
 use crate::model::{NodeStep, Plan, Proposal, Reason};
 use crate::view::ClusterView;
 
@@ -17,9 +17,9 @@ pub(crate) fn copy_function_libraries(v: &ClusterView<'_>) -> Plan {
     let owners = || v.responding().filter_map(|(m, n)| Some((m, functions.by_node.get(&n.id)?)));
     for (name, newest) in functions.differing() {
         let desired = match newest {
-            Newest::Is(digest) => Some(digest),
-            Newest::Deleted => None,
-            Newest::Unclear => continue,
+            NewestLibrary::Is(digest) => Some(digest),
+            NewestLibrary::Deleted => None,
+            NewestLibrary::Unclear => continue,
         };
         let source = owners().find(|(_, loaded)| desired.is_some() && loaded.libraries.get(name) == desired);
         let from = source.and_then(|(m, _)| m.target());

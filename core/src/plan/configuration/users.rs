@@ -208,7 +208,7 @@ fn login_rules(
 
 /// Returns the users that a node reports right after loading its ACL file. Used by simulations without
 /// real nodes.
-pub fn users_of_acl_file(accounts: &SystemUserHashes) -> AclList {
+pub fn initial_acl_users(accounts: &SystemUserHashes) -> AclList {
     let system_users = SYSTEM_USERS.map(|user| {
         let rules = system_rules(user, user != REPLICATION_USER, false, &[hash_of(accounts, user)]);
         (user.to_owned(), expected_line(&rules).unwrap_or_default())

@@ -12,7 +12,7 @@ use crate::model::fence::{Fence, FenceOrder, WriteCondition};
 use crate::model::{LeadershipState, NodeReport, NodeStep, Plan, Proposal, Reason};
 use crate::plan::analysis::failure_domains::{FailureDomains, Spread};
 use crate::plan::analysis::fences::{
-    OtherCopies, is_linked, is_reached_by_all_replicas, is_tripped, may_hold_fences,
+    OtherCopies, is_linked, is_reached_by_all_replicas, is_tripped, may_renew_fences,
 };
 use crate::plan::analysis::in_sync::unseen_successor;
 use crate::plan::analysis::safe_fences::recorded_fence;
@@ -114,7 +114,7 @@ fn decide<'a>(
     let copies = OtherCopies::of(v, domains, member);
     let Some(needed) = copies.needed_replicas() else { return Decision::Remove };
     let lacks_replicas = copies.linked < needed;
-    if !may_hold_fences(s) {
+    if !may_renew_fences(s) {
         let would_block_writes = lacks_replicas || is_tripped(v, node);
         if would_block_writes && domains.reaches_multi_domain_majority(node) {
             return Decision::Remove;

@@ -10,7 +10,7 @@ use crate::model::pod::RoleLabel;
 use crate::model::valkey_config::NODE_TIMEOUT;
 use crate::model::{NodeReport, NodeStep, Peer, Plan, Proposal, Reason};
 use crate::plan::analysis::failure_domains::FailureDomains;
-use crate::plan::analysis::fences::{OtherCopies, has_suspended_timeout, is_tripped, may_hold_fences};
+use crate::plan::analysis::fences::{OtherCopies, has_suspended_timeout, is_tripped, may_renew_fences};
 use crate::plan::analysis::missing_primaries::election_quorum;
 use crate::plan::analysis::safe_fences::is_safe_without_timeout;
 use crate::view::{ClusterView, Member};
@@ -64,7 +64,7 @@ fn may_keep_serving<'a>(
     if !s.history.lost_primaries.values().all(|since| s.has_reached_api_since(*since)) {
         return false;
     }
-    let is_fence_renewed = may_hold_fences(s) && !domains.is_majority_missing();
+    let is_fence_renewed = may_renew_fences(s) && !domains.is_majority_missing();
     node.slots().is_empty() || is_fence_renewed || is_tripped(v, node)
 }
 

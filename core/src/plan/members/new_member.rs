@@ -36,7 +36,7 @@ pub(crate) fn create_step(
 /// Returns the index of the `nth` new member, lowest first, or `None` if the member must wait.
 fn next_index(v: &ClusterView<'_>, shard: Shard, nth: usize, why: Reason) -> Option<u16> {
     if why == Reason::Upgrade
-        && let Some(version) = known_faults::version_of_image(&v.snapshot.desired.template.image)
+        && let Some(version) = known_faults::parse_image_version(&v.snapshot.desired.template.image)
         && external::ignores_ports(v, version)
     {
         return None;

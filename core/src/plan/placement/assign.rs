@@ -35,7 +35,7 @@ pub(crate) fn assign_workers(v: &ClusterView<'_>, plan: &mut Plan) {
             let prestarted = constraints.prestarted;
             *constraints =
                 PlacementConstraints { prestarted, ..placement_constraints(v, &occupancy, *shard) };
-            if constraints.uncounted
+            if constraints.skips_anti_affinity
                 && (!shards_with_unlabelled_pod.insert(*shard) || has_unplaced_copy(v, *shard))
             {
                 continue;

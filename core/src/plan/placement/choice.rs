@@ -51,9 +51,9 @@ pub(crate) fn placement_constraints(
     let is_alive = |m: &&Member<'_>| !matches!(m.pod.phase, Phase::Finished { .. });
     let stays = |m: &Member<'_>| m.is_staying() && v.replacement_reason(m).is_none();
     let mut members = v.members(shard).iter().filter(is_alive);
-    constraints.uncounted =
+    constraints.skips_anti_affinity =
         scheduling.is_strict() && members.any(|m| !stays(m) || !m.pod.placement.has_anti_affinity_label);
-    if constraints.uncounted && scheduling.zone.shard == SpreadMode::Required {
+    if constraints.skips_anti_affinity && scheduling.zone.shard == SpreadMode::Required {
         let min_copies =
             occupancy.schedulable_zones().map(|z| occupancy.copies_in_zone(shard, z)).min().unwrap_or(0);
         let full = occupancy.schedulable_zones().filter(|z| occupancy.copies_in_zone(shard, *z) > min_copies);

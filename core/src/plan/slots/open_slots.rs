@@ -45,8 +45,8 @@ pub(crate) fn resume_key_migration(v: &ClusterView<'_>, plan: &mut Plan) {
             && target.is_some_and(|target| running_guard(v, target).is_none());
         if has_stalled && can_roll_back {
             let limit = source.and_then(|source| source.pod.memory_limit).unwrap_or(u64::MAX);
-            let most_bytes = ROLLBACK_BYTES.min(limit / ROLLBACK_SHARE);
-            let step = NodeStep::RollBackSlots { on, to, slots, most_bytes };
+            let max_bytes = ROLLBACK_BYTES.min(limit / ROLLBACK_SHARE);
+            let step = NodeStep::RollBackSlots { on, to, slots, max_bytes };
             plan.steps.push(Proposal::new(step, Reason::Scale, "their migration has stalled"));
         }
     }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use crate::model::fence::WriteCondition;
 use crate::model::in_sync::InSyncSet;
 use crate::model::step::SetChange;
-use crate::model::transfer::journal::{TERMS, Terms};
+use crate::model::transfer::journal::{CONFIRMATION_POLICY, ConfirmationPolicy};
 use crate::model::{Fingerprint, NodeReport, Shard, Snapshot};
 use crate::view::ClusterView;
 
@@ -73,14 +73,16 @@ fn settings_for(
     }
     if s.desired.has_journal() && !sets.is_empty() {
         let others = sets.iter().flat_map(|set| &set.members).filter(|(id, _)| **id != node.id);
-        let terms = Terms {
+        let terms = ConfirmationPolicy {
             in_sync: others.map(|(_, member)| member.ip).collect(),
             storage: storage.clone(),
-            waived: sets.first().and_then(|set| set.waived()).cloned(),
+            waived: sets.first().and_then(|set| set.resolved_loss_branch()).cloned(),
         };
-        settings.insert(TERMS.to_owned(), terms.to_setting());
-    } else if Terms::in_settings(&node.config).is_some() && !s.desired.config.contains_key(TERMS) {
-        settings.insert(TERMS.to_owned(), String::new());
+        settings.insert(CONFIRMATION_POLICY.to_owned(), terms.to_setting());
+    } else if ConfirmationPolicy::in_settings(&node.config).is_some()
+        && !s.desired.config.contains_key(CONFIRMATION_POLICY)
+    {
+        settings.insert(CONFIRMATION_POLICY.to_owned(), String::new());
     }
     settings
 }

@@ -6,7 +6,7 @@
 
 use crate::model::backoff::doubled_delay;
 use crate::model::transfer::{
-    JournalContact, LastRun, TransferKind, TransferPod, TransferResult, Turn, Work,
+    JournalContact, JournalTurn, LastRun, TransferKind, TransferPod, TransferResult, Work,
 };
 use crate::model::{ApiStep, Moment, NodeReport, Plan, Proposal, Reason, Slots};
 use crate::plan::analysis::in_sync::is_unaccounted_for;
@@ -29,7 +29,7 @@ const DISCOVERY_TIMEOUT_MS: u64 = 120_000;
 
 pub(crate) fn ensure_journal(v: &ClusterView<'_>) -> Plan {
     let (s, mut plan) = (v.snapshot, Plan::default());
-    for kind in Turn::ALL.map(TransferKind::Journal) {
+    for kind in JournalTurn::ALL.map(TransferKind::Journal) {
         let Some(pod) = s.kubernetes.transfers.of(kind) else { continue };
         if may_confirm_with_old_keys(v, pod) {
             let step = ApiStep::StopTransfer { kind, uid: pod.uid.clone(), at_once: true };
@@ -112,7 +112,7 @@ fn start_journal(v: &ClusterView<'_>) -> Option<Proposal> {
     {
         return None;
     }
-    let turn = Turn::ALL.into_iter().find(|turn| pods.of(TransferKind::Journal(*turn)).is_none())?;
+    let turn = JournalTurn::ALL.into_iter().find(|turn| pods.of(TransferKind::Journal(*turn)).is_none())?;
     let work =
         Work::Journal { storage: settings.storage.clone(), interval_ms: settings.journal_interval_ms?, turn };
     start_step(v, work, Slots::all(), journal_fingerprint(s, settings), "spec.backup.continuous is on")

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use k8s_openapi::api::core::v1::Secret;
 
 use crate::model::acl::is_open;
-use crate::model::addresses::external::{Hold, ServiceState};
+use crate::model::addresses::external::{OpenUserHold, ServiceState};
 use crate::model::certificates::AUTH_CLIENTS;
 use crate::model::{
     ClientAuth, ClusterKey, Desired, KubernetesState, NodeReport, Observed, Phase, Pod, RecordedState,
@@ -47,7 +47,7 @@ pub fn keep_protection(
     has_external_services: bool,
     recorded: &RecordedState,
     system_secret: Option<&Secret>,
-) -> Option<Hold> {
+) -> Option<OpenUserHold> {
     let nodes: Vec<&NodeReport> = running.nodes.values().filter_map(Observed::reported).collect();
     // Even if all nodes are lost, the gateway will route to their replacements.
     let was_exposed = desired.access.external.is_some() && recorded.external_port.is_some();
@@ -59,9 +59,9 @@ pub fn keep_protection(
     }
     let is_spec_open = desired.is_open();
     let hold = if is_spec_open {
-        Some(Hold::SpecIsOpen)
+        Some(OpenUserHold::SpecIsOpen)
     } else if desired.has_open_user() && !nodes.iter().all(|node| requires_certificates(node)) {
-        Some(Hold::CertificatesPending)
+        Some(OpenUserHold::CertificatesPending)
     } else {
         None
     };

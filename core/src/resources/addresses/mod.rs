@@ -7,7 +7,7 @@ pub mod services;
 use k8s_openapi::api::core::v1::Service;
 use kube::ResourceExt as _;
 
-use self::services::{recorded_route, service_kind, target_of_service};
+use self::services::{parse_service_target, recorded_route, service_kind};
 use crate::model::addresses::Addresses;
 use crate::model::addresses::external::ServiceTarget;
 use crate::model::{Desired, RecordedState};
@@ -26,7 +26,7 @@ impl ServiceSummary {
     pub fn of<'a>(cluster: &str, services: impl IntoIterator<Item = &'a Service>) -> Self {
         let mut summary = Self::default();
         for service in services {
-            let Some(target) = target_of_service(cluster, &service.name_any()) else { continue };
+            let Some(target) = parse_service_target(cluster, &service.name_any()) else { continue };
             summary.has_stable_addresses |=
                 target != ServiceTarget::Primary && recorded_route(service).is_some();
             summary.has_external |= service_kind(service).is_external();

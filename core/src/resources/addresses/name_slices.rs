@@ -35,7 +35,7 @@ pub fn build_endpoint_slices(s: &Snapshot) -> Vec<EndpointSlice> {
 /// to Pod addresses, these include existing Pods whose hostname differs from their Pod name.
 pub(crate) fn host_names(s: &Snapshot) -> BTreeMap<Shard, BTreeMap<u16, IpAddr>> {
     let mut all: BTreeMap<Shard, BTreeMap<u16, IpAddr>> = BTreeMap::new();
-    let unnamed = s.kubernetes.pods.values().filter(|pod| pod.has_host_name && !pod.has_own_name);
+    let unnamed = s.kubernetes.pods.values().filter(|pod| pod.has_host_name && !pod.hostname_is_pod_name);
     for pod in unnamed.filter(|pod| pod.phase == Phase::Running && !s.desired.access.has_stable_addresses()) {
         all.entry(pod.shard).or_default().extend(pod.ip.map(|ip| (pod.index, ip)));
     }

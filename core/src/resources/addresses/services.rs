@@ -15,7 +15,9 @@ use crate::model::addresses::{Holder, Route};
 use crate::model::tls_mode::{CLIENT_PORT, SEPARATE_TLS_PORT};
 use crate::model::{Desired, KubernetesState, Metadata, NodeId, Phase, Shard, Snapshot};
 use crate::resources::diff::has_drifted;
-use crate::resources::labels::{self, ADDED_METADATA, COMPONENT, HOLDER, LEADS_TO, NODE_INDEX, SHARD_INDEX};
+use crate::resources::labels::{
+    self, ADDED_METADATA, COMPONENT, HOLDER, NODE_INDEX, SELECTED_POD, SHARD_INDEX,
+};
 use crate::resources::metadata;
 
 /// Annotations that tell external-dns to create a DNS record for a load balancer. By default, 0.22 and
@@ -40,7 +42,7 @@ pub fn service_name(cluster: &str, target: ServiceTarget) -> String {
 }
 
 /// The inverse of [`service_name`]. Returns `None` for any other name.
-pub fn target_of_service(cluster: &str, name: &str) -> Option<ServiceTarget> {
+pub fn parse_service_target(cluster: &str, name: &str) -> Option<ServiceTarget> {
     let member = labels::shard_and_index(name).map(|(shard, index)| ServiceTarget::Member(shard, index));
     let mut targets = member.into_iter().chain([ServiceTarget::AnyMember, ServiceTarget::Primary]);
     targets.find(|target| service_name(cluster, *target) == name)
@@ -183,7 +185,7 @@ fn selector(desired: &Desired, target: ServiceTarget, route: Option<&Route>) -> 
 fn route_annotations(desired: &Desired, route: Option<&Route>) -> BTreeMap<&'static str, Option<String>> {
     let pod = route.map(|route| labels::pod_name(&desired.key.name, route.to.0, route.to.1).to_string());
     let holder = route.and_then(|route| route.holder.as_ref());
-    [(LEADS_TO, pod), (HOLDER, holder.map(|holder| format!("{} {}", holder.node, holder.pod_ip)))].into()
+    [(SELECTED_POD, pod), (HOLDER, holder.map(|holder| format!("{} {}", holder.node, holder.pod_ip)))].into()
 }
 
 /// Parses the route from a Service's annotations.
@@ -193,7 +195,7 @@ pub fn recorded_route(live: &Service) -> Option<Route> {
         let (node, ip) = text.split_once(' ')?;
         Some(Holder { node: NodeId::new(node), pod_ip: ip.parse().ok()? })
     });
-    Some(Route { to: labels::shard_and_index(annotations.get(LEADS_TO)?)?, holder })
+    Some(Route { to: labels::shard_and_index(annotations.get(SELECTED_POD)?)?, holder })
 }
 
 fn annotations(
@@ -293,10 +295,10 @@ mod tests {
 
     #[test]
     fn parses_target_from_service_name() {
-        assert_eq!(target_of_service("c", "valkey-c-1-2"), Some(MEMBER));
-        assert_eq!(target_of_service("c", "valkey-c-external"), Some(ServiceTarget::AnyMember));
+        assert_eq!(parse_service_target("c", "valkey-c-1-2"), Some(MEMBER));
+        assert_eq!(parse_service_target("c", "valkey-c-external"), Some(ServiceTarget::AnyMember));
         for (cluster, name) in [("c", "valkey-c"), ("c-1-2", "valkey-c-1-2"), ("c", "internal-c-nodes")] {
-            assert_eq!(target_of_service(cluster, name), None, "{name}");
+            assert_eq!(parse_service_target(cluster, name), None, "{name}");
         }
     }
 

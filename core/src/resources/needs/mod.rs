@@ -25,7 +25,7 @@ use super::{
     pod_revision,
 };
 use crate::model::addresses::external::{ServiceKind, ServiceTarget};
-use crate::model::transfer::{BackupSettings, Order, Origin, PodSettings, Task, Turn, Work};
+use crate::model::transfer::{BackupSettings, JournalTurn, Order, Origin, PodSettings, Task, Work};
 use crate::model::{Desired, PlacementConstraints, Shard, Slots};
 
 /// A member index that real clusters never use.
@@ -134,7 +134,11 @@ fn transfers(desired: &Desired) -> Vec<(Purpose, Work, &PodSettings)> {
             &backup.pod,
         ));
         if let Some(interval_ms) = journal_interval_ms {
-            all.push((Purpose::Journal, Work::Journal { storage, interval_ms, turn: Turn::A }, &backup.pod));
+            all.push((
+                Purpose::Journal,
+                Work::Journal { storage, interval_ms, turn: JournalTurn::A },
+                &backup.pod,
+            ));
         }
     }
     if let Some(restore) = &desired.restore {

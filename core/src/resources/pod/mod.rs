@@ -22,8 +22,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::json;
 
 use super::labels::{
-    APART, FAILURES, IMAGE, INSTEAD_OF, MODULES, PRESTARTED, READINESS_GATE, RESOURCES, REVISION, WORKER,
-    alternate_host_name, certificates_name, common_name, member_labels, nodes_name, object_metadata,
+    ANTI_AFFINITY, FAILURES, IMAGE, MODULES, PRESTARTED, READINESS_GATE, REPLACES, RESOURCES, REVISION,
+    WORKER, alternate_host_name, certificates_name, common_name, member_labels, nodes_name, object_metadata,
     owned_by, secret_name,
 };
 use super::metadata::add_metadata;
@@ -44,8 +44,8 @@ pub const CERTIFICATES: &str = "certificates";
 pub fn build_pod(desired: &Desired, revision: &Revision, plan: &PodPlan) -> Pod {
     let (key, place) = (&desired.key, (plan.shard, plan.index));
     let mut pod_labels = member_labels(&key.name, &key.uid, &desired.template.image, place);
-    if desired.template.scheduling.is_strict() && !plan.constraints.uncounted {
-        pod_labels.insert(APART.to_owned(), "true".to_owned());
+    if desired.template.scheduling.is_strict() && !plan.constraints.skips_anti_affinity {
+        pod_labels.insert(ANTI_AFFINITY.to_owned(), "true".to_owned());
     }
     let mut annotations = BTreeMap::from([
         (REVISION.to_owned(), revision.to_string()),
@@ -54,8 +54,7 @@ pub fn build_pod(desired: &Desired, revision: &Revision, plan: &PodPlan) -> Pod 
         (FAILURES.to_owned(), plan.failures.to_string()),
     ]);
     annotations.extend(plan.worker.as_ref().map(|w| (WORKER.to_owned(), w.to_string())));
-    annotations
-        .extend(plan.constraints.replaces.as_ref().map(|uid| (INSTEAD_OF.to_owned(), uid.to_string())));
+    annotations.extend(plan.constraints.replaces.as_ref().map(|uid| (REPLACES.to_owned(), uid.to_string())));
     annotations.extend(plan.constraints.prestarted.then(|| (PRESTARTED.to_owned(), "true".to_owned())));
     let paths: Vec<&str> = desired.template.modules.iter().map(|module| module.path.as_str()).collect();
     annotations.extend((!paths.is_empty()).then(|| (MODULES.to_owned(), paths.join("\n"))));

@@ -16,7 +16,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
 use super::plan::PodPlan;
 use crate::model::{Desired, Scheduling, SpreadMode};
-use crate::resources::labels::{APART, CLUSTER_UID, SHARD_INDEX};
+use crate::resources::labels::{ANTI_AFFINITY, CLUSTER_UID, SHARD_INDEX};
 
 /// A worker's hostname label.
 pub const HOSTNAME: &str = "kubernetes.io/hostname";
@@ -155,6 +155,6 @@ fn shard_labels(desired: &Desired, plan: &PodPlan) -> BTreeMap<String, String> {
 /// their replacements until they are scheduled.
 fn counted_copy_labels(desired: &Desired, plan: &PodPlan) -> BTreeMap<String, String> {
     let mut labels = shard_labels(desired, plan);
-    labels.insert(APART.to_owned(), "true".to_owned());
+    labels.insert(ANTI_AFFINITY.to_owned(), "true".to_owned());
     labels
 }

@@ -245,12 +245,14 @@ fn transfer_volumes(task: &Task) -> Vec<Volume> {
     if let Some(Place::Volume(claim)) = task.work.storage().map(|storage| &storage.place) {
         volumes.push(claim_volume(claim));
     }
-    volumes.extend(task.work.secrets().iter().map(|need| secret_volume(folder_of(need.purpose), need.name)));
+    volumes.extend(
+        task.work.secrets().iter().map(|need| secret_volume(secret_directory(need.purpose), need.name)),
+    );
     volumes
 }
 
 /// Returns the mount directory for a storage Secret.
-pub fn folder_of(purpose: SecretUse) -> &'static str {
+pub fn secret_directory(purpose: SecretUse) -> &'static str {
     match purpose {
         SecretUse::Login => folders::LOGIN,
         SecretUse::Authority => folders::AUTHORITY,

@@ -16,7 +16,7 @@ use crate::harness::load::bulk_data::{BulkData, Level, Values};
 use crate::harness::load::outage_report::LIMIT;
 use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
-use crate::scenarios::failures::workers::{wait_for_worker, worker_of_leader};
+use crate::scenarios::failures::workers::{leader_worker, wait_for_worker};
 
 pub(in crate::benchmark) const MEASUREMENT: Measurement = Measurement {
     name: "short_absence",
@@ -33,7 +33,7 @@ async fn run(context: &TestContext, table: &Table) -> Result<()> {
     let spec = json!({ "shards": SHARDS, "replicas": 1, "resources": { "limits": { "memory": "1Gi" } } });
     let cluster = context.cluster(spec).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
-    let (shard, worker) = replica_not_on(&cluster, &worker_of_leader(context).await?).await?;
+    let (shard, worker) = replica_not_on(&cluster, &leader_worker(context).await?).await?;
     let data = BulkData::of(Values::Strings(20_000)).in_shard(&cluster, shard).await?;
     data.fill(&cluster, Level::Bytes(MEGABYTES * 1_000_000)).await?;
     let primary = cluster.primary_of(shard).await?;

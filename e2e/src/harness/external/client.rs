@@ -84,7 +84,7 @@ impl ExternalClient {
             client_lanes: client_lanes(0),
             rate,
             timeout: ATTEMPT_TIMEOUT,
-            counts_start: false,
+            counts_startup_gap: false,
             ..Options::new(vec![seed.to_string()])
         };
         let checker = WriteChecker::start(options).await.with_context(|| format!("write to {first}"))?;

@@ -98,7 +98,7 @@ impl Contents {
     }
 
     /// Checks that `other` has all these keys with the same content. It may have more.
-    pub(crate) fn are_in(&self, other: &Self) -> Result<()> {
+    pub(crate) fn ensure_subset_of(&self, other: &Self) -> Result<()> {
         ensure!(self.count() > 0, "there is nothing to compare");
         let differing: Vec<&String> = self
             .0
@@ -118,7 +118,7 @@ impl Contents {
 
     /// Checks that `other` has exactly these keys with the same content.
     pub(crate) fn equal(&self, other: &Self) -> Result<()> {
-        self.are_in(other)?;
-        other.are_in(self).context("there are more keys than before")
+        self.ensure_subset_of(other)?;
+        other.ensure_subset_of(self).context("there are more keys than before")
     }
 }

@@ -46,7 +46,7 @@ pub(crate) async fn load_function(cluster: &Cluster) -> Result<()> {
 }
 
 /// Checks that every primary has the function, including the primaries of new shards.
-pub(crate) async fn function_is_everywhere(cluster: &Cluster) -> Result<()> {
+pub(crate) async fn ensure_function_on_all_primaries(cluster: &Cluster) -> Result<()> {
     let answers = call_all_primaries(cluster, &["FCALL", "where", "0"]).await?;
     ensure!(answers.iter().all(|answer| answer.text() == Some("here")), "FCALL: {answers:?}");
     Ok(())
@@ -77,7 +77,7 @@ pub(crate) async fn keys_in_other_database(cluster: &Cluster) -> Result<i64> {
 /// Runs `PFADD` and `PFCOUNT` on many slots forever. `PFCOUNT` also writes, because it caches its
 /// result in the key.
 pub(crate) async fn keep_counting(cluster: &Cluster) -> Result<()> {
-    let reply_timeout = REPLY_TIMEOUT + cluster.open_access().slack;
+    let reply_timeout = REPLY_TIMEOUT + cluster.open_access().extra_latency;
     for number in 0_u64.. {
         for mut primary in connections(cluster).await? {
             for slot in (0..valkey_cluster_operator::model::SLOTS).step_by(SLOT_STRIDE) {

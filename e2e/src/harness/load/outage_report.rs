@@ -22,10 +22,10 @@ pub(crate) struct OutageReport {
     /// Each shard's redundancy over time.
     pub(crate) history: History,
     /// The longest time for which a shard had fewer in-sync copies than desired.
-    pub(crate) below: Duration,
+    pub(crate) under_replicated_time: Duration,
     /// Time from the fault until every shard was fully replicated, all nodes agreed, and all dead nodes
     /// were forgotten.
-    pub(crate) whole: Duration,
+    pub(crate) recovery_time: Duration,
     /// Time from the fault until the Ready condition was true.
     pub(crate) ready: Duration,
 }
@@ -102,20 +102,21 @@ pub(crate) async fn measure_fault_under(
     inject_fault(&load).await?;
     load.follow(cluster).await?;
     cluster.wait_healthy(shards, replicas, LIMIT).await.with_context(|| what.to_owned())?;
-    let whole = began.elapsed();
+    let recovery_time = began.elapsed();
     load.follow(cluster).await?;
     load.flowing().await?;
     let ready = cluster.ready(began, LIMIT).await?;
     let (report, history) = load.end(context, what).await?;
-    let below = history.longest_below(replicas + 1).values().max().copied().unwrap_or_default();
+    let under_replicated_time =
+        history.longest_below(replicas + 1).values().max().copied().unwrap_or_default();
     context.say(format_args!(
         "{what}: recovered after {:.1} s, Ready after {:.1} s, fewer than {} copies for {:.1} s",
-        whole.as_secs_f64(),
+        recovery_time.as_secs_f64(),
         ready.as_secs_f64(),
         replicas + 1,
-        below.as_secs_f64()
+        under_replicated_time.as_secs_f64()
     ));
-    Ok(OutageReport { report, history, below, whole, ready })
+    Ok(OutageReport { report, history, under_replicated_time, recovery_time, ready })
 }
 
 /// Waits until a Pod other than `former` is the primary of a shard, and returns it.

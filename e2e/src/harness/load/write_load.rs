@@ -95,7 +95,7 @@ impl Load {
         if is_light {
             application.rate = Some(SHARED_RATE);
             interval = SHARED_INTERVAL;
-            access.slack += SHARED_SLACK;
+            access.extra_latency += SHARED_SLACK;
         }
         let checker = context.kubernetes().start_write_checker(application, &nodes, copies).await?;
         let routes = cluster.routes().await?;

@@ -84,7 +84,7 @@ impl Failures {
     ///
     /// # Errors
     /// If there were unexpected failures. The error lists their series.
-    pub(crate) async fn none_since(
+    pub(crate) async fn ensure_none_since(
         &self,
         context: &TestContext,
         what: &str,

@@ -12,7 +12,7 @@ use kube::runtime::{WatchStreamExt as _, watcher};
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 use valkey_cluster_operator::api::ValkeyCluster;
-use valkey_cluster_operator::model::balance::{Measure, part_of};
+use valkey_cluster_operator::model::balance::{Measure, mul_div};
 use valkey_cluster_operator::valkey::protocol::Info;
 
 use crate::harness::context::{Suite, TestContext};
@@ -184,7 +184,7 @@ impl<'c> BalancedCluster<'c> {
             loads = self.counters().await?.into_iter().zip(loads).map(|(now, before)| now - before).collect();
         }
         let busiest = loads.iter().copied().max().unwrap_or(0);
-        Ok(part_of(100 * u64::try_from(loads.len())?, busiest, loads.iter().sum()))
+        Ok(mul_div(100 * u64::try_from(loads.len())?, busiest, loads.iter().sum()))
     }
 
     async fn counters(&self) -> Result<Vec<u64>> {

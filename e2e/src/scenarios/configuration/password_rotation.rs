@@ -58,7 +58,7 @@ async fn run(context: &TestContext) -> Result<()> {
         check_rotation(context, &cluster, &before, delete_key(context, &cluster, OPERATOR_USER)).await?;
     ensure!(after.replication == before.replication, "the deletion of one key changed another password");
     history.push(after);
-    failures.none_since(context, "new passwords", None).await?;
+    failures.ensure_none_since(context, "new passwords", None).await?;
     ensure!(self::sync_counts(&cluster).await? == links, "a replica reconnected: {links:?}");
     check_reconnection(&cluster).await?;
     ensure!(cluster.uids().await? == uids, "Pods were replaced");
@@ -90,7 +90,7 @@ async fn check_rotation(
     trigger.await?;
     let after = wait_for_new_password(context, cluster, before).await?;
     context.say(format_args!("new passwords on six nodes after {:.2} s", began.elapsed().as_secs_f64()));
-    denied_commands::no_wrong_password(cluster, REPLICATION_USER).await?;
+    denied_commands::ensure_no_failed_logins(cluster, REPLICATION_USER).await?;
     Ok(after)
 }
 

@@ -89,7 +89,7 @@ async fn under_load(context: &TestContext) -> Result<()> {
         .wait_for_status("the status to report the newline", context.bound(APPLY_TIMEOUT), mentions_newline)
         .await?;
 
-    failures.none_since(context, "users and their passwords", None).await?;
+    failures.ensure_none_since(context, "users and their passwords", None).await?;
     check_databases(&cluster, spec(&app(&["@read"], &["second"]))).await?;
     check_invalid_users(context, &cluster).await?;
     let corrected = Instant::now();

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use kube::ResourceExt as _;
 use ledger::WriteCheckerHandle;
-use valkey_cluster_operator::resources::labels::INSTEAD_OF;
+use valkey_cluster_operator::resources::labels::REPLACES;
 use valkey_cluster_operator::util::mutex::lock;
 
 use super::changes::Change;
@@ -128,5 +128,5 @@ impl InternalLoad {
 /// a drain or a scale-in at any time.
 async fn unmoved_pods(exposed: &ExposedCluster<'_>) -> Result<BTreeSet<String>> {
     let pods = exposed.cluster.pods().await?.into_values();
-    Ok(pods.filter(|pod| !pod.annotations().contains_key(INSTEAD_OF)).filter_map(|pod| pod.uid()).collect())
+    Ok(pods.filter(|pod| !pod.annotations().contains_key(REPLACES)).filter_map(|pod| pod.uid()).collect())
 }

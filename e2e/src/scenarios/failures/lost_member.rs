@@ -78,7 +78,7 @@ async fn lose(context: &TestContext, cluster: &Cluster, loss: Loss) -> Result<()
     })
     .await?;
     context.say(report.history.summary());
-    let ready_delay = report.ready.saturating_sub(report.whole);
+    let ready_delay = report.ready.saturating_sub(report.recovery_time);
     ensure!(
         ready_delay < context.bound(MAX_READY_DELAY),
         "Ready came {ready_delay:?} after the cluster recovered"

@@ -259,7 +259,7 @@ async fn kill_shard(context: &TestContext, fixture: &TestCluster) -> Result<()> 
     functions_and_databases::load_function(cluster).await?;
     let inject = async |_: &Load| kill_all(context, cluster, &members).await;
     outage_report::measure_fault(context, cluster, fixture.size(), "a whole shard", inject).await?;
-    functions_and_databases::function_is_everywhere(cluster).await?;
+    functions_and_databases::ensure_function_on_all_primaries(cluster).await?;
     let args = ["get", "events", "-n", &cluster.namespace, "--field-selector=reason=ShardLost", "-o", "name"];
     eventually("a ShardLost event", LIMIT, async || {
         ensure!(!context.kubectl(&args).await?.trim().is_empty(), "no such event exists");

@@ -25,7 +25,7 @@ use crate::harness::load::write_load;
 use crate::harness::operator::operator_metrics::wait_until_observed;
 use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::failures::workers::{
-    formed_cluster, primary_on, separate_operators, wait_for_worker, worker_of_leader, workers_without_leader,
+    formed_cluster, leader_worker, primary_on, separate_operators, wait_for_worker, workers_without_leader,
 };
 use crate::scenarios::scenario::Scenario;
 
@@ -107,7 +107,7 @@ async fn lose_worker(
 ) -> Result<(Duration, Duration)> {
     separate_operators(context).await?;
     let cluster = cluster_with_late_election(context, replicas).await?;
-    let leader = worker_of_leader(context).await?;
+    let leader = leader_worker(context).await?;
     let (shard, primary, worker) = primary_on(&cluster, |w| (w == leader) == with_leader).await?;
     fill_one_shard(&cluster, shard).await?;
     let what = format!(
@@ -135,7 +135,7 @@ async fn lose_worker(
     ensure!(changed.is_empty(), "Pods changed after {worker} returned: {}", changed.join(", "));
     cluster.ready(Instant::now(), LIMIT).await?;
     context.clean().await?;
-    Ok((after.gap(), after.below))
+    Ok((after.gap(), after.under_replicated_time))
 }
 
 /// Creates a cluster whose node timeout is at least the allowed write gap, so that a failover that
@@ -209,7 +209,7 @@ struct ActivePod {
 async fn active_pods(cluster: &Cluster) -> Result<BTreeMap<String, ActivePod>> {
     let active = cluster.pods().await?.into_iter().filter(|(_, p)| p.metadata.deletion_timestamp.is_none());
     let to_entry = |(name, p): (String, Pod)| {
-        let replaces = p.annotations().get(labels::INSTEAD_OF).cloned();
+        let replaces = p.annotations().get(labels::REPLACES).cloned();
         Some((p.uid()?, ActivePod { name, replaces }))
     };
     Ok(active.filter_map(to_entry).collect())

@@ -48,7 +48,7 @@ pub(crate) async fn wait_for_worker(context: &TestContext, worker: &str) -> Resu
 }
 
 /// Returns the worker that hosts the operator leader.
-pub(crate) async fn worker_of_leader(context: &TestContext) -> Result<String> {
+pub(crate) async fn leader_worker(context: &TestContext) -> Result<String> {
     eventually("an operator leader", LIMIT, async || {
         let leader = operator_install::leader_pod(&context.client).await?;
         let pods: Api<Pod> = Api::namespaced(context.client.clone(), operator_install::NAMESPACE);
@@ -60,7 +60,7 @@ pub(crate) async fn worker_of_leader(context: &TestContext) -> Result<String> {
 
 /// Moves the standby operator off the leader's worker, where an earlier drain may have put it.
 pub(super) async fn separate_operators(context: &TestContext) -> Result<()> {
-    let worker = worker_of_leader(context).await?;
+    let worker = leader_worker(context).await?;
     let leader = operator_install::leader_pod(&context.client).await?;
     let standby_selector = format!("--field-selector=spec.nodeName={worker},metadata.name!={leader}");
     let cordon = cordon_worker(context, &worker).await?;
@@ -72,6 +72,6 @@ pub(super) async fn separate_operators(context: &TestContext) -> Result<()> {
 
 /// Returns the workers that do not host the operator leader.
 pub(crate) async fn workers_without_leader(context: &TestContext) -> Result<Vec<String>> {
-    let leader = worker_of_leader(context).await?;
+    let leader = leader_worker(context).await?;
     Ok(context.workers().await?.into_iter().filter(|worker| *worker != leader).collect())
 }

@@ -20,7 +20,7 @@ use crate::harness::load::overwrites::Overwrites;
 use crate::harness::load::test_data::count_keys;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
-use crate::scenarios::failures::workers::{primary_on, wait_for_worker, worker_of_leader};
+use crate::scenarios::failures::workers::{leader_worker, primary_on, wait_for_worker};
 use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
@@ -109,7 +109,7 @@ impl Target {
     /// Picks the target. A partition avoids the operator leader, since losing it would only add the
     /// Lease duration.
     async fn choose(trial: &Trial<'_>, cluster: &Cluster, change: Change) -> Result<Self> {
-        let leader = worker_of_leader(trial.context).await?;
+        let leader = leader_worker(trial.context).await?;
         let (shard, pod, worker) =
             primary_on(cluster, |w| change != Change::PartitionedWorker || w != leader).await?;
         Ok(Self { shard, pod, worker })
@@ -173,7 +173,7 @@ async fn scale_in_is_refused(trial: &Trial<'_>, cluster: &Cluster, row: &Row, da
     trial.wait_for_refusal(cluster).await?;
     cluster.change(spec(row)).await?;
     overwrites.stop().await?;
-    trial.wait_until_whole(cluster).await
+    trial.wait_until_healthy(cluster).await
 }
 
 /// Makes the row's change and waits for the cluster to fully recover.
@@ -191,7 +191,7 @@ async fn apply_change(trial: &Trial<'_>, cluster: &Cluster, row: &Row, target: &
         }
         Change::PartitionedWorker => partition_until_replaced(trial, cluster, target).await?,
     }
-    trial.wait_until_whole(cluster).await
+    trial.wait_until_healthy(cluster).await
 }
 
 async fn drain(trial: &Trial<'_>, worker: &str) -> Result<()> {

@@ -33,7 +33,7 @@ pub(super) async fn replica_for_busy_cache(trial: &Trial<'_>) -> Result<()> {
     let before = count_keys(&cluster).await?;
     let overwrites = Overwrites::start(&cluster, &data).await?;
     cluster.change(with_field(&spec, "replicas", 1)).await?;
-    trial.wait_until_whole(&cluster).await?;
+    trial.wait_until_healthy(&cluster).await?;
     trial.note(format_args!("{} overwrites/s", overwrites.stop().await?));
     trial.ends_as_cache(&cluster, before).await
 }

@@ -16,7 +16,7 @@ use crate::harness::load::test_data::count_keys;
 use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
-use crate::scenarios::failures::workers::{primary_on, wait_for_worker, worker_of_leader};
+use crate::scenarios::failures::workers::{leader_worker, primary_on, wait_for_worker};
 
 /// A sync duration above the 15 s that a terminating Pod with a 30 s grace period waits for a sync.
 const SLOW_SYNC: Duration = Duration::from_secs(18);
@@ -119,7 +119,7 @@ pub(super) async fn long_script(trial: &Trial<'_>) -> Result<()> {
 pub(super) async fn long_partition(trial: &Trial<'_>) -> Result<()> {
     let (context, sandbox) = (trial.context, trial.context.sandbox("partitions a worker")?);
     let cluster = trial.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
-    let leader = worker_of_leader(context).await?;
+    let leader = leader_worker(context).await?;
     let (shard, _, worker) = primary_on(&cluster, |worker| worker != leader).await?;
     fill_one_shard(&cluster, shard).await?;
     let (before, workers) = (count_keys(&cluster).await?, cluster.workers().await?);

@@ -44,12 +44,12 @@ impl<'a> Trial<'a> {
     /// Creates a cluster and waits until it is fully replicated.
     pub(crate) async fn cluster(&self, spec: Value) -> Result<Cluster> {
         let cluster = self.context.apply(&self.namespace, "demo", spec).await?;
-        self.wait_until_whole(&cluster).await?;
+        self.wait_until_healthy(&cluster).await?;
         Ok(cluster)
     }
 
     /// Waits until the shards and replicas match the spec and the cluster is Ready.
-    pub(crate) async fn wait_until_whole(&self, cluster: &Cluster) -> Result<()> {
+    pub(crate) async fn wait_until_healthy(&self, cluster: &Cluster) -> Result<()> {
         let spec = cluster.get().await?.spec;
         let (shards, replicas) = (usize::try_from(spec.shards)?, usize::try_from(spec.replicas)?);
         let expected = Expected { shards: Some(shards), replicas: Some(replicas), node_timeout_ms: None };
@@ -85,7 +85,7 @@ impl<'a> Trial<'a> {
     }
 
     async fn settled_keys(&self, cluster: &Cluster) -> Result<i64> {
-        self.wait_until_whole(cluster).await?;
+        self.wait_until_healthy(cluster).await?;
         wait_for_equal_copies(cluster).await?;
         count_keys(cluster).await
     }

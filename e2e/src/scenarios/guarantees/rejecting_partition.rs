@@ -11,7 +11,7 @@ use crate::harness::backup_storage::BackupStorage;
 use crate::harness::context::TestContext;
 use crate::harness::fault_guard::{cordon_worker, reject_valkey_ports};
 use crate::harness::wait::eventually;
-use crate::scenarios::failures::workers::worker_of_leader;
+use crate::scenarios::failures::workers::leader_worker;
 use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
@@ -30,7 +30,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let namespace = context.namespace().await?;
     let bucket = BackupStorage::bucket(context, &namespace).await?;
     // A leader on the primary's side of the firewall would have no reason for a failover.
-    let cordon = cordon_worker(context, &worker_of_leader(context).await?).await?;
+    let cordon = cordon_worker(context, &leader_worker(context).await?).await?;
     let mut safe_cluster = SafeCluster::apply(context, &namespace, &bucket, (1, 1)).await?;
     safe_cluster.start_writers(context, sandbox).await?;
     cordon.repair()?;

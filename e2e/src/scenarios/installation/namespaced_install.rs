@@ -112,7 +112,9 @@ fn install(sandbox: &Sandbox, namespace: &str) -> Result<()> {
 /// Checks that the audited requests stayed within the granted permissions and namespaces.
 fn check_requests(context: &TestContext, audited: &AuditedRequests, watched_namespace: &str) -> Result<()> {
     ensure!(audited.used.contains("watch /pods"), "the operator's watches are missing from the audit log");
-    audited.within(&permissions::permission_names(&[rbac::NAMESPACED, rbac::GLOBAL, rbac::OWN].concat()))?;
+    audited.within(&permissions::permission_names(
+        &[rbac::NAMESPACED, rbac::CLUSTER_SCOPED, rbac::OPERATOR_NAMESPACE].concat(),
+    ))?;
     let allowed: BTreeSet<String> =
         [watched_namespace, operator_install::NAMESPACE].map(str::to_owned).into();
     let foreign: BTreeSet<_> = audited.namespaces.difference(&allowed).cloned().collect();

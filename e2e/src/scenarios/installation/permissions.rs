@@ -110,7 +110,10 @@ pub(crate) fn join_permissions(permissions: &BTreeSet<String>) -> String {
 }
 
 fn granted() -> BTreeSet<String> {
-    permission_names(&[rbac::NAMESPACED, rbac::EVERYWHERE, rbac::GLOBAL, rbac::OWN].concat())
+    permission_names(
+        &[rbac::NAMESPACED, rbac::WATCHING_ALL_NAMESPACES, rbac::CLUSTER_SCOPED, rbac::OPERATOR_NAMESPACE]
+            .concat(),
+    )
 }
 
 /// Returns permissions as `verb group/resource`.

@@ -203,7 +203,7 @@ async fn back_up_and_restore(subject: &Subject<'_>, volume: &BackupStorage) -> R
     };
     restored.wait_for_status("the restore to fail and report the missing module", *limit, is_refused).await?;
     restored.change(Modules::Both.in_spec(&spec)).await?;
-    subject.trial.wait_until_whole(&restored).await.context("the restore with the module")?;
+    subject.trial.wait_until_healthy(&restored).await.context("the restore with the module")?;
     subject.notes.ensure_on_all_copies(&restored).await.context("the restore")?;
     let last = restored.get().await?.status.and_then(|status| status.last_restore);
     let warning = last.and_then(|last| last.warning).unwrap_or_default();

@@ -110,7 +110,7 @@ async fn second_sync(trial: &Trial<'_>, version: &str, has_limit: bool) -> Resul
         notes.write_batch(&mut pipelines, 0).await?;
     }
     suspended.repair()?;
-    trial.wait_until_whole(&cluster).await?;
+    trial.wait_until_healthy(&cluster).await?;
     notes.ensure_on_all_copies(&cluster).await?;
     let [after] = primary.info(["sync_full"]).await?;
     ensure!(after > syncs, "there was no full sync");

@@ -65,7 +65,7 @@ pub(super) async fn without_keys(trial: &Trial<'_>, version: &str) -> Result<()>
     primary.call(&["DEL", "brief"]).await?;
     let load = Load::start(trial.context, &cluster).await?;
     cluster.change(Modules::None.in_spec(&spec)).await?;
-    trial.wait_until_whole(&cluster).await?;
+    trial.wait_until_healthy(&cluster).await?;
     load.stop_and_check_data(trial.context, "removing an unused module", 2).await?;
     for (pod, address) in cluster.addresses().await? {
         let mut server = Server::at(&cluster, address).await?;

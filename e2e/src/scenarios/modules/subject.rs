@@ -94,7 +94,7 @@ impl<'a> Subject<'a> {
         let (trial, before) = (self.trial, self.notes.count());
         let act_and_recover = async |cluster: &Cluster| {
             act(cluster).await?;
-            trial.wait_until_whole(cluster).await
+            trial.wait_until_healthy(cluster).await
         };
         let took = self.run_with_writes(what, copies, act_and_recover).await?.as_secs_f64();
         self.notes.ensure_on_all_copies(&self.cluster).await.context(what.to_owned())?;

@@ -16,7 +16,7 @@ use crate::harness::load::outage_report::{LIMIT, wait_for_new_primary};
 use crate::harness::load::write_load::{GAP, Load};
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
-use crate::scenarios::failures::workers::{primary_on, wait_for_worker, worker_of_leader};
+use crate::scenarios::failures::workers::{leader_worker, primary_on, wait_for_worker};
 use crate::scenarios::scaling::scale_shards::kubectl_scale;
 use crate::scenarios::scenario::Scenario;
 use sandbox::Sandbox;
@@ -138,7 +138,7 @@ async fn check_cancelled_removal(context: &TestContext, cluster: &Cluster) -> Re
 /// Powers off a worker and taints it out of service. Unlike unresponsiveness, the taint proves that its
 /// nodes are dead.
 async fn check_out_of_service(context: &TestContext, sandbox: &Sandbox, cluster: &Cluster) -> Result<()> {
-    let leader = worker_of_leader(context).await?;
+    let leader = leader_worker(context).await?;
     let (shard, primary, worker) = primary_on(cluster, |w| w != leader).await?;
     let mut faults = Vec::new();
     let after = outage_report::measure_fault(context, cluster, (3, 1), OUT_OF_SERVICE, async |_| {
@@ -147,7 +147,11 @@ async fn check_out_of_service(context: &TestContext, sandbox: &Sandbox, cluster:
         wait_for_new_primary(cluster, shard, &primary).await.map(drop)
     })
     .await?;
-    ensure!(after.whole <= context.bound(MAX_RECOVERY_TIME), "recovery took {:?}", after.whole);
+    ensure!(
+        after.recovery_time <= context.bound(MAX_RECOVERY_TIME),
+        "recovery took {:?}",
+        after.recovery_time
+    );
     faults.into_iter().try_for_each(FaultGuard::repair)?;
     wait_for_worker(context, &worker).await?;
     cluster.wait_healthy(3, 1, LIMIT).await.context("after the worker returned")?;

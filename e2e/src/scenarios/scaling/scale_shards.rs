@@ -108,7 +108,7 @@ async fn change_shards(
         ensure!(gap < context.bound(GAP), "no write for {gap:?}: {}", report.summary());
         check_even_slots(&cluster, shards).await?;
         check_scale_selector(&cluster, shards).await?;
-        functions_and_databases::function_is_everywhere(&cluster).await?;
+        functions_and_databases::ensure_function_on_all_primaries(&cluster).await?;
         if other_db_keys > 0 {
             let remaining = functions_and_databases::keys_in_other_database(&cluster).await?;
             ensure!(

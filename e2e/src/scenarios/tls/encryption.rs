@@ -129,7 +129,7 @@ async fn rotation(context: &TestContext, cluster: &Cluster, pki: &Pki) -> Result
     let what = "certificate and CA rotation";
     // These failures are expected. A node rejects the new files until the kubelet has mounted them, and
     // the operator retries to find out when that has happened.
-    failures.none_since(context, what, Some(r#"step="Configure""#)).await?;
+    failures.ensure_none_since(context, what, Some(r#"step="Configure""#)).await?;
     load.stop_and_check(context, what, 2, GAP).await
 }
 

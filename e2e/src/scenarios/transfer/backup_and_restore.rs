@@ -9,7 +9,7 @@ use super::steps::{LIMIT, contents_when_ready, delete_cluster, filled_cluster, p
 use crate::harness::backup_storage::BackupStorage;
 use crate::harness::context::{Suite, TestContext};
 use crate::harness::load::every_type::{Contents, write_large_key};
-use crate::harness::load::functions_and_databases::{function_is_everywhere, load_function};
+use crate::harness::load::functions_and_databases::{ensure_function_on_all_primaries, load_function};
 use crate::harness::load::pipelines::Pipelines;
 use crate::harness::load::write_load::Load;
 use crate::harness::operator::operator_install::{SANDBOX_IMAGE, has_admission_policies};
@@ -72,8 +72,8 @@ async fn round_trip(
         let name = format!("restored-{shards}");
         let restored = context.apply(namespace, &name, restoring_spec(shards, replicas, storage)).await?;
         let took = restored.ready(restored.applied, LIMIT).await?.as_secs_f64();
-        before.are_in(&contents_when_ready(&restored).await?).with_context(|| name.clone())?;
-        function_is_everywhere(&restored).await?;
+        before.ensure_subset_of(&contents_when_ready(&restored).await?).with_context(|| name.clone())?;
+        ensure_function_on_all_primaries(&restored).await?;
         context.say(format_args!(
             "{} keys match after restoring into {shards}×{replicas}, Ready after {took:.1} s",
             before.count()

@@ -49,7 +49,7 @@ async fn run(context: &TestContext) -> Result<()> {
         // `WAITAOF` also flushes other clients' writes to the journal, so the durable writers stop
         // early in every second round.
         run_power_outage(context, &cluster, round % 2 == 0).await?;
-        initial.are_in(&contents_when_ready(&cluster).await?)?;
+        initial.ensure_subset_of(&contents_when_ready(&cluster).await?)?;
     }
     wait_for_journal(&cluster).await.map(drop)
 }

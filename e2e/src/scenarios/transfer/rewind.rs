@@ -158,7 +158,7 @@ impl Trial<'_> {
         ensure!(unconfirmed.status.code() == Some(2), "rewind should require confirmation: {unconfirmed:?}");
 
         let first_rewind_at = self.rewind(1, before).await?;
-        contents.are_in(&Contents::of(cluster).await?)?;
+        contents.ensure_subset_of(&Contents::of(cluster).await?)?;
         let safely_before = before.plus_ms(-i64::try_from(self.context.bound(PRECISION).as_millis())?);
         self.expect_keys(true, |write| write.acknowledged < safely_before || write.sent > first_rewind_at)
             .await?;

@@ -83,7 +83,7 @@ fn keeps_responsive_or_connected_primary() {
         FailoverBasis::WithoutVotes(DeathEvidence::Refused),
         FailoverBasis::WithoutVotes(DeathEvidence::ContainerExited),
     ] {
-        let alive = FailoverFacts { address_owner: AddressOwner::Itself, ..valid.clone() };
+        let alive = FailoverFacts { address_owner: AddressOwner::SamePrimary, ..valid.clone() };
         assert!(rejection(&alive, by).ends_with("it is alive"));
         let unclear = FailoverFacts { address_owner: AddressOwner::Unclear, ..valid.clone() };
         assert!(rejection(&unclear, by).starts_with("an unknown process responds"));
@@ -168,7 +168,7 @@ fn unreachable_host_needs_unanswered_pings() {
     let open = OpenSlot { slot: 10, direction: Direction::Migrating, other: dead.clone() };
     migrating.others[1].0.own.open_slots.push(open);
     assert!(check(&migrating).unwrap_err().starts_with("slots are migrating"));
-    let recovered = FailoverFacts { address_owner: AddressOwner::Itself, ..with_waits([500; 4]) };
+    let recovered = FailoverFacts { address_owner: AddressOwner::SamePrimary, ..with_waits([500; 4]) };
     assert!(check(&recovered).unwrap_err().ends_with("it is alive"));
 }
 

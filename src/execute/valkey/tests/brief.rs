@@ -36,11 +36,14 @@ pub(super) async fn assert_sampled_matches_full(w: &TestCluster) {
         access: &w.executor.access,
         connector: w.executor.connector.as_ref(),
         kept: &kept,
-        bounds: ProbeLimits::default(),
-        sampling: Sampling { above: 1, owners: 1, others: 0 },
+        probe_limits: ProbeLimits::default(),
+        sampling: Sampling { node_threshold: 1, owners: 1, others: 0 },
     };
-    let context =
-        ProbeContext { now: Moment(0), shards: &ShardMembership::default(), long_silent: &BTreeSet::new() };
+    let context = ProbeContext {
+        now: Moment(0),
+        shards: &ShardMembership::default(),
+        long_unreachable: &BTreeSet::new(),
+    };
     let start_time = Instant::now();
     loop {
         let seen = observe_sampled(&probes, &mut sampler, &context, &options).await;

@@ -18,7 +18,7 @@ use crate::resources::Credentials;
 use crate::resources::system_users::OPERATOR_USER;
 use crate::valkey::commands::Failover;
 use crate::valkey::testing::{REAL_PORTS, start_server};
-use crate::valkey::{Change, FredConnector, HealthMonitors, LinkSettings};
+use crate::valkey::{Change, FredConnector, HealthMonitors, MonitorSettings};
 
 pub(in crate::execute) struct TestCluster {
     pub(in crate::execute) servers: Vec<Server>,
@@ -327,9 +327,9 @@ async fn check_replica_loss(w: &mut TestCluster) {
         .await;
     let (events, mut changes) = tokio::sync::mpsc::unbounded_channel();
     let never = Duration::from_hours(1);
-    let without_pings = LinkSettings { interval: never, heartbeat: never, ..LinkSettings::default() };
+    let without_pings = MonitorSettings { interval: never, heartbeat: never, ..MonitorSettings::default() };
     let links = HealthMonitors::new(without_pings, events);
-    links.keep(&(), &[(0, w.servers[0].addr())], &w.executor.access);
+    links.set_members(&(), &[(0, w.servers[0].addr())], &w.executor.access);
     assert_eq!(changes.recv().await.unwrap().change, Change::Up);
     w.servers[0].kill();
     let lost = tokio::time::timeout(Duration::from_secs(20), changes.recv()).await.unwrap().unwrap();

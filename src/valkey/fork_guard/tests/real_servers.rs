@@ -13,7 +13,7 @@ use valkey_cluster_transfer::{Access, Connection as Client};
 use super::super::*;
 use crate::model::full_sync::SyncPermission;
 use crate::model::pacing::ForkLimits;
-use crate::model::valkey_config::{SYNC_DELAY, SYNCS_WAIT};
+use crate::model::valkey_config::{POSTPONE_SYNCS, SYNC_DELAY};
 use crate::model::{NodeId, PodName, Shard};
 use crate::resources::system_users::{OPERATOR_USER, user_permissions};
 use crate::valkey::{CommandTimeouts, ConnectOptions, Connector, FredConnector};
@@ -96,7 +96,7 @@ fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
 fn full_primary(program: &str, subnet: &mut Subnet) -> (Server, Client) {
     let permissions = user_permissions(OPERATOR_USER).collect::<Vec<_>>().join(" ");
     let lines = format!(
-        "user {OPERATOR_USER} on >password {permissions}\n{SYNC_DELAY} {SYNCS_WAIT}\nrdb-key-save-delay 5000"
+        "user {OPERATOR_USER} on >password {permissions}\n{SYNC_DELAY} {POSTPONE_SYNCS}\nrdb-key-save-delay 5000"
     );
     let addr = SocketAddr::new(subnet.next_ip(), PORT);
     let server = Server::start(Command::new(program), addr, &Config::default().with_lines(&lines));

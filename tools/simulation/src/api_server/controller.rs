@@ -37,7 +37,9 @@ pub async fn start_watches_with_leadership(
     let metrics = Metrics::new().unwrap();
     let (stores, wakes, drive) = watch::start_watches(&client, namespaces, &metrics);
     tokio::spawn(drive);
-    timeout(Duration::from_mins(1), stores.filled()).await.expect("the caches should sync within a minute");
+    timeout(Duration::from_mins(1), stores.wait_until_synced())
+        .await
+        .expect("the caches should sync within a minute");
     Arc::new(Ctx::new(Clients::all(&client), (stores, wakes), metrics, leadership, "test".into()))
 }
 

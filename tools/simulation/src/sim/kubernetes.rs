@@ -213,7 +213,7 @@ impl Kubernetes {
                 requested_worker: new.worker.clone(),
                 pinned: new.constraints.zone.clone(),
                 has_anti_affinity_label: (new.strict_workers || new.strict_zones)
-                    && !new.constraints.uncounted,
+                    && !new.constraints.skips_anti_affinity,
                 replaces: new.constraints.replaces.clone(),
                 prestarted: new.constraints.prestarted,
             },

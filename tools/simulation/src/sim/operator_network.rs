@@ -99,7 +99,7 @@ impl World {
         let observations = &operator.history.observations;
         let is_lost = |pod: &&Pod| {
             let is_unreachable = |w| self.is_silent_to(self.acting_process(), w);
-            let was_connected = |w| observations.worker_of_node.values().any(|known| known == w);
+            let was_connected = |w| observations.node_workers.values().any(|known| known == w);
             observations.unreachable_since.contains_key(&pod.uid)
                 && pod.worker.as_ref().is_some_and(|w| is_unreachable(w) && was_connected(w))
         };

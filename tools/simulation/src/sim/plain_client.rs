@@ -5,7 +5,7 @@ use rand::Rng as _;
 use valkey_cluster_operator::model::addresses::activity::ClientSample;
 use valkey_cluster_operator::model::addresses::external::ServiceTarget;
 use valkey_cluster_operator::model::addresses::probes::Probe;
-use valkey_cluster_operator::model::addresses::refusal::marker_of;
+use valkey_cluster_operator::model::addresses::refusal::marker_name;
 use valkey_cluster_operator::model::{NodeId, Snapshot};
 use valkey_cluster_operator::plan::analysis::addresses::probes::select_probes;
 use valkey_cluster_operator::view::ClusterView;
@@ -51,7 +51,7 @@ impl World {
         if self.outage_caches().is_none() {
             let _ = self.route_service(ServiceTarget::Primary, None, snapshot);
         }
-        self.valkey.get_mut(from).users.insert(marker_of("default"), "off".to_owned());
+        self.valkey.get_mut(from).users.insert(marker_name("default"), "off".to_owned());
         self.close_clients(from);
         if self.rng.random_bool(0.2) { Err("interrupted".to_owned()) } else { Ok(()) }
     }
@@ -66,7 +66,7 @@ impl World {
                 format!("{on} redirects a standalone client whose route is late"),
             );
         }
-        self.valkey.get_mut(on).users.remove(&marker_of("default"));
+        self.valkey.get_mut(on).users.remove(&marker_name("default"));
         self.close_clients(on);
     }
 

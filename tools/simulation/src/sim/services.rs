@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
-use valkey_cluster_operator::model::addresses::announcement::address_in;
+use valkey_cluster_operator::model::addresses::announcement::announced_address_in;
 use valkey_cluster_operator::model::addresses::external::{
     ExistingService, KnownAddress, ServiceKind, ServiceState, ServiceTarget,
 };
@@ -86,7 +86,9 @@ impl World {
         let (former, ip) = (live.selected(self.now), live.ip);
         let previous_node = self.node_behind(ip).filter(|_| route.as_ref().map(|route| route.to) != former);
         let is_needed = |node: &&Node| {
-            node.owns_slots() && address_in(&node.config) == Some(ip) && self.valkey.responds_to(node, None)
+            node.owns_slots()
+                && announced_address_in(&node.config) == Some(ip)
+                && self.valkey.responds_to(node, None)
         };
         let is_seen =
             |node: &&Node| ClusterView::new(snapshot).by_id(&node.id).is_some_and(|m| m.link().is_none());
@@ -117,7 +119,7 @@ impl World {
     pub(crate) fn wrong_address(&self, members: &[&Node]) -> Option<String> {
         let desired = &self.resource.desired;
         let announced: BTreeSet<IpAddr> =
-            members.iter().filter_map(|node| address_in(&node.config)).collect();
+            members.iter().filter_map(|node| announced_address_in(&node.config)).collect();
         if desired.access.addresses == Some(Addresses::Pod) {
             return announced.first().map(|ip| format!("a node still announces {ip}"));
         }
@@ -133,7 +135,9 @@ impl World {
                 return Some(format!("{target:?} leads to no node"));
             };
             let is_right = match target {
-                _ if announced.contains(&service.ip) => address_in(&node.config) == Some(service.ip),
+                _ if announced.contains(&service.ip) => {
+                    announced_address_in(&node.config) == Some(service.ip)
+                }
                 ServiceTarget::Member(shard, _) if !desired.wants(*shard) => true,
                 ServiceTarget::Member(shard, _) => node.owns_slots() && self.shard_of(node) == Some(*shard),
                 ServiceTarget::Primary | ServiceTarget::AnyMember => node.owns_slots(),

@@ -7,14 +7,14 @@ use valkey_cluster_operator::model::addresses::announcement::CLIENT_IPV4;
 use valkey_cluster_operator::model::lost_writes::{StreamPosition, WriteHistory};
 use valkey_cluster_operator::model::node::NODENAME;
 use valkey_cluster_operator::model::node::PRIMARY_USER;
-use valkey_cluster_operator::model::transfer::journal::TERMS;
+use valkey_cluster_operator::model::transfer::journal::CONFIRMATION_POLICY;
 use valkey_cluster_operator::model::valkey_config::{
     BACKLOG, MANUAL_FAILOVER_TIMEOUT_MS, MAXMEMORY, PING_INTERVAL, SERVE_STALE_DATA, SLOT_STATISTICS,
     ping_interval_ms,
 };
 use valkey_cluster_operator::model::writes::{MAX_LAG, MIN_REPLICAS};
 use valkey_cluster_operator::model::{NodeId, Phase, PodName, PodUid, Slots, Version, WorkerName};
-use valkey_cluster_operator::plan::configuration::users::users_of_acl_file;
+use valkey_cluster_operator::plan::configuration::users::initial_acl_users;
 use valkey_cluster_operator::resources::system_users::REPLICATION_USER;
 use valkey_cluster_operator::resources::valkey_conf::valkey_conf;
 
@@ -79,7 +79,7 @@ impl World {
             minority_at: self.now,
             config,
             replication_enabled: false,
-            users: users_of_acl_file(&self.system_secret.accounts()),
+            users: initial_acl_users(&self.system_secret.accounts()),
             primary_password: self.system_secret.accounts().replication,
             data: BTreeMap::new(),
             dropped: 0,
@@ -124,7 +124,7 @@ impl World {
             ("maxmemory-policy", "noeviction"),
             ("timeout", "0"),
             ("tcp-backlog", "511"),
-            (TERMS, ""),
+            (CONFIRMATION_POLICY, ""),
             (MIN_REPLICAS, "0"),
             (MAX_LAG, "10"),
             (SLOT_STATISTICS, "no"),

@@ -1,7 +1,7 @@
 //! Simulates client load: filling the nodes, overwriting random keys, and subscribing without reading.
 //! A container that exceeds its memory limit is `OOMKilled`.
 
-use valkey_cluster_operator::model::balance::part_of;
+use valkey_cluster_operator::model::balance::mul_div;
 use valkey_cluster_operator::model::{NodeId, Slots};
 use valkey_cluster_operator::resources::valkey_conf::memory_limit;
 
@@ -95,7 +95,7 @@ impl Node {
     /// cluster's `all` bytes.
     fn fill(&mut self, load: Load, all: u64, ms: i64) {
         let max_bytes = self.capacity();
-        let share = part_of(all, load.data_share(&self.slots), load.data_share(&Slots::all()));
+        let share = mul_div(all, load.data_share(&self.slots), load.data_share(&Slots::all()));
         let more = load.limit() * ms.unsigned_abs() / FILL_MS;
         self.memory.data = (self.memory.data + more).min(share).min(max_bytes);
     }

@@ -200,7 +200,7 @@ impl World {
             tally: Tally::default(),
             mutant: Mutant::None,
             sampling: Sampling {
-                above: if start.sampled_observations { 1 } else { usize::MAX },
+                node_threshold: if start.sampled_observations { 1 } else { usize::MAX },
                 owners: 1,
                 others: 1,
             },

@@ -33,7 +33,7 @@ pub(super) fn add_user(s: &mut Snapshot, name: &str, words: &[&str]) {
         return;
     }
     let user_spec = User { enabled: true, passwords: Passwords::Any, rules: words, databases };
-    let line = expected_line(&users::rules_of_user(&user_spec, &[])).unwrap_or_default();
+    let line = expected_line(&users::user_acl_rules(&user_spec, &[])).unwrap_or_default();
     s.desired.users.insert(name.into(), user_spec);
     for seen in s.valkey.nodes.values_mut() {
         if let Observed::Reported(node) = seen {

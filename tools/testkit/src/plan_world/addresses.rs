@@ -5,9 +5,9 @@ use valkey_cluster_core::model::addresses::announcement::{HOST_NAME, address_set
 use valkey_cluster_core::model::addresses::external::{
     ExistingService, ServiceKind, ServiceState, ServiceTarget,
 };
-use valkey_cluster_core::model::addresses::history::{Announced, PrimaryRecord, Visit};
+use valkey_cluster_core::model::addresses::history::{Announced, PrimaryRecord, RouteUse};
 use valkey_cluster_core::model::addresses::probes::Probe;
-use valkey_cluster_core::model::addresses::refusal::marker_of;
+use valkey_cluster_core::model::addresses::refusal::marker_name;
 use valkey_cluster_core::model::addresses::{Addresses, Holder, Route};
 use valkey_cluster_core::model::{Moment, NodeReport, Observed, Pod, PodUid, Shard, Snapshot};
 use valkey_cluster_core::plan::analysis::addresses::services::desired_targets;
@@ -123,7 +123,7 @@ pub(super) fn apply_clients(s: &mut Snapshot, at: &str, word: &str) -> ParseResu
     if word == "refused" {
         node.users
             .get_or_insert_default()
-            .extend([marker_of("default"), "default".to_owned()].map(|user| (user, "off".to_owned())));
+            .extend([marker_name("default"), "default".to_owned()].map(|user| (user, "off".to_owned())));
         return Ok(());
     }
     let (id, ip, endpoint) = (node.id.clone(), node.announced_ip(), node.endpoint());
@@ -149,8 +149,8 @@ pub(super) fn apply_clients(s: &mut Snapshot, at: &str, word: &str) -> ParseResu
         ("redirected", ms) => past.primaries.get_mut(&id).ok_or("put led= first")?.redirected_at = ago(ms)?,
         ("through", visit) => {
             let (service, visit) = match visit.split_once(':') {
-                Some((service, ms)) => (service, Visit::Ended(ago(ms)?)),
-                None => (visit, Visit::Open(Moment(NOW))),
+                Some((service, ms)) => (service, RouteUse::Ended(ago(ms)?)),
+                None => (visit, RouteUse::Open(Moment(NOW))),
             };
             past.visits.entry(id).or_default().insert(target(service)?, visit);
         }

@@ -263,7 +263,7 @@ fn apply_pod(s: &mut Snapshot, name: &PodName, word: &str) -> ParseResult {
         "killed" => pod.killed = true,
         "bare" => pod.has_certificates = false,
         "nameless" => pod.has_host_name = false,
-        "unnamed" => pod.has_own_name = false,
+        "unnamed" => pod.hostname_is_pod_name = false,
         "no-exporter" => pod.has_exporter = false,
         "nudged" => pod.notified_certificates = Some(value.into()),
         "trouble" => {

@@ -106,7 +106,7 @@ pub(super) fn password_hashes(generation: &str) -> SystemUserHashes {
 
 /// Returns the users of a node that accepts these passwords.
 pub(super) fn acl_list(generations: &[&str], version: Version, replication_enabled: bool) -> AclList {
-    let mut acl_users = users::users_of_acl_file(&password_hashes("old"));
+    let mut acl_users = users::initial_acl_users(&password_hashes("old"));
     for user in ["operator", "replication", "exporter"] {
         let digests: Vec<String> = generations.iter().map(|g| format!("{user}-{g}")).collect();
         let digests: Vec<&str> = digests.iter().map(String::as_str).collect();

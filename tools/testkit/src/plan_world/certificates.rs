@@ -26,8 +26,8 @@ pub(super) fn apply_tls(s: &mut Snapshot, word: &str) -> ParseResult {
     let refused = || Err("the Secret certs cannot be used".to_owned());
     let all = s.secrets.certificates.get_or_insert_with(|| Certificates {
         wanted: refused(),
-        without_names: None,
-        without_external_names: None,
+        uncovered_names: None,
+        uncovered_external_names: None,
         published: None,
         missing: false,
         expires: None,
@@ -35,9 +35,9 @@ pub(super) fn apply_tls(s: &mut Snapshot, word: &str) -> ParseResult {
     match split_pair(word) {
         ("refused", "") => all.wanted = refused(),
         ("wanted", value) => all.wanted = Ok(parse_certificate_set(value)?),
-        ("nameless", "") => all.without_names = Some("tls.crt is missing the DNS name".to_owned()),
+        ("nameless", "") => all.uncovered_names = Some("tls.crt is missing the DNS name".to_owned()),
         ("inside-only", "") => {
-            all.without_external_names = Some("tls.crt is missing the external name".to_owned());
+            all.uncovered_external_names = Some("tls.crt is missing the external name".to_owned());
         }
         ("auth", "optional") => {
             s.desired.template.tls.as_mut().ok_or("TLS is off")?.client_auth = ClientAuth::Optional;

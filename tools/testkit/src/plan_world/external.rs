@@ -7,7 +7,7 @@ use valkey_cluster_core::model::addresses::external::{
 };
 use valkey_cluster_core::model::{EffectiveSpec, NodeReport, Observed, Snapshot};
 use valkey_cluster_core::plan::analysis::addresses::services::desired_services;
-use valkey_cluster_core::plan::analysis::users::rules_of_user;
+use valkey_cluster_core::plan::analysis::users::user_acl_rules;
 use valkey_cluster_core::resources::addresses::external;
 use valkey_cluster_core::resources::start_settings::Running;
 use valkey_cluster_core::resources::{Credentials, build_password_secret, labels};
@@ -85,7 +85,7 @@ pub(super) fn reports(s: &mut Snapshot) -> impl Iterator<Item = &mut NodeReport>
 fn close_default_user(s: &mut Snapshot) {
     let rules = vec!["resetchannels".to_owned()];
     let user = User { enabled: false, passwords: Passwords::None, rules, databases: None };
-    let line = expected_line(&rules_of_user(&user, &[])).unwrap_or_default();
+    let line = expected_line(&user_acl_rules(&user, &[])).unwrap_or_default();
     s.desired.users.insert("default".to_owned(), user);
     for node in reports(s) {
         node.users.get_or_insert_default().insert("default".to_owned(), line.clone());

@@ -25,7 +25,7 @@ pub(super) fn apply_history(s: &mut Snapshot, words: &[&str]) -> ParseResult {
         ["refused", worker, text] => s.history.record_refusal(&WorkerName::new(*worker), ago(text)?),
         ["home", at, worker] => {
             let (shard, index) = parse_member(at)?;
-            s.history.worker_of_node.insert(node_id(shard, index), WorkerName::new(*worker));
+            s.history.node_workers.insert(node_id(shard, index), WorkerName::new(*worker));
         }
         ["headless", text] => s.history.primary_missing_since = Some(ago(text)?),
         ["unowned", text] => s.history.slots_unowned_since = Some(ago(text)?),

@@ -3,11 +3,11 @@
 use valkey_cluster_core::model::balance::Layout;
 use valkey_cluster_core::model::transfer::journal::JournalReport;
 use valkey_cluster_core::model::transfer::{
-    BackedUp, BackupChoice, BackupEntry, BackupSettings, Consistency, Division, Follow, ImportReport,
-    JournalContact, KeyFilter, LastRun, Loaded, PodSettings, RdbFiles, RestoreReason, RestoreRecord,
-    RestoreSettings, Retention, RewindPhase, RewindRecord, RewindRequest, Server, Storage, TransferKind,
-    TransferPhase, TransferPod, TransferProgress, TransferResult, TransferState, Turn, Verified, Work,
-    fingerprint_of_owners,
+    BackedUp, BackupChoice, BackupEntry, BackupSettings, Consistency, EncodedLayout, Follow, ImportReport,
+    JournalContact, JournalTurn, KeyFilter, LastRun, Loaded, PodSettings, RdbFiles, RestoreReason,
+    RestoreRecord, RestoreSettings, Retention, RewindPhase, RewindRecord, RewindRequest, Server, Storage,
+    TransferKind, TransferPhase, TransferPod, TransferProgress, TransferResult, TransferState, Verified,
+    Work, owners_fingerprint,
 };
 use valkey_cluster_core::model::{
     ApiStep, FailureBackoff, NodeReport, NodeStep, Observed, PodUid, Role, Shard, Snapshot, Step, Target,
@@ -74,7 +74,7 @@ pub(super) fn apply_line(s: &mut Snapshot, words: &[&str]) -> ParseResult {
         }
         ["transfer", "backup", word] => apply_transfer(s, TransferKind::Backup, word)?,
         ["transfer", "restore", word] => apply_transfer(s, TransferKind::Restore, word)?,
-        ["transfer", "journal-a", word] => apply_transfer(s, TransferKind::Journal(Turn::A), word)?,
+        ["transfer", "journal-a", word] => apply_transfer(s, TransferKind::Journal(JournalTurn::A), word)?,
         ["journal", words @ ..] => apply_journal(s, words)?,
         _ => return Err("unknown line".to_owned()),
     }
@@ -205,7 +205,8 @@ fn apply_transfer(s: &mut Snapshot, kind: TransferKind, word: &str) -> ParseResu
         ("succeeded", "") => pod.state = TransferState::Ended(success(s, &pod)?),
         ("needs", parts) => {
             let parts = parts.split('/').map(|slots| slots.replace(',', " ").parse());
-            let division = Division::of(&parts.collect::<Result<Vec<_>, _>>()?).ok_or("too many ranges")?;
+            let division =
+                EncodedLayout::of(&parts.collect::<Result<Vec<_>, _>>()?).ok_or("too many ranges")?;
             pod.state = TransferState::Ended(TransferResult::NeedsLayout(division));
         }
         _ => return Err(format!("unknown word {word:?}")),
@@ -236,7 +237,7 @@ fn success(s: &Snapshot, pod: &TransferPod) -> Result<TransferResult, String> {
     }
     let nodes = s.valkey.nodes.values().filter_map(Observed::reported);
     let owners = nodes.filter(|node| node.slots().overlaps(&task.slots)).map(|node| (&node.id, node.slots()));
-    let owners = fingerprint_of_owners(owners);
+    let owners = owners_fingerprint(owners);
     Ok(TransferResult::Loaded(Loaded {
         source: "source".to_owned(),
         keys: 30,

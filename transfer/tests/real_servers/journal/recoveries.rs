@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use testkit::valkey::Server;
-use valkey_cluster_core::model::transfer::journal::{TERMS, Terms};
+use valkey_cluster_core::model::transfer::journal::{CONFIRMATION_POLICY, ConfirmationPolicy};
 use valkey_cluster_core::model::transfer::{BackupChoice, Consistency, Retention};
 
 use super::confirmations::is_confirmed;
@@ -16,8 +16,8 @@ use crate::support::{
 
 const SECOND: Duration = Duration::from_secs(1);
 
-fn set_terms(node: &Server, terms: &Terms) {
-    connect(node.addr()).call(&["CONFIG", "SET", TERMS, &terms.to_setting()]).unwrap();
+fn set_terms(node: &Server, terms: &ConfirmationPolicy) {
+    connect(node.addr()).call(&["CONFIG", "SET", CONFIRMATION_POLICY, &terms.to_setting()]).unwrap();
 }
 
 #[test]
@@ -29,13 +29,16 @@ fn stale_primary_never_hides_confirmed_writes() {
     let pod = JournalPod::recording(&source, folder.plain());
     set_terms(
         &source.primaries[0],
-        &Terms { in_sync: [source.replicas[0].addr().ip()].into(), ..Terms::default() },
+        &ConfirmationPolicy {
+            in_sync: [source.replicas[0].addr().ip()].into(),
+            ..ConfirmationPolicy::default()
+        },
     );
     assert!(is_confirmed(&source.primaries[0], "30000"));
     call(&source.replicas[0], "CONFIG SET primaryuser nobody primaryauth wrong");
     call(&source.replicas[0], "CLIENT KILL TYPE primary");
     assert!(!is_confirmed(&source.primaries[0], "300"), "confirmation should wait for the in-sync replica");
-    set_terms(&source.primaries[0], &Terms::default());
+    set_terms(&source.primaries[0], &ConfirmationPolicy::default());
     assert!(is_confirmed(&source.primaries[0], "30000"));
 
     // Restart the journal, so that the next Pod has to recover its state from storage.
@@ -74,7 +77,7 @@ fn stale_primary_never_hides_confirmed_writes() {
     assert_eq!(state(), ["3", ""], "a stale primary's backup should not hide confirmed writes");
 
     let waived = pod.report().stale.values().next().map(|branch| branch.end.id.clone());
-    set_terms(&source.primaries[0], &Terms { waived, ..Terms::default() });
+    set_terms(&source.primaries[0], &ConfirmationPolicy { waived, ..ConfirmationPolicy::default() });
     assert!(is_confirmed(&source.primaries[0], "30000"));
     refill();
     assert_eq!(state(), ["3", "write"]);
@@ -87,9 +90,9 @@ fn storage_memory_or_key_change_stops_confirmations() {
     let (folder, primary) = (Folder::new(), &source.primaries[0]);
     let [first, second] = [b"1", b"2"].map(|digit| digit.repeat(32));
     let pod = JournalPod::recording(&source, folder.encrypted(&first, &[]));
-    set_terms(primary, &Terms { storage: "other".into(), ..Terms::default() });
+    set_terms(primary, &ConfirmationPolicy { storage: "other".into(), ..ConfirmationPolicy::default() });
     assert!(!is_confirmed(primary, "300"));
-    set_terms(primary, &Terms::default());
+    set_terms(primary, &ConfirmationPolicy::default());
     assert!(is_confirmed(primary, "30000"));
 
     call(primary, "CONFIG SET maxmemory 100mb");

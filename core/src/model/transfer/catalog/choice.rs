@@ -30,7 +30,7 @@ impl Catalog {
         }
         match candidates[..] {
             [] => Ok(None),
-            [only] if may_be_foreign || only.has_name_of(cluster) => Ok(Some(only)),
+            [only] if may_be_foreign || only.is_from_cluster_named(cluster) => Ok(Some(only)),
             [_] => Err(format!(
                 "the newest backup belongs to another cluster; {NAME_BACKUP_HINT}, or correct storage.path: {}",
                 list()
@@ -44,7 +44,7 @@ impl Catalog {
 
     fn describe_candidates(&self, candidates: &[&Backup], cluster: &ClusterKey) -> String {
         let describe = |end: &&Backup| {
-            let source_cluster = if end.has_name_of(cluster) {
+            let source_cluster = if end.is_from_cluster_named(cluster) {
                 String::new()
             } else {
                 format!(", from {}", end.source_cluster())
@@ -66,7 +66,7 @@ impl Catalog {
     /// name may be left over from an earlier recovery.
     pub fn newer_backups_warning(&self, chosen: &Backup) -> Option<String> {
         let mut later = self.newest_first().take_while(|backup| backup.name != chosen.name);
-        let newest = &later.find(|backup| backup.has_name_of(&chosen.cluster))?.name;
+        let newest = &later.find(|backup| backup.is_from_cluster_named(&chosen.cluster))?.name;
         Some(format!(
             "newer backups up to {newest} were skipped because spec.restore.backup.name specifies this one; \
              set that field back to latest for the next restore"

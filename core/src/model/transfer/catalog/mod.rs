@@ -65,7 +65,7 @@ impl Backup {
             finished_at: self.finished_at,
             keys: self.keys,
             bytes: self.bytes,
-            cluster: (!self.has_name_of(reader)).then(|| self.source_cluster()),
+            cluster: (!self.is_from_cluster_named(reader)).then(|| self.source_cluster()),
         }
     }
 
@@ -80,7 +80,7 @@ impl Backup {
     }
 
     /// Whether the backup was made by any cluster with this namespace and name.
-    pub fn has_name_of(&self, cluster: &ClusterKey) -> bool {
+    pub fn is_from_cluster_named(&self, cluster: &ClusterKey) -> bool {
         self.cluster.namespace == cluster.namespace && self.cluster.name == cluster.name
     }
 
@@ -154,7 +154,7 @@ impl Catalog {
         };
         let is_from_concurrent_cluster = !end.is_made_by(cluster)
             && self.backups.iter().find(|backup| backup.is_made_by(cluster)).is_some_and(is_before_end);
-        if is_from_concurrent_cluster || !end.has_name_of(cluster) {
+        if is_from_concurrent_cluster || !end.is_from_cluster_named(cluster) {
             return HoldReason::OtherCluster;
         }
         HoldReason::Before(self.cause_after(end).unwrap_or(LineageCause::Unknown))
@@ -167,7 +167,7 @@ impl Catalog {
             backup.has_recorded_lineage() && self.ledger.assigned.contains_key(&backup.name)
         };
         let mut later = self.backups.iter().skip_while(|backup| backup.name != end.name).skip(1);
-        let next = later.find(|next| next.has_name_of(&end.cluster) && !overlapped_loss(next))?;
+        let next = later.find(|next| next.is_from_cluster_named(&end.cluster) && !overlapped_loss(next))?;
         let last = self.newest_first().find(|last| last.lineage.id == next.lineage.id)?;
         Some(last.lineage.cause)
     }

@@ -57,7 +57,7 @@ impl Catalog {
             }
             Some(own) => Some(own).filter(|own| self.is_after_loss(own, origin)),
             None if origin.cause == LineageCause::Restored => {
-                self.find(origin.source.as_ref()?).filter(|source| source.has_name_of(cluster))
+                self.find(origin.source.as_ref()?).filter(|source| source.is_from_cluster_named(cluster))
             }
             None => None,
         }

@@ -42,7 +42,8 @@ impl Catalog {
                 _ => backup.name.clone(),
             };
             self.ledger.assigned.insert(backup.name.clone(), backup.lineage.id.clone());
-            let same_name_backup = earlier.iter().rev().find(|before| before.has_name_of(&backup.cluster));
+            let same_name_backup =
+                earlier.iter().rev().find(|before| before.is_from_cluster_named(&backup.cluster));
             if let Some(source) =
                 same_name_backup.filter(|source| own.is_none() && looks_restored(backup, source))
             {

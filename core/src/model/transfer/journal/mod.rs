@@ -10,6 +10,7 @@
 
 mod bookmark;
 mod clock;
+mod confirmation_policy;
 mod confirmed;
 mod peak_memory;
 mod primary;
@@ -19,7 +20,6 @@ mod retention;
 mod routes;
 mod segment;
 mod slot_map;
-mod terms;
 mod timeline;
 mod track;
 
@@ -27,6 +27,7 @@ use crate::model::ids::Version;
 
 pub use bookmark::{Bookmark, SegmentId, Start};
 pub use clock::LogicalClock;
+pub use confirmation_policy::{CONFIRMATION_POLICY, ConfirmationPolicy};
 pub use confirmed::{Ancestry, ConfirmedBranch, ConfirmedWrites};
 pub use peak_memory::PeakMemory;
 pub use primary::{Primary, Replica, Replicas};
@@ -35,7 +36,6 @@ pub use report::JournalReport;
 pub use retention::NeededSegments;
 pub use routes::{Leg, Piece, Replay, Route, Routes, Snapshot};
 pub use segment::{Chunk, Claim, Header, Importer};
-pub use terms::{TERMS, Terms};
 pub use timeline::{Flush, Span, Timeline};
 pub use track::{Base, EmptyPoint, Track};
 

@@ -1,7 +1,7 @@
 //! Estimates the memory that a replay needs. A backup only knows its own size, and the data may have grown since.
 
 use super::segment::Header;
-use crate::model::balance::part_of;
+use crate::model::balance::mul_div;
 use crate::model::slots::Slots;
 
 /// Each primary's slots and memory usage in bytes, at the cluster's peak total usage.
@@ -30,7 +30,7 @@ impl PeakMemory {
     /// the same size.
     pub fn of(&self, slots: &Slots) -> u64 {
         let shares =
-            self.0.iter().map(|(own, bytes)| part_of(*bytes, own.and(slots).len().into(), own.len().into()));
+            self.0.iter().map(|(own, bytes)| mul_div(*bytes, own.and(slots).len().into(), own.len().into()));
         shares.fold(0, u64::saturating_add)
     }
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use super::terms::Terms;
+use super::confirmation_policy::ConfirmationPolicy;
 use crate::model::fence::WriteCondition;
 use crate::model::ids::{Fingerprint, NodeId, Version};
 use crate::model::lost_writes::StreamPosition;
@@ -43,7 +43,7 @@ pub struct Primary {
     pub used_memory: u64,
     /// See [`Replicas::confirmable`].
     pub confirmable: u64,
-    /// See [`Terms::waived`].
+    /// See [`ConfirmationPolicy::waived`].
     pub waived: Option<String>,
 }
 
@@ -55,7 +55,7 @@ pub struct Replicas {
     /// The number of replicas in the primary's `CLUSTER NODES`, including failed replicas.
     pub listed: usize,
     /// The operator's confirmation policy, which names the replicas that may be promoted.
-    pub terms: Option<Terms>,
+    pub terms: Option<ConfirmationPolicy>,
     /// The replicas that the primary needs to accept writes, as set by `spec.config` or its fence.
     pub condition: WriteCondition,
 }
@@ -131,7 +131,10 @@ mod tests {
                 .map(|(n, &(offset, lag_s))| Replica { ip: ip(n), offset, lag_s })
                 .collect(),
             listed: 2,
-            terms: Some(Terms { in_sync: in_sync.iter().copied().map(ip).collect(), ..Terms::default() }),
+            terms: Some(ConfirmationPolicy {
+                in_sync: in_sync.iter().copied().map(ip).collect(),
+                ..ConfirmationPolicy::default()
+            }),
             condition: WriteCondition { replicas: needed, lag_s: 2 },
         }
     }

@@ -4,7 +4,7 @@
 //! already connected to reuses that connection, and would be redirected forever.
 
 use crate::model::addresses::external::ServiceTarget;
-use crate::model::addresses::history::{SERVICE_TIMEOUT_MS, Visit, WATCH_MS};
+use crate::model::addresses::history::{RouteUse, SERVICE_TIMEOUT_MS, WATCH_MS};
 use crate::model::{Moment, NodeId, NodeReport, Shard, Snapshot};
 use crate::plan::analysis::addresses;
 use crate::plan::analysis::members::is_retired;
@@ -40,7 +40,7 @@ pub(crate) fn primary_behind<'v, 'a>(
 pub(crate) fn visits<'a>(
     v: &ClusterView<'a>,
     node: &NodeId,
-) -> impl Iterator<Item = (ServiceTarget, Visit)> + use<'a> {
+) -> impl Iterator<Item = (ServiceTarget, RouteUse)> + use<'a> {
     v.snapshot.history.clients.visits.get(node).into_iter().flatten().map(|(target, visit)| (*target, *visit))
 }
 
@@ -62,8 +62,8 @@ pub(crate) fn rerouted_services(
     let mut found = Vec::new();
     for (target, visit) in visits(v, &node.id) {
         // The new route may reach the clients' workers before the operator's.
-        let (Visit::Open(at) | Visit::Ended(at)) = visit;
-        let has_ended = visit == Visit::Ended(at);
+        let (RouteUse::Open(at) | RouteUse::Ended(at)) = visit;
+        let has_ended = visit == RouteUse::Ended(at);
         let is_recent = target == ServiceTarget::Primary || v.snapshot.now.since(at) < WATCH_MS;
         let has_other_primary =
             primary_behind(v, target).is_some_and(|primary| primary.pod.uid != member.pod.uid);
@@ -82,7 +82,7 @@ pub fn is_departing(member: &Member<'_>) -> bool {
 /// Whether a route has changed so recently that stuck clients must be noticed quickly.
 pub fn is_watching_clients(s: &Snapshot) -> bool {
     let history = &s.history.clients;
-    let is_recent = |visit: &Visit| matches!(visit, Visit::Ended(at) if s.now.since(*at) < WATCH_MS);
+    let is_recent = |visit: &RouteUse| matches!(visit, RouteUse::Ended(at) if s.now.since(*at) < WATCH_MS);
     history
         .activity
         .keys()
@@ -108,8 +108,8 @@ pub(crate) fn is_still_routed_to(v: &ClusterView<'_>, member: &Member<'_>, node:
         s.history.clients.activity.get(&node.id).is_some_and(|activity| activity.since == s.now);
     let may_have_clients = is_unobserved || has_new_connections(v, node);
     let is_in_use = |(_, visit)| match visit {
-        Visit::Open(_) => true,
-        Visit::Ended(at) => {
+        RouteUse::Open(_) => true,
+        RouteUse::Ended(at) => {
             s.now < propagation_deadline(v, at) || (s.now.since(at) < SERVICE_TIMEOUT_MS && may_have_clients)
         }
     };

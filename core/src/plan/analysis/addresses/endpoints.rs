@@ -120,7 +120,7 @@ fn first_label(v: &ClusterView<'_>, member: &Member<'_>, target: Option<ServiceT
     match target.map(|target| (target, host_names::name_verdict(v, target))) {
         Some((target, Verdict::Works)) => Some(services::service_name(&v.snapshot.desired.key.name, target)),
         Some((_, Verdict::Pending)) => None,
-        _ if member.pod.has_own_name => Some(member.pod.name.to_string()),
+        _ if member.pod.hostname_is_pod_name => Some(member.pod.name.to_string()),
         _ => Some(labels::alternate_host_name(member.pod.shard, member.pod.index)),
     }
 }

@@ -4,7 +4,9 @@
 use super::host_names;
 use crate::api::external::OPEN;
 use crate::model::addresses::endpoint::Endpoint;
-use crate::model::addresses::external::{CLIENT_PORTS_SINCE, External, ExternalMode, Hold, ServiceTarget};
+use crate::model::addresses::external::{
+    CLIENT_PORTS_SINCE, External, ExternalMode, OpenUserHold, ServiceTarget,
+};
 use crate::model::tls_mode::CLIENT_PORT;
 use crate::model::{BlockReason, NodeReport, Object, TlsMode, Version, known_faults};
 use crate::plan::analysis::addresses;
@@ -73,7 +75,7 @@ pub(crate) fn port_of(v: &ClusterView<'_>, external: &External, target: ServiceT
 /// Returns the problem that the user must fix before external access can be applied.
 pub(crate) fn refusal(v: &ClusterView<'_>, external: &External) -> Option<Obstacle> {
     let desired = &v.snapshot.desired;
-    if desired.is_open() || desired.hold == Some(Hold::SpecIsOpen) {
+    if desired.is_open() || desired.hold == Some(OpenUserHold::SpecIsOpen) {
         return Some(Obstacle::Refused(BlockReason::ExternalRefused, format!("spec.{OPEN}")));
     }
     if is_too_old(v, external) {
@@ -84,19 +86,19 @@ pub(crate) fn refusal(v: &ClusterView<'_>, external: &External) -> Option<Obstac
         return Some(Obstacle::Refused(BlockReason::ExternalRefused, message));
     }
     let certificates = v.snapshot.secrets.certificates.as_ref()?;
-    if let Some(why) = &certificates.without_external_names {
+    if let Some(why) = &certificates.uncovered_external_names {
         let message =
             format!("{why}; until then, clients are still redirected to the same names or addresses");
         return Some(Obstacle::Refused(BlockReason::CertificateRefused, message));
     }
-    (certificates.wanted.is_err() || certificates.without_names.is_some()).then_some(Obstacle::Reported)
+    (certificates.wanted.is_err() || certificates.uncovered_names.is_some()).then_some(Obstacle::Reported)
 }
 
 /// Whether a node or the image is too old to announce the ports that this mode needs.
 fn is_too_old(v: &ClusterView<'_>, external: &External) -> bool {
-    let image_version = known_faults::version_of_image(&v.snapshot.desired.template.image);
+    let image_version = known_faults::parse_image_version(&v.snapshot.desired.template.image);
     let mut versions = v.responding().map(|(_, node)| node.version).chain(image_version);
-    external.mode.has_own_ports() && versions.any(|version| version < CLIENT_PORTS_SINCE)
+    external.mode.remaps_ports() && versions.any(|version| version < CLIENT_PORTS_SINCE)
 }
 
 /// Returns an obstacle if a node allows unauthenticated access, regardless of the spec.
@@ -155,7 +157,7 @@ fn can_begin(v: &ClusterView<'_>, external: &External) -> bool {
 /// Whether every node's certificate covers the external names in the spec. Always true without TLS.
 fn certificates_cover_names(v: &ClusterView<'_>) -> bool {
     let certificates = v.snapshot.secrets.certificates.as_ref();
-    certificates.is_none_or(|c| c.without_external_names.is_none())
+    certificates.is_none_or(|c| c.uncovered_external_names.is_none())
         && host_names::are_covered_by_certificates(v)
 }
 

@@ -60,7 +60,7 @@ pub(crate) fn domain_in_use<'a>(v: &ClusterView<'a>) -> Option<&'a str> {
 pub(crate) fn are_covered_by_certificates(v: &ClusterView<'_>) -> bool {
     let Some(certificates) = v.snapshot.secrets.certificates.as_ref() else { return true };
     let published = certificates.published.as_ref().map(|g| &g.current);
-    certificates.without_names.is_none()
+    certificates.uncovered_names.is_none()
         && published.is_some()
         && certificates.wanted.as_ref().ok() == published
         && nodes_with_old_certificates(v) == 0

@@ -122,7 +122,7 @@ fn has_names(v: &ClusterView<'_>, shard: Shard) -> bool {
 /// resolves that name to the Pod's address, or will.
 pub(crate) fn is_bound_to_name(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     let has_ended = matches!(member.pod.phase, Phase::Finished { .. });
-    (member.pod.has_own_name || !are_enabled(v)) && !has_ended && has_names(v, member.pod.shard)
+    (member.pod.hostname_is_pod_name || !are_enabled(v)) && !has_ended && has_names(v, member.pod.shard)
 }
 
 /// Returns how well the address with this index suits the member.
@@ -149,7 +149,7 @@ pub(crate) fn has_ambiguous_name(v: &ClusterView<'_>, member: &Member<'_>) -> bo
 
 /// Returns the index of the Service that clients reach the member through, if it has one.
 pub(crate) fn service_index(v: &ClusterView<'_>, member: &Member<'_>) -> Option<u16> {
-    let own = (member.pod.has_own_name || !are_enabled(v)).then_some(member.pod.index);
+    let own = (member.pod.hostname_is_pod_name || !are_enabled(v)).then_some(member.pod.index);
     announced_by(v, member).map(|address| address.index).or(own)
 }
 

@@ -30,7 +30,7 @@ pub fn select_probes(s: &mut Snapshot) -> Vec<Probe> {
 }
 
 /// Returns the domain in which a [`Probe::Name`] is looked up, or `None` while no domain can be used.
-pub fn domain_of_names(v: &ClusterView<'_>) -> Option<String> {
+pub fn probe_domain(v: &ClusterView<'_>) -> Option<String> {
     if host_names::domain_verdict(v) == Verdict::Works {
         return labels::host_domain(&v.snapshot.desired);
     }

@@ -248,7 +248,7 @@ async fn fill_and_overwrite(cluster: &Cluster) -> Result<Overwrites> {
 async fn start_writes(cluster: &Cluster, mix: Mix) -> Result<WriteCheckerHandle> {
     let copies = u16::from(mix != Mix::PlannedWork);
     let checker_options =
-        Options { read_back_within: READ_BACK_TIMEOUT, ..light_options(cluster, copies).await? };
+        Options { read_back_timeout: READ_BACK_TIMEOUT, ..light_options(cluster, copies).await? };
     let checker = WriteChecker::start(checker_options).await?;
     checker.wait_flowing().await?;
     Ok(checker)

@@ -22,7 +22,7 @@ use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 use crate::scenarios::failures::workers::{
-    primary_on, wait_for_worker, worker_of_leader, workers_without_leader,
+    leader_worker, primary_on, wait_for_worker, workers_without_leader,
 };
 
 /// The minimum outage duration. It is long enough for the partitioned nodes to finish their own
@@ -121,8 +121,7 @@ impl Round {
         let sandbox = context.sandbox("powers off and partitions workers")?;
         let mut others = workers_without_leader(context).await?;
         let surviving_worker = others.pop().context("at least two workers are needed")?;
-        let lost_worker =
-            if self.with_leader { Some(worker_of_leader(context).await?) } else { others.pop() };
+        let lost_worker = if self.with_leader { Some(leader_worker(context).await?) } else { others.pop() };
         let lost_worker = lost_worker.context("there are only two workers")?;
         let mut clusters = Vec::new();
         for shape in shapes {

@@ -144,7 +144,7 @@ async fn rolls_back_all_databases_on_real_servers() {
             source.call(&["MIGRATE", &host, &port, key, database, "5000"]).await.unwrap().ok().unwrap();
         }
         let slots = SLOT.parse().unwrap();
-        w.run_ok(NodeStep::RollBackSlots { on: w.target(0), to: w.target(1), slots, most_bytes: 1 << 20 })
+        w.run_ok(NodeStep::RollBackSlots { on: w.target(0), to: w.target(1), slots, max_bytes: 1 << 20 })
             .await;
         assert_has_all_keys(&w, 0, 2).await;
         w.wait_until("the target is empty", |n| n[1].keys + n[3].keys == 0).await;

@@ -45,7 +45,7 @@ impl Client {
         loop {
             match self.try_call(command).await {
                 Err(ValkeyError::Server(text)) if text.starts_with("MOVED") => {}
-                Err(error) if error.is_connection() || error.to_string().contains("CLUSTERDOWN") => {
+                Err(error) if error.is_connection_error() || error.to_string().contains("CLUSTERDOWN") => {
                     *self = Self::connect(w).await;
                 }
                 reply => return reply.unwrap(),
@@ -69,12 +69,12 @@ async fn half_migrated(program: &str) -> (TestCluster, Client) {
     (w, client)
 }
 
-fn roll_back(w: &TestCluster, most_bytes: u64) -> NodeStep {
+fn roll_back(w: &TestCluster, max_bytes: u64) -> NodeStep {
     NodeStep::RollBackSlots {
         on: w.target(0),
         to: w.target(1),
         slots: [SLOT].into_iter().collect(),
-        most_bytes,
+        max_bytes,
     }
 }
 
@@ -130,8 +130,8 @@ async fn rolls_back_busy_slot_on_real_servers() {
 async fn failed_rollback_keeps_keys_readable_on_real_servers() {
     for program in server_binaries() {
         let (w, client) = half_migrated(&program).await;
-        let assert_fails = async |most_bytes, expected_message: &str| {
-            let outcome = w.executor.run(&roll_back(&w, most_bytes)).await;
+        let assert_fails = async |max_bytes, expected_message: &str| {
+            let outcome = w.executor.run(&roll_back(&w, max_bytes)).await;
             assert!(
                 matches!(&outcome, Outcome::Failed(why) if why.contains(expected_message)),
                 "{outcome:?}"
@@ -200,7 +200,7 @@ async fn fails_over_with_open_slot_on_real_servers() {
         hand_over(&w, 1, 3).await;
 
         let slots = [SLOT].into_iter().collect();
-        w.run_ok(NodeStep::RollBackSlots { on: w.target(2), to: w.target(3), slots, most_bytes: 64 << 20 })
+        w.run_ok(NodeStep::RollBackSlots { on: w.target(2), to: w.target(3), slots, max_bytes: 64 << 20 })
             .await;
         w.wait_until("all keys are back", |n| {
             n.iter().map(|n| n.keys).eq([MOVED_KEYS + 1, 0, MOVED_KEYS + 1, 0])

@@ -2,7 +2,7 @@
 //! cluster causes no status writes.
 
 use valkey_cluster_operator::api::ValkeyClusterStatus;
-use valkey_cluster_operator::model::balance::{BalanceRecord, Measure, part_of};
+use valkey_cluster_operator::model::balance::{BalanceRecord, Measure, mul_div};
 use valkey_cluster_operator::model::valkey_config::{MAXMEMORY, SLOT_STATISTICS};
 use valkey_cluster_operator::model::{BlockReason, Blocked, Plan, SLOTS, Shard, Slots};
 
@@ -43,7 +43,7 @@ impl World {
         let load = self.valkey.load.filter(|load| has_data && load.skew_percent >= LARGE_SKEW_PERCENT)?;
         self.valkey.nodes.values().filter(|node| node.owns_slots()).find_map(|node| {
             let all = node.capacity() * load.filled_percent / 100 * u64::from(self.initial_shards);
-            let own = part_of(all, load.data_share(&node.slots), load.data_share(&Slots::all()));
+            let own = mul_div(all, load.data_share(&node.slots), load.data_share(&Slots::all()));
             let harm = if node.evicts() { "evicts keys" } else { "refuses writes" };
             (own > node.numeric_setting(MAXMEMORY))
                 .then(|| format!("{} {harm}: its slots have {own} bytes", node.id))

@@ -310,7 +310,7 @@ impl World {
         match code {
             BlockReason::SettingRefused | BlockReason::BackingOff => !self.resource.desired.config.is_empty(),
             BlockReason::CertificateRefused => {
-                self.kube.secrets.certificates.as_ref().is_some_and(|c| c.preferred_worker.is_err())
+                self.kube.secrets.certificates.as_ref().is_some_and(|c| c.wanted.is_err())
             }
             BlockReason::UserRefused => !self.resource.desired.users.is_empty(),
             BlockReason::PrimariesUneven => {

@@ -11,7 +11,7 @@ use valkey_cluster_operator::model::fork_guard::{Action, CHILD_EXIT_MS, ForkGuar
 use valkey_cluster_operator::model::full_sync::{GuardState, SyncPermission};
 use valkey_cluster_operator::model::pacing::{ASSUMED_SPEED, ForkLimits, GuardFailure};
 use valkey_cluster_operator::model::valkey_config::{
-    COMPRESSION, GUARD_MARK, GUARDED, SYNC_DELAY, SYNCS_WAIT, is_marked_by_guard,
+    COMPRESSION, GUARD_MARK, GUARDED, POSTPONE_SYNCS, SYNC_DELAY, is_marked_by_guard,
 };
 use valkey_cluster_operator::model::{NodeId, PodUid, Target};
 
@@ -181,7 +181,7 @@ impl World {
                 task.switch_at = Some(now + Owner::Operator.switch_timeout_s().cast_signed() * 1000);
             }
             Action::Arm | Action::Disarm => task.switch_at = None,
-            Action::EndCopy => self.valkey.end_copy(id, self.now),
+            Action::AbortFork => self.valkey.end_copy(id, self.now),
             Action::Confirm => {}
         }
     }
@@ -197,7 +197,7 @@ impl World {
     }
 
     fn allow_sync(&mut self, id: &NodeId, allows: bool) {
-        for (key, value) in [(SYNC_DELAY, if allows { "0" } else { SYNCS_WAIT }), (COMPRESSION, "no")] {
+        for (key, value) in [(SYNC_DELAY, if allows { "0" } else { POSTPONE_SYNCS }), (COMPRESSION, "no")] {
             self.configure(id, key, value).expect("a node with a limit has these settings");
         }
     }

@@ -70,8 +70,8 @@ impl World {
         let others = witnesses.iter().filter_map(|t| self.verified_facts(t).ok());
         let address_owner = match at.and_then(|ip| self.reachable_node(ip)) {
             None => AddressOwner::Free,
-            Some(n) if n.id == *dead => AddressOwner::Itself,
-            Some(_) => AddressOwner::Another,
+            Some(n) if n.id == *dead => AddressOwner::SamePrimary,
+            Some(_) => AddressOwner::OtherProcess,
         };
         let candidate_link = link(&candidate.own.id);
         let others = others.map(|f| (link(&f.own.id), f)).map(|(l, f)| (f, l)).collect();

@@ -22,7 +22,7 @@ use valkey_cluster_operator::model::{
     BlockReason, ExecutionLane, FailureBackoff, LeadershipState, NodeReport, Observed, Outcome, Plan,
     Proposal, SecretState, Snapshot, StepResult, ValkeyState,
 };
-use valkey_cluster_operator::plan::analysis::fences::may_hold_fences;
+use valkey_cluster_operator::plan::analysis::fences::may_renew_fences;
 
 use crate::sim::operator::reorder::{with_reversed_uids, without_lane_order};
 use crate::sim::run::tally;
@@ -77,7 +77,7 @@ impl World {
         }
         self.processes[number].fence_orders.clone_from(&plan.fences);
         self.processes[number].known_lost.clone_from(&snapshot.history.unacknowledged);
-        self.processes[number].planned_without_lease_at = (!may_hold_fences(&snapshot)).then_some(self.now);
+        self.processes[number].planned_without_lease_at = (!may_renew_fences(&snapshot)).then_some(self.now);
         self.disarm_unrequested_fences(number);
         let has_current_snapshot = fresh && self.operator_faults.slow_passes == 0;
         let (results, crashed) =

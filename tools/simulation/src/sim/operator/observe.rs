@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use testkit::defaults;
 use valkey_cluster_operator::model::addresses::PodAddresses;
-use valkey_cluster_operator::model::addresses::announcement::address_in;
+use valkey_cluster_operator::model::addresses::announcement::announced_address_in;
 use valkey_cluster_operator::model::history::UNREACHABLE_MS;
 use valkey_cluster_operator::model::modules::LoadedModules;
 use valkey_cluster_operator::model::node::{self, ClusterCounters};
@@ -131,16 +131,17 @@ impl World {
         let at: BTreeMap<PodUid, (IpAddr, &Pod)> =
             at.into_iter().map(|(ip, pod)| (pod.uid.clone(), (ip, pod))).collect();
         // Like the real operator, fetch a full report from every node during formation.
-        let above = if self.resource.formation_complete { self.sampling.above } else { usize::MAX };
+        let node_threshold =
+            if self.resource.formation_complete { self.sampling.node_threshold } else { usize::MAX };
         let mut seen = match sampler.first_round(
             &at.keys().cloned().collect(),
-            Sampling { above, ..self.sampling },
+            Sampling { node_threshold, ..self.sampling },
             self.moment(),
         ) {
             None => at.iter().map(|(uid, (ip, _))| (uid.clone(), self.probe(*ip, addresses))).collect(),
             Some(first) => {
                 let answers = at.iter().map(|(uid, (ip, _))| {
-                    (uid.clone(), self.probe_result(*ip, addresses, !first.whole.contains(uid)))
+                    (uid.clone(), self.probe_result(*ip, addresses, !first.needs_full_report.contains(uid)))
                 });
                 let answers: BTreeMap<PodUid, ProbeResult> = answers.collect();
                 let shards = ShardMembership::new(pods.values(), self.resource.desired.copies());
@@ -148,7 +149,7 @@ impl World {
                     |uid: &PodUid| observations.unreachable_for_ms(uid, self.moment()) >= UNREACHABLE_MS;
                 let second = sampler.second_round(&first, &answers, &shards, is_long_unreachable);
                 let more = second
-                    .whole
+                    .needs_full_report
                     .iter()
                     .map(|uid| (uid.clone(), self.probe_result(at[uid].0, addresses, false)));
                 let more = more.collect();
@@ -291,7 +292,7 @@ pub(crate) fn replication_link(node: &Node) -> ReplicationLink {
 /// Returns a node's peer list, including its own entry.
 fn peers(node: &Node) -> Peers {
     let itself = Peer {
-        ip: address_in(&node.config).or(Some(node.ip)),
+        ip: announced_address_in(&node.config).or(Some(node.ip)),
         announced: None,
         replica_of: node.replica_of.clone(),
         slots: node.slots.clone(),

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use valkey_cluster_operator::model::fence::{
-    FenceOrder, HOLD_MS, LAST_WAIT_MS, LastContact, RENEWAL_MS, TRIPS_AFTER_MS,
+    FenceOrder, LAST_WAIT_MS, LastContact, RENEW_WITHOUT_LEASE_MS, RENEWAL_MS, TRIPS_AFTER_MS,
 };
 use valkey_cluster_operator::model::{LeadershipState, NodeId, PodUid, WorkerName};
 
@@ -181,7 +181,8 @@ impl World {
     fn renew_fences(&mut self, number: usize) {
         let process = &self.processes[number];
         let permitted_at = process.planned_without_lease_at.unwrap_or(process.api_contact_at);
-        let is_permitted = !process.is_standby && (self.now - permitted_at) * TICK_MS <= HOLD_MS;
+        let is_permitted =
+            !process.is_standby && (self.now - permitted_at) * TICK_MS <= RENEW_WITHOUT_LEASE_MS;
         if process.fence_orders.is_empty()
             || !is_permitted
             || !self.lost_hosts(process).is_subset(&process.known_lost)

@@ -10,7 +10,7 @@ use valkey_cluster_operator::model::{
 use valkey_cluster_operator::report::recorded_state;
 use valkey_cluster_operator::resources::addresses::ServiceSummary;
 use valkey_cluster_operator::resources::effective_spec::{LiveCluster, effective_spec};
-use valkey_cluster_operator::resources::valkey_conf::spec_settings_in;
+use valkey_cluster_operator::resources::valkey_conf::parse_spec_settings;
 
 use crate::sim::world::World;
 
@@ -28,7 +28,7 @@ impl World {
 
     /// Returns the settings from `spec.config` that are in `valkey.conf`.
     pub(crate) fn start_settings_in_file(&self) -> BTreeMap<String, String> {
-        self.kube.config_file.as_deref().map(spec_settings_in).unwrap_or_default()
+        self.kube.config_file.as_deref().map(parse_spec_settings).unwrap_or_default()
     }
 
     /// Returns the current spec or its fallback. The image is the only part of a simulated Pod template

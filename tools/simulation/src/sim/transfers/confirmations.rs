@@ -4,7 +4,7 @@
 
 use valkey_cluster_operator::model::fence::WriteCondition;
 use valkey_cluster_operator::model::lost_writes::StreamPosition;
-use valkey_cluster_operator::model::transfer::journal::{Replica, Replicas, Terms};
+use valkey_cluster_operator::model::transfer::journal::{ConfirmationPolicy, Replica, Replicas};
 use valkey_cluster_operator::model::valkey_config::REPLICATION_TIMEOUT_S;
 
 use crate::sim::valkey::Node;
@@ -22,7 +22,7 @@ impl World {
                 .map(|last| Replica { ip: last.ip, offset: last.offset, lag_s: lag_s(last.at) })
                 .collect(),
             listed: primary.peers.values().filter(|e| e.replica_of.as_ref() == Some(&primary.id)).count(),
-            terms: Terms::in_settings(&primary.config),
+            terms: ConfirmationPolicy::in_settings(&primary.config),
             condition: WriteCondition::in_settings(&primary.config).expect("every node has these settings"),
         }
     }

@@ -4,10 +4,10 @@
 //! A shard is closed to clients while data is loaded into it.
 
 use valkey_cluster_operator::model::acl::is_on;
-use valkey_cluster_operator::model::balance::part_of;
+use valkey_cluster_operator::model::balance::mul_div;
 use valkey_cluster_operator::model::in_sync::Recovery;
 use valkey_cluster_operator::model::transfer::{
-    BackupChoice, Loaded, Retention, Task, TransferResult, fingerprint_of_owners,
+    BackupChoice, Loaded, Retention, Task, TransferResult, owners_fingerprint,
 };
 use valkey_cluster_operator::model::valkey_config::MAXMEMORY;
 use valkey_cluster_operator::model::{NodeId, Slots};
@@ -74,7 +74,7 @@ impl World {
             let all = load.data_share(&node.slots);
             node.slots
                 .iter()
-                .map(move |slot| (slot, part_of(node.memory.data, load.data_share_of_slot(slot), all)))
+                .map(move |slot| (slot, mul_div(node.memory.data, load.data_share_of_slot(slot), all)))
         });
         let backup = Backup {
             counters: counters.into_iter().collect(),
@@ -110,7 +110,7 @@ impl World {
             return Err("the storage has no backup".to_owned());
         }
         let ids: Vec<NodeId> = primaries.iter().map(|node| node.id.clone()).collect();
-        let owners = fingerprint_of_owners(primaries.iter().map(|node| (&node.id, &node.slots)));
+        let owners = owners_fingerprint(primaries.iter().map(|node| (&node.id, &node.slots)));
         let Some((source, mut backup)) = backup else {
             self.check_empty_start(&task.slots);
             self.flush_primaries(&ids);

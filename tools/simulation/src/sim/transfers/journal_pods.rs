@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use valkey_cluster_operator::model::transfer::journal::Recorder;
 use valkey_cluster_operator::model::transfer::{
-    JournalContact, TransferKind, TransferPod, TransferProgress, TransferResult, TransferState, Turn,
+    JournalContact, JournalTurn, TransferKind, TransferPod, TransferProgress, TransferResult, TransferState,
 };
 use valkey_cluster_operator::model::{PodUid, WorkerName};
 
@@ -42,7 +42,7 @@ impl World {
         if self.kube.unreachable {
             return;
         }
-        for kind in Turn::ALL.map(TransferKind::Journal) {
+        for kind in JournalTurn::ALL.map(TransferKind::Journal) {
             let Some(mut pod) = self.transfers.pod_mut(kind).take() else { continue };
             if pod.worker.is_none() {
                 pod.worker = self.worker_for_journal(&pod);

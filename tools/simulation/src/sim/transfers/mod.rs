@@ -14,7 +14,7 @@ mod streams;
 
 use valkey_cluster_operator::model::PodUid;
 use valkey_cluster_operator::model::transfer::{
-    Task, TransferKind, TransferPod, TransferProgress, TransferResult, TransferState, Turn, Work,
+    JournalTurn, Task, TransferKind, TransferPod, TransferProgress, TransferResult, TransferState, Work,
 };
 
 use crate::sim::world::World;
@@ -31,8 +31,8 @@ const SLOW_BACKUP_TICKS: i64 = 300;
 const KINDS: [TransferKind; 4] = [
     TransferKind::Backup,
     TransferKind::Restore,
-    TransferKind::Journal(Turn::A),
-    TransferKind::Journal(Turn::B),
+    TransferKind::Journal(JournalTurn::A),
+    TransferKind::Journal(JournalTurn::B),
 ];
 
 impl World {

@@ -73,8 +73,8 @@ impl World {
             none => {
                 *none = Some(Certificates {
                     wanted,
-                    without_names: None,
-                    without_external_names: None,
+                    uncovered_names: None,
+                    uncovered_external_names: None,
                     published: None,
                     missing: false,
                     expires: None,

@@ -10,7 +10,7 @@
 use rand::Rng;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
-use valkey_cluster_operator::model::addresses::announcement::address_in;
+use valkey_cluster_operator::model::addresses::announcement::announced_address_in;
 use valkey_cluster_operator::model::{NodeId, Slots};
 
 use crate::sim::ticks;
@@ -151,7 +151,7 @@ impl Valkey {
         Packet {
             from: from.clone(),
             ip: node.ip,
-            announced: address_in(&node.config),
+            announced: announced_address_in(&node.config),
             replica_of: node.replica_of.clone(),
             slots: node.slots.clone(),
             epoch: node.epoch,

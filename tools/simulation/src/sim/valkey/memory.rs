@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use valkey_cluster_operator::model::balance::part_of;
+use valkey_cluster_operator::model::balance::mul_div;
 use valkey_cluster_operator::model::node::DIRECTORY;
 use valkey_cluster_operator::model::pacing::{Child, ForkSample};
 use valkey_cluster_operator::model::valkey_config::{
@@ -98,7 +98,7 @@ impl Valkey {
             written: node.stream.at.offset,
             changes: self.load.map_or(0, |load| node.stream.at.offset / load.value_bytes),
             cpu_us: None,
-            only_replicates: false,
+            is_replication_only: false,
             child: node.fork.map(|fork| Child {
                 number: node.stream.forks,
                 copied: fork.report.copied,
@@ -152,7 +152,7 @@ impl Node {
 
     /// Returns the size of the data in a subset of the node's slots, in bytes.
     pub(crate) fn bytes_in(&self, slots: &Slots, load: Load) -> u64 {
-        part_of(
+        mul_div(
             self.memory.data,
             load.data_share(slots),
             load.data_share(&self.slots).max(load.data_share_of_slot(SLOTS - 1)),

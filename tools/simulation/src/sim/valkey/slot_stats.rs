@@ -1,6 +1,6 @@
 //! Simulates `CLUSTER SLOT-STATS` and the main thread's CPU time.
 
-use valkey_cluster_operator::model::balance::{CommandTime, Reading, SlotStats, part_of};
+use valkey_cluster_operator::model::balance::{CommandTime, Reading, SlotStats, mul_div};
 use valkey_cluster_operator::model::valkey_config::SLOT_STATISTICS;
 
 use crate::sim::TICK_MS;
@@ -42,13 +42,13 @@ impl Valkey {
                 slot,
                 keys: listed - before + u64::from(node.data.contains_key(&slot)),
                 cpu_us: work.map(|work| work * COMMANDS_US / WORK),
-                network_bytes: work.map(|work| part_of(work, NETWORK_BYTES, WORK)),
+                network_bytes: work.map(|work| mul_div(work, NETWORK_BYTES, WORK)),
             }
         };
         Reading {
             node: node.id.clone(),
             at_us: (now * TICK_MS * 1000).unsigned_abs(),
-            busy_us: Some(part_of(node.counters.busy, BUSY_US, WORK)),
+            busy_us: Some(mul_div(node.counters.busy, BUSY_US, WORK)),
             commands: CommandTime::default(),
             data: node.reported_memory(self.load).data,
             slots: node.slots.iter().map(line).collect(),

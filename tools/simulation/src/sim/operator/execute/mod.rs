@@ -15,7 +15,7 @@ use valkey_cluster_operator::model::valkey_config::SERVE_STALE_DATA;
 use valkey_cluster_operator::model::{
     DataLayout, Desired, NodeId, NodeStep, Outcome, PodName, PodUid, Shard, Slots, Snapshot, Step, Target,
 };
-use valkey_cluster_operator::plan::analysis::in_sync::claim_before;
+use valkey_cluster_operator::plan::analysis::in_sync::required_successor_claim;
 use valkey_cluster_operator::resources;
 
 use crate::sim::run::tally;
@@ -42,7 +42,7 @@ impl World {
             self.tally.increment(tally::REFUSED);
             return Outcome::Failed("refused by the world".to_owned());
         }
-        let claim = claim_before(facts, step);
+        let claim = required_successor_claim(facts, step);
         if self.outage_caches().is_some() && (matches!(step, Step::Api(_)) || claim.is_some()) {
             return Outcome::Failed("the API server does not answer".to_owned());
         }

@@ -14,12 +14,12 @@ use crate::model::ids::Fingerprint;
 
 /// The setting that holds the policy, as JSON. Valkey 8.0 to 9.1 accept any text and only print it in
 /// crash reports.
-pub const TERMS: &str = "debug-context";
+pub const CONFIRMATION_POLICY: &str = "debug-context";
 
 /// What must hold before a write to this node is confirmed.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Terms {
+pub struct ConfirmationPolicy {
     /// The Pod IPs of the other in-sync members, all of which must have the write.
     pub in_sync: BTreeSet<IpAddr>,
     /// Identifies the storage and encryption keys that a lost shard would be reloaded from. Only a Pod
@@ -31,13 +31,13 @@ pub struct Terms {
     pub waived: Option<String>,
 }
 
-impl Terms {
+impl ConfirmationPolicy {
     /// Parses the policy from a node's settings. Returns `None` if the operator has not set one yet.
     pub fn in_settings(config: &BTreeMap<String, String>) -> Option<Self> {
-        serde_json::from_str(config.get(TERMS)?).ok()
+        serde_json::from_str(config.get(CONFIRMATION_POLICY)?).ok()
     }
 
-    /// Returns the value of [`TERMS`].
+    /// Returns the value of [`CONFIRMATION_POLICY`].
     pub fn to_setting(&self) -> String {
         serde_json::to_string(self).unwrap_or_default()
     }
