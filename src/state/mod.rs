@@ -115,7 +115,7 @@ pub struct KnownCredentials {
     pub system_secret: Option<Secret>,
     /// Secrets referenced by `spec.users`, keyed by name.
     pub user_secrets: BTreeMap<String, UserSecret>,
-    /// Generated password Secrets, or unrelated Secrets that have their names, as last read.
+    /// Generated password Secrets, or unrelated Secrets with conflicting names, as last read.
     pub generated_secrets: BTreeMap<String, Secret>,
 }
 

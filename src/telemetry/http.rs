@@ -53,7 +53,7 @@ impl Readiness {
 /// A response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Page {
-    /// Status.
+    /// The HTTP status code.
     pub status: StatusCode,
     /// Media type of the body.
     pub media_type: &'static str,

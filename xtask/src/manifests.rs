@@ -44,7 +44,7 @@ pub(crate) fn survives_uninstall(object: &Value) -> bool {
     matches!(text_at(object, "/kind"), "CustomResourceDefinition" | "Namespace")
 }
 
-/// Moves the operator of `namespaced.yaml` to the default namespace, and repeats its Role and
+/// Moves the operator of `namespaced.yaml` to [`NAMESPACE`], and repeats its Role and
 /// `RoleBinding` in each managed namespace.
 fn restricted_to(namespaces: &[String]) -> Result<Vec<Value>> {
     let moved = NAMESPACED

@@ -13,11 +13,12 @@ use crate::error::{Error, Result};
 use crate::load::{Routed, Router, Targets, Writer};
 use crate::progress::Progress;
 
-/// Replays one [`Leg`]: the writes to a set of slots, along one route through the replication streams.
+/// Replays one [`Leg`]: the writes to a set of slots. The leg's route lists the consecutive ranges of
+/// replication streams that contain these writes.
 pub(super) struct LegReplayer<'a> {
     leg: &'a Leg,
     router: Router<'a>,
-    /// The offset of the next byte that it needs.
+    /// The stream offset of the next byte to replay.
     next: u64,
     /// A partial command that continues in the next chunk.
     unfinished: Vec<u8>,

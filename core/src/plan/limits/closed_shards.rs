@@ -31,7 +31,8 @@ pub(super) fn protect_closed_shards(v: &ClusterView<'_>, review: &mut Review<'_>
     plan.shards_to_close = shards_joining_refill(v);
     let closing = v.shards().map(|(shard, _)| shard).filter(|shard| is_closing(v, *shard));
     plan.shards_to_close.extend(closing.filter(|shard| !closed.recorded.contains(shard)));
-    // These steps are dropped without a verdict, so that later limits do not make other steps wait for them.
+    // Remove these steps instead of deferring them, because later limits make other steps wait for a
+    // deferred step.
     for proposal in std::mem::take(&mut plan.steps) {
         if let Some(shard) = closed.shard_to_close_before(&proposal.step) {
             plan.shards_to_close.insert(shard);
@@ -90,7 +91,8 @@ impl ClosedShards<'_, '_> {
     fn allows_formation(&self) -> bool {
         let v = self.view;
         if has_lost_its_status(v) {
-            // The cluster only looks new. A restore that was recorded for it must be withdrawn first.
+            // The cluster has already formed and has only lost its status. Withdraw any restore that
+            // was recorded for it first.
             return v.snapshot.recorded.restore.is_none();
         }
         if v.snapshot.desired.restore.is_none() {

@@ -60,8 +60,8 @@ impl Valkey {
         let has_load = self.load.is_some();
         let source = self.get_mut(source);
         node.repl.partner = Some(source.id.clone());
-        // Without a load, full syncs are harmless, so a node that has never synced, such as a shard's
-        // original primary, always does a full sync.
+        // Runs without client load do not model the cost of a fork. They therefore use a full sync for
+        // any node that has never synced, such as a shard's original primary.
         let may_continue = node.repl.synced || has_load || node.stream.unreplicated_write != 0;
         if may_continue && node.lineage == source.lineage && source.can_continue(node) {
             node.repl.sync_until = Some(now);
