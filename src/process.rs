@@ -132,7 +132,7 @@ async fn run_operator(flags: &Flags, runtimes: Runtimes) -> anyhow::Result<ExitC
     let mut signals = Signals::listen()?;
     let (metrics, ready) = (Metrics::new()?, Readiness::default());
     let stop_serving = CancellationToken::new();
-    let (listener, node_pages) = (http::bind_flag_address(flags.listen).await?, DeferredPages::default());
+    let (listener, node_pages) = (http::bind_listen_address(flags.listen).await?, DeferredPages::default());
     let (served_metrics, pages) = (metrics.clone(), node_pages.clone());
     let running_task =
         tokio::spawn(http::serve_with(listener, served_metrics, ready.clone(), pages, stop_serving.clone()));

@@ -122,7 +122,7 @@ impl Pages for BuiltInPages {
 ///
 /// # Errors
 /// Returns the OS error, with the address added to the message.
-pub async fn bind_flag_address(address: SocketAddr) -> anyhow::Result<TcpListener> {
+pub async fn bind_listen_address(address: SocketAddr) -> anyhow::Result<TcpListener> {
     bind_any_family(address)
         .await
         .map_err(|e| anyhow::anyhow!("cannot listen on {address}: {e}; choose another address with --listen"))

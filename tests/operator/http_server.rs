@@ -19,7 +19,7 @@ struct Server {
 }
 
 async fn server() -> Server {
-    let listener = http::bind_flag_address("127.0.0.1:0".parse().unwrap()).await.unwrap();
+    let listener = http::bind_listen_address("127.0.0.1:0".parse().unwrap()).await.unwrap();
     let (metrics, ready, stop) = (Metrics::new().unwrap(), Readiness::default(), CancellationToken::new());
     let address = listener.local_addr().unwrap();
     let task = tokio::spawn(http::serve(listener, metrics.clone(), ready.clone(), stop.clone()));
@@ -86,6 +86,6 @@ async fn idle_server_stops_immediately() {
 #[tokio::test]
 async fn bind_error_names_address() {
     let server = server().await;
-    let refusal = http::bind_flag_address(server.address).await.unwrap_err().to_string();
+    let refusal = http::bind_listen_address(server.address).await.unwrap_err().to_string();
     assert!(refusal.contains(&server.address.to_string()) && refusal.contains("--listen"), "{refusal}");
 }

@@ -6,7 +6,7 @@ use valkey_cluster_core::model::addresses::Addresses;
 
 /// Returns a note on how many Services a new cluster needs.
 pub(super) fn for_creation(new: &Desired) -> Option<String> {
-    (new.access.addresses != Some(Addresses::Pod)).then(|| needed_services(new))
+    (new.access.addresses != Some(Addresses::Pod)).then(|| service_count_note(new))
 }
 
 /// Returns notes on changes to the addresses or the number of Services.
@@ -15,9 +15,9 @@ pub(super) fn for_change(old: &ValkeyCluster, before: &Desired, after: &Desired)
     let old_mode = before.access.addresses.or(recorded).unwrap_or(Addresses::Pod);
     let new_mode = after.access.addresses.unwrap_or(old_mode);
     let grows = count_services(after) > count_services(before);
-    let loses_primary = before.access.has_primary_service && !after.access.has_primary_service;
+    let loses_primary_service = before.access.has_primary_service && !after.access.has_primary_service;
     let all = [
-        (new_mode == Addresses::Service && (old_mode != new_mode || grows)).then(|| needed_services(after)),
+        (new_mode == Addresses::Service && (old_mode != new_mode || grows)).then(|| service_count_note(after)),
         (old_mode != new_mode).then(|| {
             "all addresses change once: afterwards, restart applications that never refresh the topology"
                 .to_owned()
@@ -25,7 +25,7 @@ pub(super) fn for_change(old: &ValkeyCluster, before: &Desired, after: &Desired)
         (after.access.has_standalone_clients && !before.access.has_standalone_clients).then(|| {
             "planned failovers disconnect all clients, and the old primary rejects logins for up to a minute".to_owned()
         }),
-        loses_primary.then(|| "clients without cluster mode lose the primary Service".to_owned()),
+        loses_primary_service.then(|| "clients without cluster mode lose the primary Service".to_owned()),
     ];
     all.into_iter().flatten().collect()
 }
@@ -34,7 +34,7 @@ fn count_services(desired: &Desired) -> usize {
     usize::from(desired.shards) * (desired.copies() + 1)
 }
 
-fn needed_services(desired: &Desired) -> String {
+fn service_count_note(desired: &Desired) -> String {
     format!("stable addresses use {} Services, which count against any quota", count_services(desired))
 }
 

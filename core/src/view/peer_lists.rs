@@ -134,13 +134,13 @@ impl<'a> PeerLists<'a> {
     }
 
     /// Returns this node's lines in the other nodes' lists.
-    pub fn lines_about(&self, id: &NodeId) -> impl Iterator<Item = &'a Peer> {
+    pub fn entries_for(&self, id: &NodeId) -> impl Iterator<Item = &'a Peer> {
         self.all.iter().filter(|list| list.has_other_holder(id)).filter_map(|list| list.line(id))
     }
 
     /// Returns the listed address of a node.
     pub fn address(&self, id: &NodeId) -> Option<IpAddr> {
-        self.lines_about(id).find_map(|p| p.ip)
+        self.entries_for(id).find_map(|p| p.ip)
     }
 
     /// Whether any node is listed at this address.
@@ -150,7 +150,7 @@ impl<'a> PeerLists<'a> {
 
     /// Returns the slots that other nodes list for this node.
     pub fn slots(&self, id: &NodeId) -> Slots {
-        Slots::from_ranges(self.lines_about(id).flat_map(|p| p.slots.ranges().iter().copied()))
+        Slots::from_ranges(self.entries_for(id).flat_map(|p| p.slots.ranges().iter().copied()))
     }
 
     /// Returns the slots that are listed for any node, without handshakes.

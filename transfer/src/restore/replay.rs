@@ -40,7 +40,9 @@ pub(super) fn replay(
     let mut writer = Writer::new(targets, 1, true);
     journal.read_all(&scan.segment_ranges, Journal::read, |segment| {
         for (chunk, bytes) in segment.chunks() {
-            players.iter_mut().try_for_each(|player| player.take(chunk, bytes, targets, &mut writer))?;
+            players
+                .iter_mut()
+                .try_for_each(|player| player.replay_chunk(chunk, bytes, targets, &mut writer))?;
         }
         writer.keep_alive()?;
         progress.add_keys(1);
@@ -67,7 +69,7 @@ impl<'a> LegReplayer<'a> {
     }
 
     /// Replays the part of a chunk that comes next on this leg's route.
-    fn take(
+    fn replay_chunk(
         &mut self,
         chunk: &Chunk,
         bytes: &[u8],

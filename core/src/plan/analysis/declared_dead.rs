@@ -61,7 +61,7 @@ fn evidence_of_life(v: &ClusterView<'_>, id: &NodeId) -> Option<String> {
         None if address.is_some() => return Some(format!("node {node} has not been checked yet")),
         None => {}
     }
-    if v.peer_lists().lines_about(id).any(Peer::is_reached) {
+    if v.peer_lists().entries_for(id).any(Peer::is_reached) {
         return Some(format!("other nodes are still connected to node {node}"));
     }
     None

@@ -79,7 +79,7 @@ impl ClosedShards<'_, '_> {
                 | NodeStep::ForgetLostPrimary { id: dead, .. }
                 | NodeStep::ClaimImportedSlots { from: dead, .. }
                 | NodeStep::ForceFailover { dead, by: FailoverBasis::WithoutData(_), .. },
-            ) if self.has_open_partner(dead) => false,
+            ) if self.migration_peer_needs_closing(dead) => false,
             _ => match receiver_without_data(self.view, step) {
                 Some((shard, node)) if self.recorded.contains(&shard) => has_closed_acl(&self.users, node),
                 _ => true,
@@ -124,7 +124,7 @@ impl ClosedShards<'_, '_> {
     }
 
     /// Whether a shard that must be refilled together with this dead node is still open.
-    fn has_open_partner(&self, dead: &NodeId) -> bool {
+    fn migration_peer_needs_closing(&self, dead: &NodeId) -> bool {
         let v = self.view;
         v.shards().any(|(shard, _)| {
             let Some((_, primary)) = v.primary(shard) else { return false };

@@ -9,7 +9,7 @@ use crate::view::member::is_in_sync_with;
 use crate::view::{ClusterView, Member};
 
 /// The uptime after which gossip should have propagated a node's role, in milliseconds.
-const KNOWN_AFTER_MS: i64 = 10_000;
+const ROLE_PROPAGATION_MS: i64 = 10_000;
 
 pub(crate) fn bump_outranked_epochs(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
@@ -27,9 +27,10 @@ pub(crate) fn bump_outranked_epochs(v: &ClusterView<'_>) -> Plan {
 /// Whether the member replicates from this primary, and is listed as an empty primary with a higher
 /// epoch.
 fn is_ignored_as_stale(v: &ClusterView<'_>, member: &Member<'_>, primary: &NodeReport) -> bool {
-    let replica = member.node().filter(|n| n.uptime_ms >= KNOWN_AFTER_MS && is_in_sync_with(member, primary));
+    let replica =
+        member.node().filter(|n| n.uptime_ms >= ROLE_PROPAGATION_MS && is_in_sync_with(member, primary));
     replica.is_some_and(|node| {
-        let mut lines = v.peer_lists().lines_about(&node.id);
+        let mut lines = v.peer_lists().entries_for(&node.id);
         lines.any(|p| p.replica_of.is_none() && p.slots.is_empty() && p.epoch > primary.epoch)
     })
 }
@@ -37,7 +38,7 @@ fn is_ignored_as_stale(v: &ClusterView<'_>, member: &Member<'_>, primary: &NodeR
 /// Whether no other node is about to take over any of the primary's slots. An epoch bump needs no
 /// votes, and would undo such a change.
 fn is_undisputed(v: &ClusterView<'_>, primary: &NodeReport) -> bool {
-    let mut lines = v.peer_lists().lines_about(&primary.id);
+    let mut lines = v.peer_lists().entries_for(&primary.id);
     v.snapshot.history.handing_over(v.snapshot.now).next().is_none()
         && !primary.is_moving_slots()
         && lines.all(|p| p.is_reached() && p.slots == *primary.slots())

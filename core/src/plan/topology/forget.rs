@@ -146,7 +146,7 @@ fn has_unknown_owners(v: &ClusterView<'_>) -> bool {
 /// a higher epoch replaces a claim, and Valkey resolves collisions only between running nodes, so the
 /// other nodes would redirect clients to the dead node forever (measured on Valkey 8.0.1).
 fn is_tied_with_successor(v: &ClusterView<'_>, id: &NodeId) -> bool {
-    let mut claims = v.peer_lists().lines_about(id).filter(|claim| !claim.slots.is_empty()).peekable();
+    let mut claims = v.peer_lists().entries_for(id).filter(|claim| !claim.slots.is_empty()).peekable();
     let is_tied = |claim: &Peer| {
         v.responding().any(|(_, node)| node.epoch == claim.epoch && claim.slots.is_subset(node.slots()))
     };
@@ -157,7 +157,7 @@ fn is_tied_with_successor(v: &ClusterView<'_>, id: &NodeId) -> bool {
 /// primary nor any of its replicas responds. Forgetting the node would give up data that may only be
 /// behind a network partition.
 fn last_copy_of<'a>(v: &ClusterView<'a>, id: &'a NodeId) -> Option<&'a NodeId> {
-    let owner = v.peer_lists().lines_about(id).find_map(|p| p.replica_of.as_ref())?;
+    let owner = v.peer_lists().entries_for(id).find_map(|p| p.replica_of.as_ref())?;
     let unowned = || !v.listed_slots(owner).minus(v.owned_slots()).is_empty();
     let has_no_responsive_copy =
         v.snapshot.recorded.formation_complete && v.by_id(owner).is_none() && v.replicas_of(owner).is_empty();

@@ -20,5 +20,5 @@ pub(crate) fn outrank_partitioned_replicas(v: &ClusterView<'_>) -> Plan {
 /// Whether all responsive nodes agree on the primary's slots.
 fn is_undisputed(v: &ClusterView<'_>, primary: &NodeReport) -> bool {
     !primary.runs_slot_migration()
-        && v.peer_lists().lines_about(&primary.id).all(|p| p.slots == *primary.slots())
+        && v.peer_lists().entries_for(&primary.id).all(|p| p.slots == *primary.slots())
 }

@@ -34,7 +34,7 @@ fn announced_ms(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> 
 
 /// Whether the node's announced address has propagated to all its peers, or has had enough time to.
 pub(crate) fn is_address_known(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> bool {
-    v.peer_lists().lines_about(&node.id).all(|line| line.handshake || line.announced == node.announced_ip())
+    v.peer_lists().entries_for(&node.id).all(|line| line.handshake || line.announced == node.announced_ip())
         || announced_ms(v, member, node) >= SERVICE_TIMEOUT_MS
 }
 

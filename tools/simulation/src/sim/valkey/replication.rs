@@ -14,7 +14,7 @@ impl Valkey {
             self.nodes.values().filter(|n| n.replica_of.is_some()).map(|n| n.id.clone()).collect();
         for id in replicas {
             match self.source(&id).map(|source| source.id.clone()) {
-                Some(source) => self.copy(&id, &source, now, rng),
+                Some(source) => self.tick_replica(&id, &source, now, rng),
                 None => self.nodes.get_mut(&id).expect("the replica should exist").link_lost(now),
             }
         }
@@ -28,8 +28,9 @@ impl Valkey {
         let serves = source.replica_of.is_none() || source.repl.up;
         // An open link stays open when the password changes.
         let linked = node.repl.partner.as_ref() == Some(&source.id);
-        let is_known = !node.is_marked_stale() && source.accepts_replica_password(&node.primary_password);
-        let is_accepted = linked || (is_known && source.uses_tls() == node.uses_tls());
+        let can_authenticate =
+            !node.is_marked_stale() && source.accepts_replica_password(&node.primary_password);
+        let is_accepted = linked || (can_authenticate && source.uses_tls() == node.uses_tls());
         // A node replies WRONGPASS or NOPERM if it has replication disabled or belongs to another
         // cluster.
         (source.replication_enabled
@@ -40,11 +41,11 @@ impl Valkey {
             .then_some(source)
     }
 
-    fn copy(&mut self, id: &NodeId, source: &NodeId, now: i64, rng: &mut StdRng) {
+    fn tick_replica(&mut self, id: &NodeId, source: &NodeId, now: i64, rng: &mut StdRng) {
         // Take the replica out of the map, so that it can be mutated while its source is borrowed.
         let mut node = self.nodes.remove(id).expect("the replica should exist");
         if node.repl.partner.as_ref() == Some(source) {
-            node.copy(&self.nodes[source], now);
+            node.advance_link(&self.nodes[source], now);
         } else {
             node.link_lost(now);
             if rng.random_bool(0.6) {
@@ -62,8 +63,8 @@ impl Valkey {
         node.repl.partner = Some(source.id.clone());
         // Runs without client load do not model the cost of a fork. They therefore use a full sync for
         // any node that has never synced, such as a shard's original primary.
-        let may_continue = node.repl.synced || has_load || node.stream.unreplicated_write != 0;
-        if may_continue && node.lineage == source.lineage && source.can_continue(node) {
+        let may_partial_sync = node.repl.synced || has_load || node.stream.unreplicated_write != 0;
+        if may_partial_sync && node.lineage == source.lineage && source.can_continue(node) {
             node.repl.sync_until = Some(now);
             return;
         }
@@ -82,7 +83,7 @@ impl Valkey {
 
 impl Node {
     /// Advances the open link to this source by one tick.
-    fn copy(&mut self, source: &Node, now: i64) {
+    fn advance_link(&mut self, source: &Node, now: i64) {
         match self.repl.sync_until {
             None if self.repl.waits_since.is_some() => {}
             Some(until) if until > now => self.repl.loading = until - now <= 2,
