@@ -7,7 +7,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     pod-security.kubernetes.io/enforce: restricted
   name: valkey-operator-system
 ---
@@ -20,7 +20,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     valkey.io/operator: valkey-cluster-operator
   name: valkeyclusters.valkey.io
 spec:
@@ -1133,7 +1133,7 @@ spec:
                   
                   Clients can use a new module once the cluster is Ready. If you remove a module that still has keys, new Pods cannot sync: the old ones keep running and the cluster reports `ModuleMissing`. With modules, slots always migrate key by key.
                 items:
-                  description: A module of Valkey.
+                  description: A Valkey module.
                   properties:
                     args:
                       description: |-
@@ -4048,7 +4048,7 @@ spec:
                   Up to eight blocked steps, starting with those that need your action. Each has
                   a `Degraded` reason or a delay such as `DisruptionBudget`.
                 items:
-                  description: Step that is not done yet, and why. The texts stay the same while the facts do.
+                  description: A waiting or blocked step. Its text changes only when the cause does.
                   properties:
                     message:
                       description: What would let the step proceed.
@@ -4072,6 +4072,41 @@ spec:
                 description: Number of Pods, including primaries.
                 format: int32
                 type: integer
+              reported:
+                description: >-
+                  Subjects of the current warnings, which the operator uses to avoid repeating
+                  them.
+                properties:
+                  busiestShard:
+                    description: Shard in `Unbalanced`.
+                    format: int32
+                    nullable: true
+                    type: integer
+                  hotSlot:
+                    description: Slot in `Unbalanced`.
+                    format: int32
+                    nullable: true
+                    type: integer
+                  knownFaults:
+                    description: IDs of the `KnownFault` warnings.
+                    items:
+                      type: string
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  lostPrimaries:
+                    description: Shards in `PrimaryLost`.
+                    items:
+                      format: int32
+                      type: integer
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  userWarnings:
+                    description: IDs of the `UsersReady` warnings.
+                    items:
+                      type: string
+                    type: array
+                    x-kubernetes-list-type: atomic
+                type: object
               restore:
                 description: Shards that are closed to clients while their data loads.
                 nullable: true
@@ -4170,7 +4205,7 @@ spec:
                   layout:
                     description: New slot layout based on data size, applied before loading.
                     items:
-                      description: Slots that a closed shard is to have.
+                      description: A closed shard's target slots.
                       properties:
                         shard:
                           description: Shard index.
@@ -4240,7 +4275,7 @@ spec:
                     - Refused
                     type: string
                   refillTo:
-                    description: Time that a lost shard gets, until the rewound data is backed up.
+                    description: Recovery target for lost shards until the next backup.
                     nullable: true
                     type: string
                   revision:
@@ -4258,7 +4293,7 @@ spec:
                     description: Cluster UID in the request.
                     type: string
                   undoTo:
-                    description: Time that undoes the last rewind.
+                    description: Rewind to this time to undo it.
                     nullable: true
                     type: string
                 required:
@@ -4317,7 +4352,7 @@ spec:
                     replicas:
                       description: The primary's replicas.
                       items:
-                        description: Pod of a replica, its worker, and whether it could take over.
+                        description: A replica's Pod, worker and sync state.
                         properties:
                           inSync:
                             description: Whether it has the primary's data and is replicating.
@@ -4351,7 +4386,7 @@ spec:
                   Up to eight things the operator is waiting for, in order. The reasons are
                   operation stages.
                 items:
-                  description: Step that is not done yet, and why. The texts stay the same while the facts do.
+                  description: A waiting or blocked step. Its text changes only when the cause does.
                   properties:
                     message:
                       description: What would let the step proceed.
@@ -4728,7 +4763,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
   name: valkey-cluster-operator
   namespace: valkey-operator-system
 ---
@@ -4741,7 +4776,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
   name: valkey-cluster-operator
 rules:
 - apiGroups:
@@ -4879,7 +4914,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
   name: valkey-cluster-operator
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -4899,7 +4934,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
   name: valkey-cluster-operator-lease
   namespace: valkey-operator-system
 rules:
@@ -4929,7 +4964,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
   name: valkey-cluster-operator-lease
   namespace: valkey-operator-system
 roleRef:
@@ -4950,7 +4985,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-view: "true"
@@ -4981,7 +5016,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
   name: valkey-cluster-operator-edit
@@ -5016,7 +5051,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
   name: valkey-cluster-operator
 value: 1000000
 ---
@@ -5029,7 +5064,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
   name: valkey-cluster-operator
 spec:
   distinguisherMethod:
@@ -5074,7 +5109,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
   name: valkey-cluster-operator
   namespace: valkey-operator-system
 spec:
@@ -5097,7 +5132,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     valkey.io/operator: valkey-cluster-operator
   name: valkey-cluster-operator
   namespace: valkey-operator-system
@@ -5120,7 +5155,7 @@ spec:
         app.kubernetes.io/managed-by: kubectl
         app.kubernetes.io/name: valkey-cluster-operator
         app.kubernetes.io/part-of: valkey
-        app.kubernetes.io/version: "0.3.0"
+        app.kubernetes.io/version: "0.4.0"
         valkey.io/operator: valkey-cluster-operator
     spec:
       containers:
@@ -5206,7 +5241,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
   name: valkey-cluster-operator
   namespace: valkey-operator-system
 spec:
@@ -5225,7 +5260,7 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
     app.kubernetes.io/name: valkey-cluster-operator
     app.kubernetes.io/part-of: valkey
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     valkey.io/operator: valkey-cluster-operator
   name: valkey-cluster-operator-metrics
   namespace: valkey-operator-system

@@ -1107,7 +1107,7 @@ versions:
                 
                 Clients can use a new module once the cluster is Ready. If you remove a module that still has keys, new Pods cannot sync: the old ones keep running and the cluster reports `ModuleMissing`. With modules, slots always migrate key by key.
               items:
-                description: A module of Valkey.
+                description: A Valkey module.
                 properties:
                   args:
                     description: |-
@@ -4022,7 +4022,7 @@ versions:
                 Up to eight blocked steps, starting with those that need your action. Each has
                 a `Degraded` reason or a delay such as `DisruptionBudget`.
               items:
-                description: Step that is not done yet, and why. The texts stay the same while the facts do.
+                description: A waiting or blocked step. Its text changes only when the cause does.
                 properties:
                   message:
                     description: What would let the step proceed.
@@ -4046,6 +4046,41 @@ versions:
               description: Number of Pods, including primaries.
               format: int32
               type: integer
+            reported:
+              description: >-
+                Subjects of the current warnings, which the operator uses to avoid repeating
+                them.
+              properties:
+                busiestShard:
+                  description: Shard in `Unbalanced`.
+                  format: int32
+                  nullable: true
+                  type: integer
+                hotSlot:
+                  description: Slot in `Unbalanced`.
+                  format: int32
+                  nullable: true
+                  type: integer
+                knownFaults:
+                  description: IDs of the `KnownFault` warnings.
+                  items:
+                    type: string
+                  type: array
+                  x-kubernetes-list-type: atomic
+                lostPrimaries:
+                  description: Shards in `PrimaryLost`.
+                  items:
+                    format: int32
+                    type: integer
+                  type: array
+                  x-kubernetes-list-type: atomic
+                userWarnings:
+                  description: IDs of the `UsersReady` warnings.
+                  items:
+                    type: string
+                  type: array
+                  x-kubernetes-list-type: atomic
+              type: object
             restore:
               description: Shards that are closed to clients while their data loads.
               nullable: true
@@ -4144,7 +4179,7 @@ versions:
                 layout:
                   description: New slot layout based on data size, applied before loading.
                   items:
-                    description: Slots that a closed shard is to have.
+                    description: A closed shard's target slots.
                     properties:
                       shard:
                         description: Shard index.
@@ -4214,7 +4249,7 @@ versions:
                   - Refused
                   type: string
                 refillTo:
-                  description: Time that a lost shard gets, until the rewound data is backed up.
+                  description: Recovery target for lost shards until the next backup.
                   nullable: true
                   type: string
                 revision:
@@ -4232,7 +4267,7 @@ versions:
                   description: Cluster UID in the request.
                   type: string
                 undoTo:
-                  description: Time that undoes the last rewind.
+                  description: Rewind to this time to undo it.
                   nullable: true
                   type: string
               required:
@@ -4291,7 +4326,7 @@ versions:
                   replicas:
                     description: The primary's replicas.
                     items:
-                      description: Pod of a replica, its worker, and whether it could take over.
+                      description: A replica's Pod, worker and sync state.
                       properties:
                         inSync:
                           description: Whether it has the primary's data and is replicating.
@@ -4325,7 +4360,7 @@ versions:
                 Up to eight things the operator is waiting for, in order. The reasons are
                 operation stages.
               items:
-                description: Step that is not done yet, and why. The texts stay the same while the facts do.
+                description: A waiting or blocked step. Its text changes only when the cause does.
                 properties:
                   message:
                     description: What would let the step proceed.
