@@ -6,6 +6,7 @@
 //! other fields that a field depends on.
 
 use std::fmt::Write as _;
+use std::sync::LazyLock;
 
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Map, Value, json};
@@ -164,8 +165,8 @@ struct Field {
 }
 
 fn spec_schema() -> Value {
-    let crd = serde_json::to_value(api::crd()).unwrap();
-    crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"].clone()
+    static CRD: LazyLock<Value> = LazyLock::new(|| serde_json::to_value(api::crd()).unwrap());
+    CRD["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"].clone()
 }
 
 /// Collects the leaf fields in schema order.

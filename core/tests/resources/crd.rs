@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
+use std::sync::LazyLock;
 
 use kube_cel::Validator;
 use rand::rngs::StdRng;
@@ -44,7 +45,8 @@ pub(crate) fn admission_errors(object: &Value) -> Vec<String> {
 }
 
 fn update_errors(stored: Option<&Value>, object: &Value) -> Vec<String> {
-    let mut schema = cel_test_schema();
+    static SCHEMA: LazyLock<Value> = LazyLock::new(cel_test_schema);
+    let mut schema = SCHEMA.clone();
     if stored.is_none() {
         // The API server drops the status of a new object before it checks the rules.
         schema["properties"]["status"].as_object_mut().unwrap().remove("default");
