@@ -33,7 +33,7 @@ macro_rules! release {
             package: ".",
             tags: "",
             linker_flags: "-s -w",
-            hint: "about 20 seconds if Go has not built it before",
+            hint: "about a minute if Go has not built it before",
             patch_vendor: Some(patch_vendor),
         }
     };
@@ -79,7 +79,7 @@ pub struct Validation {
     pub refusal: Option<String>,
 }
 
-/// The Kubernetes versions to validate with. Each takes about half a minute to build.
+/// The Kubernetes versions to validate with. Each takes about a minute to build.
 #[derive(Clone, Copy, Debug)]
 pub enum Versions {
     /// Every supported version.
