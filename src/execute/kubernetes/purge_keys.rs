@@ -12,7 +12,7 @@ use serde_json::json;
 
 use crate::api::{self, ValkeyCluster};
 use crate::execute::Executor;
-use crate::model::{DataLayout, Desired, Outcome, Target};
+use crate::model::{DataLayout, Desired, Outcome, SpecSource, Target};
 use crate::resources::{self, labels};
 
 /// Maximum number of attempts to record the purge. Another client may edit the object concurrently, so
@@ -20,8 +20,6 @@ use crate::resources::{self, labels};
 const MAX_ATTEMPTS: usize = 5;
 
 /// Returns `Some` if the current spec requests this purge, or `None` if it has already run.
-/// `planned_spec` is the effective spec used for planning, which omits TLS while the referenced
-/// certificate is unusable.
 ///
 /// # Errors
 /// Returns a message that describes what has changed since planning.
@@ -33,19 +31,17 @@ pub(crate) fn is_purge_requested(
     if live.uid().as_deref() != Some(planned_spec.key.uid.as_str()) {
         return Err("the ValkeyCluster has since been deleted".to_owned());
     }
-    let mut desired = api::desired(live)?;
-    if planned_spec.template.tls.is_none() {
-        desired.template.tls = None;
-    }
-    if desired.config == planned_spec.config {
-        desired.template.at_start.clone_from(&planned_spec.template.at_start);
-    }
-    if !desired.purge || desired.paused || desired.deleting {
+    let requested = api::desired(live)?;
+    if !requested.purge || requested.paused || requested.deleting {
         return Err("the spec no longer requests it".to_owned());
     }
-    let requested_layout = DataLayout { shards: desired.shards, revision: resources::pod_revision(&desired) };
-    if requested_layout != *shape {
-        return Err(format!("the spec now requests {requested_layout}, not {shape}"));
+    let is_fallback = !matches!(planned_spec.source, SpecSource::Current | SpecSource::UntriedTemplate);
+    if is_fallback || requested.generation != planned_spec.generation {
+        return Err("it was planned for an earlier spec".to_owned());
+    }
+    let layout = DataLayout { shards: requested.shards, revision: resources::pod_revision(planned_spec) };
+    if layout != *shape {
+        return Err(format!("the spec now requests {layout}, not {shape}"));
     }
     let done = live.status.as_ref().and_then(|s| s.shape.as_deref()) == Some(shape.to_string().as_str());
     Ok((!done).then_some(()))
@@ -128,10 +124,18 @@ mod tests {
         assert!(check(&live(|cr| cr.spec.purge_keys_on_rebalance = false)).is_err());
         assert!(check(&live(|cr| cr.spec.paused = true)).is_err());
         assert!(check(&live(|cr| cr.spec.shards = 5)).is_err());
-        assert!(check(&live(|cr| cr.spec.image = "other:1".into())).is_err());
+        assert!(check(&live(|cr| cr.metadata.generation = Some(2))).is_err());
         assert!(check(&live(|cr| cr.metadata.uid = Some("another".into()))).is_err());
         let other = DataLayout { shards: 4, revision: Revision::new("x") };
         assert!(super::is_purge_requested(&live(|_| ()), &planned_spec, &other).is_err());
+    }
+
+    #[test]
+    fn does_not_purge_for_fallback_template() {
+        let cluster = live(|_| ());
+        let fallback = Desired { source: SpecSource::PreviousTemplate, ..api::desired(&cluster).unwrap() };
+        let shape = DataLayout { shards: 4, revision: resources::pod_revision(&fallback) };
+        assert!(is_purge_requested(&cluster, &fallback, &shape).is_err());
     }
 
     #[test]
