@@ -15,6 +15,7 @@ pub mod commands;
 pub mod completion;
 pub mod connection;
 mod destination;
+pub mod effective_spec;
 pub mod egress;
 pub mod failure;
 pub mod forecast;

@@ -26,6 +26,7 @@ use crate::check_result::{self, CheckResult, EvictionResult, WriteResult};
 use crate::client_path::{ClientPath, test_client_path};
 pub use crate::connection::Known;
 use crate::connection::{Connection, describe_error, known, lacks_permission};
+use crate::effective_spec::spec_to_check;
 use crate::in_pod::Nodes;
 use crate::logins::{AppUser, app_users};
 use crate::namespace_cache::NamespaceCache;
@@ -235,7 +236,7 @@ pub async fn read_cluster_facts(
     };
     let mut users = Vec::new();
     let nodes = Nodes::of(connection, &facts.cluster).await;
-    if let Ok(desired) = needs::spec_to_check(&facts.cluster, facts.services.as_deref().unwrap_or_default()) {
+    if let Ok(desired) = spec_to_check(&facts.cluster, facts.services.as_deref().unwrap_or_default()) {
         Box::pin(add_needs(cache, operator, &desired, &status, &mut facts)).await;
         users = app_users(cache, &desired).await;
         // Closed shards reject clients by design.

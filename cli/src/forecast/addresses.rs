@@ -4,6 +4,8 @@ use valkey_cluster_core::api::ValkeyCluster;
 use valkey_cluster_core::model::Desired;
 use valkey_cluster_core::model::addresses::Addresses;
 
+use crate::effective_spec::spec_to_check;
+
 /// Returns a note on how many Services a new cluster needs.
 pub(super) fn for_creation(new: &Desired) -> Option<String> {
     (new.access.addresses != Some(Addresses::Pod)).then(|| service_count_note(new))
@@ -11,13 +13,13 @@ pub(super) fn for_creation(new: &Desired) -> Option<String> {
 
 /// Returns notes on changes to the addresses or the number of Services.
 pub(super) fn for_change(old: &ValkeyCluster, before: &Desired, after: &Desired) -> Vec<String> {
-    let recorded = old.status.as_ref().and_then(|status| status.addresses).map(Addresses::from);
-    let old_mode = before.access.addresses.or(recorded).unwrap_or(Addresses::Pod);
-    let new_mode = after.access.addresses.unwrap_or(old_mode);
+    let old_mode = spec_to_check(old, &[]).ok().and_then(|spec| spec.access.addresses);
+    let new_mode = after.access.addresses.or(old_mode);
+    let has_services = new_mode == Some(Addresses::Service);
     let grows = count_services(after) > count_services(before);
     let loses_primary_service = before.access.has_primary_service && !after.access.has_primary_service;
     let all = [
-        (new_mode == Addresses::Service && (old_mode != new_mode || grows)).then(|| service_count_note(after)),
+        (has_services && (old_mode != new_mode || grows)).then(|| service_count_note(after)),
         (old_mode != new_mode).then(|| {
             "all addresses change once: afterwards, restart applications that never refresh the topology"
                 .to_owned()

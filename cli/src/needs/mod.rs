@@ -16,14 +16,10 @@ use kube::api::ListParams;
 use kube::{Api, Resource, ResourceExt as _};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use valkey_cluster_core::api::{ValkeyCluster, desired};
 use valkey_cluster_core::model::advice::Advice;
 use valkey_cluster_core::model::plan::EXCEEDED_QUOTA;
 use valkey_cluster_core::model::transfer::next_scheduled;
-use valkey_cluster_core::model::{Desired, EffectiveSpec, Moment, ValkeyState};
-use valkey_cluster_core::report::recorded_state;
-use valkey_cluster_core::resources::addresses::ServiceSummary;
-use valkey_cluster_core::resources::effective_spec::{LiveCluster, effective_spec};
+use valkey_cluster_core::model::{Desired, Moment};
 use valkey_cluster_core::resources::labels;
 use valkey_cluster_core::resources::needs::{NeededPod, Needs, Purpose, ReferenceKind};
 
@@ -34,25 +30,6 @@ use crate::connection::{Connection, Known, known};
 use crate::egress::egress_obstacle;
 use crate::namespace_cache::NamespaceCache;
 use crate::operator::OperatorState;
-
-/// Returns the effective spec as far as the status and the Services determine it. Pods and nodes are left
-/// out, so that the checks cover the requested certificate and memory limit even if the operator is holding
-/// them back.
-///
-/// # Errors
-/// If the spec is invalid.
-pub fn spec_to_check(cluster: &ValkeyCluster, services: &[Service]) -> Result<EffectiveSpec, String> {
-    let live = LiveCluster {
-        pods: &BTreeMap::new(),
-        valkey: &ValkeyState::default(),
-        recorded: &cluster.status.as_ref().map(recorded_state).unwrap_or_default(),
-        services: ServiceSummary::of(&cluster.name_any(), services),
-        config_file: None,
-        system_secret: None,
-        has_usable_certificate: true,
-    };
-    Ok(effective_spec(desired(cluster)?, &live))
-}
 
 /// Returns a cluster's prerequisites in the selected namespace.
 pub async fn read_needs(cache: &NamespaceCache, operator: &OperatorState, desired: &Desired) -> Needs {

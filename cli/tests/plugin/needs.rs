@@ -3,10 +3,10 @@
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::Timestamp;
+use kubectl_valkey::effective_spec::spec_to_check;
 use kubectl_valkey::egress::egress_obstacle;
 use kubectl_valkey::forecast::obstacles::certificate_obstacle;
 use kubectl_valkey::needs::quota::{Footprint, QuotaVerdict, check_quotas};
-use kubectl_valkey::needs::spec_to_check;
 use serde_json::{Value, json};
 use valkey_cluster_core::model::Desired;
 use valkey_cluster_core::resources::needs::Needs;

@@ -18,10 +18,11 @@ use crate::checks::clients::check_peers;
 use crate::checks::foreign_selectors::find_foreign_selectors;
 use crate::checks::{Finding, Level};
 use crate::connection::Connection;
+use crate::effective_spec::spec_to_check;
 use crate::forecast::{Forecast, obstacles};
 use crate::namespace_cache::NamespaceCache;
+use crate::needs;
 use crate::needs::quota::{Footprint, check_quotas};
-use crate::needs::{self, spec_to_check};
 use crate::network_policies::match_peers;
 use crate::operator::OperatorState;
 

@@ -1,0 +1,30 @@
+//! Computes the effective spec from the objects that the plugin has read.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::core::v1::Service;
+use kube::ResourceExt as _;
+use valkey_cluster_core::api::{ValkeyCluster, desired};
+use valkey_cluster_core::model::{EffectiveSpec, ValkeyState};
+use valkey_cluster_core::report::recorded_state;
+use valkey_cluster_core::resources::addresses::ServiceSummary;
+use valkey_cluster_core::resources::effective_spec::{LiveCluster, effective_spec};
+
+/// Returns the effective spec as far as the status and the Services determine it. Pods and nodes are left
+/// out, so that the checks cover the requested certificate and memory limit even if the operator is holding
+/// them back.
+///
+/// # Errors
+/// If the spec is invalid.
+pub fn spec_to_check(cluster: &ValkeyCluster, services: &[Service]) -> Result<EffectiveSpec, String> {
+    let live = LiveCluster {
+        pods: &BTreeMap::new(),
+        valkey: &ValkeyState::default(),
+        recorded: &cluster.status.as_ref().map(recorded_state).unwrap_or_default(),
+        services: ServiceSummary::of(&cluster.name_any(), services),
+        config_file: None,
+        system_secret: None,
+        has_usable_certificate: true,
+    };
+    Ok(effective_spec(desired(cluster)?, &live))
+}
