@@ -13,7 +13,9 @@ use valkey_cluster_operator::model::valkey_config::{
     ping_interval_ms,
 };
 use valkey_cluster_operator::model::writes::{MAX_LAG, MIN_REPLICAS};
-use valkey_cluster_operator::model::{NodeId, Phase, PodName, PodUid, Slots, Version, WorkerName};
+use valkey_cluster_operator::model::{
+    EffectiveSpec, NodeId, Phase, PodName, PodUid, Slots, Version, WorkerName,
+};
 use valkey_cluster_operator::plan::configuration::users::initial_acl_users;
 use valkey_cluster_operator::resources::system_users::REPLICATION_USER;
 use valkey_cluster_operator::resources::valkey_conf::valkey_conf;
@@ -134,17 +136,18 @@ impl World {
         .into_iter()
         .map(|(k, v)| (k.to_owned(), v.to_owned()))
         .collect();
-        let timeout = self.current_spec().node_timeout_ms();
+        let spec = self.current_spec();
+        let timeout = spec.node_timeout_ms();
         config.insert("cluster-node-timeout".into(), timeout.to_string());
         config.insert(PING_INTERVAL.into(), ping_interval_ms(desired, timeout).to_string());
         config.extend(self.start_settings_in_file());
-        config.extend(self.valkey.load.into_iter().flat_map(|load| self.memory_settings(load)));
+        config.extend(self.valkey.load.into_iter().flat_map(|load| self.memory_settings(&spec, load)));
         config
     }
 
     /// Returns the memory settings from the operator's real `valkey.conf`.
-    fn memory_settings(&self, load: Load) -> BTreeMap<String, String> {
-        let file = valkey_conf(&self.current_spec());
+    fn memory_settings(&self, spec: &EffectiveSpec, load: Load) -> BTreeMap<String, String> {
+        let file = valkey_conf(spec);
         let in_file = |key: &str| {
             let value = file.lines().rev().find_map(|line| line.strip_prefix(key)?.strip_prefix(' '));
             value.expect("valkey.conf should have every memory setting").trim_matches('"')
