@@ -15,7 +15,8 @@ use valkey_cluster_operator::plan::placement::relocate::PAUSE_MS;
 use crate::sim::TICK_MS;
 use crate::sim::checks::status::reports_ready;
 use crate::sim::kubernetes::{PodObject, WorkerObject};
-use crate::sim::valkey::{Node, normalize_config_value};
+use crate::sim::valkey::Node;
+use crate::sim::valkey::commands::normalize_config_value;
 use crate::sim::world::World;
 
 /// Ticks for which two nodes may claim the same slot while an election result propagates.

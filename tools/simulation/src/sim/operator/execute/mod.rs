@@ -2,18 +2,16 @@
 
 mod api_steps;
 mod in_sync;
-
-use std::net::IpAddr;
+mod lost_primary;
 
 use rand::Rng;
-use valkey_cluster_operator::execute::valkey::failover_guard::{self, FailoverRequest};
-use valkey_cluster_operator::execute::valkey::guard;
+use valkey_cluster_operator::execute::valkey::{failover_guard, guard};
 use valkey_cluster_operator::model::acl::encode_refusal;
 use valkey_cluster_operator::model::node::{NODENAME, RELEASED};
-use valkey_cluster_operator::model::step::{DeathEvidence, DeletionPrecondition, FailoverBasis};
+use valkey_cluster_operator::model::step::DeletionPrecondition;
 use valkey_cluster_operator::model::valkey_config::SERVE_STALE_DATA;
 use valkey_cluster_operator::model::{
-    DataLayout, Desired, NodeId, NodeStep, Outcome, PodName, PodUid, Shard, Slots, Snapshot, Step, Target,
+    DataLayout, Desired, NodeStep, Outcome, PodName, PodUid, Shard, Slots, Snapshot, Step, Target,
 };
 use valkey_cluster_operator::plan::analysis::in_sync::required_successor_claim;
 use valkey_cluster_operator::resources;
@@ -279,109 +277,6 @@ impl World {
         self.checks.is_replacing_purged_pods |=
             before.is_some_and(|before| before.revision != shape.revision);
         self.checks.purgeable = false;
-        Ok(())
-    }
-
-    fn promote(&mut self, step: &NodeStep) -> Result<(), StepError> {
-        let NodeStep::ForceFailover { on, dead, at, by, offset, witnesses } = step else { return Ok(()) };
-        let failover_facts = self.failover_facts(on, witnesses, *at, dead).map_err(StepError::Stale)?;
-        let claim = FailoverRequest { dead, by: *by, offset: *offset };
-        if self
-            .apply_guard("promote", failover_guard::check_forced_failover(&failover_facts, claim), || {
-                Some(())
-            })?
-            .is_none()
-        {
-            return Ok(());
-        }
-        let votes = by.needs_votes();
-        let is_given_up = matches!(
-            by,
-            FailoverBasis::WithoutVotes(DeathEvidence::GivenUp)
-                | FailoverBasis::WithoutData(DeathEvidence::GivenUp)
-        );
-        // A rejecting firewall looks like a crash. `Fast` accepts that risk, and `checks::guarantees`
-        // covers `Safe`.
-        let is_rejected =
-            at.is_some_and(|ip| self.valkey.resets_at(ip, self.acting_process().worker.as_ref()));
-        if is_rejected && by == &FailoverBasis::WithoutVotes(DeathEvidence::Refused) {
-            self.record_firewall_failover(dead, &on.node);
-        }
-        let may_be_alive =
-            votes || is_rejected || is_given_up || matches!(by, FailoverBasis::WithoutMajority(_));
-        self.check_promotion(on);
-        self.record_takeover(dead, *by);
-        if let Some(alive) = self.valkey.nodes.get(dead)
-            && (!may_be_alive || self.valkey.responds_to(alive, Some(&self.valkey.nodes[&on.node].worker)))
-        {
-            self.checks.record_violation(
-                self.now,
-                format!("{dead} is alive, and {} is to take its place ({by:?})", on.pod),
-            );
-        }
-        let forced = if votes {
-            self.valkey.force_failover(&on.node, self.now, &mut self.rng)
-        } else {
-            self.valkey.take_over(&on.node, self.now, &mut self.rng)
-        };
-        let released = |n: &crate::sim::valkey::Node| {
-            n.config.get(NODENAME).is_some_and(|mark| mark.starts_with(RELEASED))
-        };
-        if forced.is_ok() && self.valkey.nodes.get(&on.node).is_some_and(released) {
-            self.clients.doomed_nodes.insert(on.node.clone());
-        }
-        forced.map_err(StepError::Failed)
-    }
-
-    fn forget_lost_primary(
-        &mut self,
-        id: &NodeId,
-        at: Option<IpAddr>,
-        on: &[Target],
-    ) -> Result<(), StepError> {
-        let mut pending = Vec::new();
-        for target in on {
-            let facts = self.verified_facts(target).map_err(StepError::Stale)?;
-            if self
-                .apply_guard("abandon", failover_guard::check_forget_lost_primary(&facts, id), || Some(()))?
-                .is_some()
-            {
-                pending.push(facts.own.id);
-            }
-        }
-        let alive = at.and_then(|ip| self.reachable_node(ip)).is_some_and(|n| n.id == *id);
-        let verdict = if alive { Err(format!("node {id} is alive")) } else { Ok(()) };
-        self.apply_guard("abandon: it answers", verdict, || ())?;
-        if self.valkey.nodes.get(id).is_some_and(|node| !self.may_give_up(node)) {
-            self.checks.record_violation(self.now, format!("{id} is alive and given up with its slots"));
-        }
-        self.record_given_up(id);
-        let listed = self.valkey.nodes.values().filter_map(|n| n.peers.get(id));
-        self.checks.abandoned = listed.fold(self.checks.abandoned.clone(), |all, e| all.or(&e.slots));
-        for node in pending {
-            if self.valkey.nodes[&node].peers.contains_key(id) {
-                self.valkey.forget(&node, id, self.now).map_err(StepError::Failed)?;
-            }
-        }
-        Ok(())
-    }
-
-    fn claim_imported_slots(
-        &mut self,
-        on: &Target,
-        from: &NodeId,
-        at: Option<IpAddr>,
-        slots: &Slots,
-    ) -> Result<(), StepError> {
-        let facts = self.verified_facts(on).map_err(StepError::Stale)?;
-        let missing =
-            self.apply_guard("inherit", guard::check_claim_imported_slots(&facts, from, slots), || {
-                slots.clone()
-            })?;
-        let alive = at.and_then(|ip| self.reachable_node(ip)).is_some_and(|n| n.id == *from);
-        let verdict = if alive { Err(format!("node {from} is alive")) } else { Ok(()) };
-        self.apply_guard("abandon: it answers", verdict, || ())?;
-        self.valkey.claim_imported_slots(&on.node, from, &missing, self.now, &mut self.rng);
         Ok(())
     }
 
