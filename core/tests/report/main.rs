@@ -36,3 +36,4 @@ mod rewinds;
 mod slot_moves;
 mod standstills;
 mod status;
+mod users;

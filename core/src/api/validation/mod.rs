@@ -4,6 +4,7 @@
 
 mod names;
 mod networks;
+mod quantities;
 mod rule;
 mod schedule;
 mod stored_values;
@@ -12,7 +13,7 @@ mod transfers;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::ValidationRule;
 
 pub use self::rule::{MIN_MEMORY, Placed};
-use self::rule::{ROOT, SPEC, quantity_expressions, request_within_limit, rule_at};
+use self::rule::{ROOT, SPEC, rule_at};
 pub use self::stored_values::STRICTER_THAN_RELEASED;
 use super::config_keys::{MANAGED, ManagedClass};
 use super::{MAX_NAME, external, failover, modules, networking, pod_template, unsupported_fields, users};
@@ -52,8 +53,7 @@ pub fn all() -> Vec<Placed> {
     ]);
     rules.extend([acl_user_names(), acl_user_permissions(), acl_user_fields(), acl_user_databases()]);
     rules.extend([no_replicas_alias_conflict(), single_user_list()]);
-    rules.extend(QUANTITY_MAPS.iter().map(|(id, path)| quantities_rule(id, path)));
-    rules.extend([min_memory(), requests_within_limits(), cpu_within_limit(), exporter_resources()]);
+    rules.extend(quantities::all());
     rules.extend(names::all());
     rules.extend(networks::all());
     rules.extend(transfers::all());
@@ -79,7 +79,6 @@ const MODULES: &[&str] = &["spec", "modules"];
 const CONFIG: &[&str] = &["spec", "config"];
 const USERS: &[&str] = &["spec", "users"];
 const ACL_USERS: &[&str] = &["spec", "acl", "users"];
-const RESOURCES: &[&str] = &["spec", "resources"];
 
 fn name_is_dns_label() -> Placed {
     rule_at(
@@ -438,73 +437,4 @@ fn managed_settings_rule(class: &ManagedClass) -> Placed {
         ..Default::default()
     };
     Placed { id: format!("managed-{}", class.name), path: CONFIG, rule }
-}
-
-/// Resource quantity maps, as (rule ID, path).
-const QUANTITY_MAPS: &[(&str, &[&str])] = &[
-    ("quantities-limits", &["spec", "resources", "limits"]),
-    ("quantities-requests", &["spec", "resources", "requests"]),
-    ("quantities-exporter-limits", &["spec", "exporter", "resources", "limits"]),
-    ("quantities-exporter-requests", &["spec", "exporter", "resources", "requests"]),
-    ("quantities-backup-limits", &["spec", "backup", "resources", "limits"]),
-    ("quantities-backup-requests", &["spec", "backup", "resources", "requests"]),
-    ("quantities-restore-limits", &["spec", "restore", "resources", "limits"]),
-    ("quantities-restore-requests", &["spec", "restore", "resources", "requests"]),
-];
-
-/// Returns the single rule that validates a quantity map. It avoids `string()`: before 1.34, the API
-/// server ignores `maxLength` and assumes that a quantity can be as long as an entire request, so two
-/// checks on each of 16 entries would exceed the per-rule cost limit.
-fn quantities_rule(id: &str, path: &'static [&'static str]) -> Placed {
-    rule_at(
-        id,
-        path,
-        "self.all(r, type(self[r]) == int || isQuantity(self[r]))",
-        "resources: values must be quantities such as 500m, 2, 512Mi or 1Gi",
-    )
-}
-
-fn min_memory() -> Placed {
-    let (is_set, limit) = quantity_expressions("limits", "memory");
-    rule_at(
-        "least-memory",
-        RESOURCES,
-        &format!("!({is_set}) || {limit}.compareTo(quantity('{MIN_MEMORY}')) >= 0"),
-        &format!(
-            "resources: limits.memory must be at least {MIN_MEMORY}, or nodes are OOMKilled during startup \
-             or a full sync; raise it (the suffix is Mi or Gi, not m)"
-        ),
-    )
-}
-
-fn cpu_within_limit() -> Placed {
-    rule_at(
-        "cpu-within-limit",
-        RESOURCES,
-        &request_within_limit("cpu"),
-        "resources: requests.cpu must not exceed limits.cpu; lower the request or raise the limit",
-    )
-}
-
-/// Validates the exporter's resources. The 1Mi minimum only catches a wrong suffix, because the real
-/// minimum depends on the image.
-fn exporter_resources() -> Placed {
-    let (is_limited, limit) = quantity_expressions("limits", "memory");
-    let within = ["memory", "cpu"].map(request_within_limit).join(" && ");
-    rule_at(
-        "exporter-resources",
-        &["spec", "exporter", "resources"],
-        &format!("(!({is_limited}) || {limit}.compareTo(quantity('1Mi')) >= 0) && {within}"),
-        "exporter.resources: limits.memory must use the suffix Mi or Gi, not m, and a request must not \
-         exceed its limit",
-    )
-}
-
-fn requests_within_limits() -> Placed {
-    rule_at(
-        "requests-within-limits",
-        RESOURCES,
-        &request_within_limit("memory"),
-        "resources: requests.memory must not exceed limits.memory; lower the request or raise the limit",
-    )
 }
