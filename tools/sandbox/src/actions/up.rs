@@ -44,9 +44,10 @@ pub(crate) fn start_sandbox(instance: &Instance, options: UpOptions, progress: &
     packages::install_missing(progress)?;
     let _lock = instance.lock()?;
     let cache = Cache::open()?;
+    let version = resolve_shape(instance, options)?.kubernetes;
+    let Artifacts { kube, third_party, own_images } = prepare_artifacts(version, options, &cache, progress)?;
+    // Resolve again, because another process may have taken the free port during the build.
     let shape = resolve_shape(instance, options)?;
-    let Artifacts { kube, third_party, own_images } =
-        prepare_artifacts(shape.kubernetes, options, &cache, progress)?;
     sysctl::save_values(instance)?;
     instance.set_shape(&shape)?;
     kube.link(&instance.path("bin"))?;
