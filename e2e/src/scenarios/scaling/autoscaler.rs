@@ -12,6 +12,7 @@ use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
 use kube::Api;
 use kube::api::PostParams;
 use serde_json::{Value, json};
+use valkey_cluster_operator::resources::quantity::parse_thousandths;
 
 use super::scale_shards::{LIMIT, check_even_slots, check_scale_selector};
 use crate::harness::context::Suite;
@@ -189,8 +190,9 @@ async fn mean_primary_cpu(context: &TestContext, cluster: &Cluster) -> Result<f6
             let named = |i: &&Value| i.pointer("/metadata/name").is_some_and(|n| n == pod.as_str());
             let item = items.find(named).with_context(|| format!("no metrics for {pod}"))?;
             let usage = item.pointer("/containers/0/usage/cpu").and_then(Value::as_str).unwrap_or_default();
-            let nano = usage.trim_end_matches(|c: char| c.is_ascii_alphabetic()).parse::<f64>()?;
-            sum += if usage.ends_with('n') { nano / 1e6 } else { nano / 1e3 };
+            let millicores =
+                parse_thousandths(usage).with_context(|| format!("invalid CPU usage {usage:?}"))?;
+            sum += f64::from(u32::try_from(millicores)?);
         }
         #[expect(clippy::cast_precision_loss, reason = "a few Pods")]
         Ok(sum / primaries.len() as f64)
