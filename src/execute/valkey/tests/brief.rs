@@ -9,16 +9,20 @@ use crate::observe::sampled::{ProbeContext, ProbeOptions, observe_sampled};
 use crate::state::sampling::{ReportSampler, Sampling, ShardMembership};
 use crate::valkey::ConnectionPool;
 
-/// Clears a report's volatile fields (offset, uptime and memory), so that reports can be compared.
+/// Clears a report's volatile fields (offsets, idle time, uptime, memory), so that reports can be compared.
 fn comparable(n: &NodeReport) -> NodeReport {
     let role = match &n.role {
-        Role::Replica { of, link } => {
-            Role::Replica { of: of.clone(), link: crate::model::ReplicationLink { offset: 0, ..*link } }
-        }
+        Role::Replica { of, link } => Role::Replica {
+            of: of.clone(),
+            link: crate::model::ReplicationLink { offset: 0, idle_seconds: 0, ..*link },
+        },
         primary @ Role::Primary { .. } => primary.clone(),
     };
     let peers = n.peers.iter().map(|(id, p)| (id.clone(), p.clone())).collect();
-    NodeReport { role, peers, uptime_ms: 0, memory: None, ..n.clone() }
+    // Every replication ping advances this offset.
+    let mut write_history = n.write_history.clone();
+    write_history.end.offset = 0;
+    NodeReport { role, peers, write_history, uptime_ms: 0, memory: None, ..n.clone() }
 }
 
 pub(super) async fn assert_sampled_matches_full(w: &TestCluster) {

@@ -83,7 +83,10 @@ async fn observes_dumping_and_loading_nodes_on_real_servers() {
         let names: Vec<String> = (0..KEYS).map(|n| format!("k{n}")).collect();
         let pipeline: Vec<Vec<&str>> =
             names.iter().map(|n| vec!["SET", n, "a value of some length"]).collect();
-        assert!(primary_client.call_many(&pipeline).await.iter().all(Result::is_ok));
+        // The reply timeout applies to a whole pipeline.
+        for batch in pipeline.chunks(500) {
+            assert!(primary_client.call_many(batch).await.iter().all(Result::is_ok));
+        }
         let (ip, bus) = (primary.ip.to_string(), REAL_PORTS.bus.to_string());
         let port = REAL_PORTS.client.to_string();
         replica_client.call(&["CLUSTER", "MEET", &ip, &port, &bus]).await.unwrap().ok().unwrap();

@@ -351,6 +351,8 @@ async fn move_all(w: &TestCluster, sizes: &Sizes, is_atomic: bool) {
         .expect("the large list should be rejected");
     assert!(why.contains(r#"the key "{b}list" is"#) && why.contains("cluster-node-timeout"), "{why}");
     set_node_timeout(w, (blocking_time * 4).max(Duration::from_secs(2))).await;
+    // With the short timeout, nodes may have suspected each other, and then reply `CLUSTERDOWN`.
+    w.wait_until("the cluster state is ok", |n| n.iter().all(|n| n.state_ok)).await;
     for _ in 0..3000 {
         w.run_ok(step.clone()).await;
         if w.wait_until("all nodes respond", |n| n.len() == 4).await[0].slots().and(&slots).is_empty() {
