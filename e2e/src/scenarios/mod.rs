@@ -11,6 +11,7 @@ pub(crate) mod configuration;
 pub(crate) mod external;
 pub(crate) mod failures;
 pub(crate) mod full_nodes;
+mod full_only;
 pub(crate) mod guarantees;
 pub(crate) mod installation;
 pub(crate) mod lifecycle;
@@ -42,6 +43,7 @@ pub use crate::scenarios::lifecycle::demo::run_external_demo;
 pub use crate::harness::context::Suite;
 use crate::harness::ready_watch::ReadyWatch;
 use crate::scenarios::aliases::resolve_alias;
+use crate::scenarios::full_only::FULL_ONLY;
 use crate::scenarios::scenario::Scenario;
 use sandbox::Sandbox;
 use valkey_cluster_operator::util::mutex::lock;
@@ -157,67 +159,6 @@ pub fn all_scenarios() -> Vec<Scenario> {
         installation::permissions::SCENARIO,
     ]
 }
-
-/// Scenarios that CI skips unless they are selected by name. Each is expensive or covered elsewhere:
-///
-/// * Too slow: `autoscaler` takes minutes to do what `scale_shards` does immediately,
-///   `reproducible_image` builds twice, and `module_keys` takes four minutes.
-/// * Too demanding: `client_libraries` needs three more language toolchains, `secure_start` compiles
-///   cert-manager, and `many_at_once` needs the whole machine. `many_clusters` compares timings, which
-///   are unreliable on a busy machine.
-/// * Covered by the simulation: `required_spread`, `purge_keys` and `canary`. Together with scripted
-///   tests on real processes, it also covers `chaos`, `scale_under_load` and `killed_during_scaling`.
-/// * Covered by planner tests and tests on real processes: backup lineages, failed backups, restores,
-///   refills, point-in-time recovery, a frozen fork guard, a stuck slot, removing `spec.balance`, and
-///   switching addresses.
-/// * Covered by other tests: `alerts` by `promtool`, `tls_on_and_off` by `tls_switch` on real servers,
-///   `taints` by planner tests, and `pod_template` by planner tests and golden files.
-/// * Covered by other scenarios: CPU and memory balancing by `balance_traffic`, `host_names` and the
-///   other external access modes by `external_gateway`, `worker_replacement` by `drain`, and
-///   `scale_large_data` by `changes_when_full`. `manual` repeats changes that other scenarios make.
-const FULL_ONLY: [&str; 41] = [
-    "alerts",
-    "autoscaler",
-    "backup_after_loss",
-    "backup_failures",
-    "backup_when_full",
-    "balance_cpu",
-    "balance_memory",
-    "balance_removed",
-    "canary",
-    "chaos",
-    "client_libraries",
-    "default_deny",
-    "external_client_libraries",
-    "external_load_balancer",
-    "external_node_port",
-    "external_transitions",
-    "frozen_guard",
-    "host_names",
-    "killed_during_scaling",
-    "manual",
-    "many_at_once",
-    "many_clusters",
-    "module_keys",
-    "module_matrix",
-    "overlapping_faults",
-    "pod_template",
-    "point_in_time",
-    "purge_keys",
-    "refill",
-    "reproducible_image",
-    "required_spread",
-    "restore_failures",
-    "restore_layouts",
-    "scale_large_data",
-    "scale_under_load",
-    "secure_start",
-    "stuck_slot",
-    "switched_addresses",
-    "taints",
-    "tls_on_and_off",
-    "worker_replacement",
-];
 
 /// Scenarios that mostly wait, and so can run alongside any other. The rest constantly start Pods or
 /// move data, and need [`CORES_PER_SCENARIO`] cores each.
@@ -424,8 +365,8 @@ mod tests {
     #[test]
     fn listed_scenarios_exist() {
         let names: Vec<&str> = all_scenarios().iter().map(Scenario::name).collect();
-        for listed in MOSTLY_IDLE.into_iter().chain(FULL_ONLY) {
-            assert!(names.contains(&listed), "there is no scenario {listed}");
+        for listed in MOSTLY_IDLE.iter().chain(FULL_ONLY) {
+            assert!(names.contains(listed), "there is no scenario {listed}");
         }
     }
 

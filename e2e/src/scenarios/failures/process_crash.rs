@@ -52,15 +52,12 @@ enum Failure {
 
 async fn run(context: &TestContext) -> Result<()> {
     check_every_failure(context, 1).await?;
+    if context.suite == Suite::Ci {
+        return Ok(());
+    }
     context.clean().await?;
     // With two replicas, one is promoted and the other replicates from it.
-    match context.suite {
-        Suite::Full => check_every_failure(context, 2).await,
-        Suite::Ci => {
-            repeat_failure(context, &TestCluster::with_data(context, 2).await?, Failure::Killed).await
-        }
-    }
-    .context("3x2")
+    check_every_failure(context, 2).await.context("3x2")
 }
 
 /// Tests every kind of failure with `replicas` replicas per shard.

@@ -16,13 +16,13 @@ use serde_json::{Value, json};
 use valkey_cluster_operator::installation::rbac;
 use valkey_cluster_operator::resources::labels;
 
-use crate::harness::context::TestContext;
+use crate::harness::context::{Suite, TestContext};
 use crate::harness::wait::eventually;
 use crate::scenarios::scenario::Scenario;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "no operator request was denied, and the scenarios together use every permission",
+    about: "no operator request was denied, and the full suite uses every permission",
     run: |context| run(context).boxed_local(),
 };
 
@@ -92,7 +92,7 @@ async fn run(context: &TestContext) -> Result<()> {
         granted.len(),
         audited.requests
     ));
-    if whole_suite.is_some() {
+    if whole_suite.is_some() && context.suite == Suite::Full {
         ensure!(
             unused.is_empty(),
             "no scenario needs these permissions, so remove them: {}",

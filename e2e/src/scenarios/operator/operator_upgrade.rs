@@ -18,7 +18,7 @@ use valkey_cluster_operator::model::Shard;
 use valkey_cluster_operator::resources::labels;
 use valkey_cluster_operator::resources::system_users::OPERATOR_USER;
 
-use crate::harness::context::TestContext;
+use crate::harness::context::{Suite, TestContext};
 use crate::harness::load::bulk_data::{BulkData, Level, Values};
 use crate::harness::load::test_data::count_keys;
 use crate::harness::load::write_load::{GAP, Load};
@@ -47,9 +47,11 @@ const NEW_PERMISSION: &str = "client|kill";
 
 async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.sandbox("replaces the operator, which affects every cluster it manages")?;
-    upgrade_from_simulated_release(context, sandbox)
-        .await
-        .context("the upgrade from a simulated old release")?;
+    if context.suite == Suite::Full {
+        upgrade_from_simulated_release(context, sandbox)
+            .await
+            .context("the upgrade from a simulated old release")?;
+    }
     for earlier in previous_release::upgrade_sources(context.suite) {
         let what = format!("the upgrade from {:.8}", earlier.commit);
         let program = previous_release::earlier_program(&earlier, None, &context.progress);
