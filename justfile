@@ -51,6 +51,10 @@ simulate count="2000":
 
 alias lives := simulate
 
+# Inject every single fault, and a sample of fault pairs, into small simulated clusters
+fault-search pairs="500":
+    PAIRS={{ pairs }} cargo test --workspace {{ optimised }} --test simulation fault_search
+
 # Disable one rule or guard at a time and check that a test fails (RUNS=… for more random runs)
 mutants:
     cargo test --workspace {{ optimised }} --test simulation mutants -- --ignored --nocapture

@@ -1,6 +1,6 @@
 # Tests that take too long for every change: every scenario as often as its measurements need,
-# four scenarios on the oldest supported Kubernetes, the CRD on every supported version, and
-# 10,000 simulated runs.
+# four scenarios on the oldest supported Kubernetes, the CRD on every supported version,
+# 10,000 simulated runs and 500 fault pairs.
 name: nightly
 on:
   schedule:
@@ -40,3 +40,4 @@ jobs:
       - run: rustup toolchain install
       - run: sudo apt-get update && sudo apt-get install --yes just
       - run: just simulate 10000
+      - run: just fault-search

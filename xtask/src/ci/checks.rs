@@ -20,7 +20,9 @@ use crate::ci::libtest::{count_results, failed_programs};
 /// with the Rust types.
 pub const CRD: &str = "crds/valkeyclusters.valkey.io.yaml";
 /// Number of random simulation runs in `cargo ci`.
-const RUNS: &str = "300";
+const RUNS: &str = "150";
+/// Number of fault pairs in `cargo ci`. The nightly workflow tries more.
+const PAIRS: &str = "50";
 /// Number of random runs in `cargo ci --quick`.
 const QUICK_RUNS: &str = "60";
 /// The name filter for tests that need Redis 8.
@@ -155,7 +157,7 @@ pub(crate) fn run_short_simulation(progress: &Progress) -> Result<Count> {
 pub(crate) fn run_searches(background: &Background, progress: &Progress) -> Result<Count> {
     let arguments = ["test", "--workspace", "--locked", "--no-fail-fast", "--test", SEARCH, "--"];
     let mut command = cargo_command(arguments.iter().chain(&SEARCHES));
-    command.env("RUNS", RUNS);
+    command.env("RUNS", RUNS).env("PAIRS", PAIRS);
     run_test_programs("simulated runs and searches", background.command(command), progress)
 }
 
