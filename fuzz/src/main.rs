@@ -33,7 +33,10 @@ use targets::{TARGETS, Target};
 static CHOSEN: LazyLock<Target> = LazyLock::new(|| {
     let name = std::env::var("FUZZ").unwrap_or_default();
     let known = || TARGETS.map(|target| target.name).join(", ");
-    *TARGETS.iter().find(|target| target.name == name).unwrap_or_else(|| panic!("FUZZ={name:?}: choose one of {}", known()))
+    *TARGETS
+        .iter()
+        .find(|target| target.name == name)
+        .unwrap_or_else(|| panic!("FUZZ={name:?}: choose one of {}", known()))
 });
 
 fuzz_target!(|input: &str| (CHOSEN.run)(input));

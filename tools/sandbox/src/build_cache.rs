@@ -3,10 +3,13 @@
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
+use std::process::Command;
+use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, Result};
 use sha2::{Digest as _, Sha256};
+
+use crate::command::run_for_stdout;
 
 /// Number of most recently used entries to keep per kind.
 const MAX_ENTRIES: usize = 4;
@@ -88,6 +91,23 @@ pub fn content_key(parts: &[&[u8]]) -> String {
     let mut text = format!("{:x}", hash.finalize());
     text.truncate(16);
     text
+}
+
+/// Copies the libraries that were compiled for the running binary into another cargo target directory,
+/// so that a build there can reuse them.
+///
+/// # Errors
+/// If the binary is not in a target directory, or a file cannot be copied.
+pub fn copy_compiled_libraries(target: &Path) -> Result<()> {
+    const COPY: &str =
+        r#"cp -au --parents debug/{.fingerprint,build,deps} "$1"/{.fingerprint,build,deps/lib*} "$0""#;
+    let binary = std::env::current_exe()?;
+    let profile = binary.parent().context("the binary has no parent directory")?;
+    let own_target = profile.ancestors().nth(2).context("the binary is not in a target directory")?;
+    fs::create_dir_all(target)?;
+    let mut copy = Command::new("bash");
+    copy.args(["-c", COPY]).arg(fs::canonicalize(target)?).arg(profile.strip_prefix(own_target)?);
+    run_for_stdout(copy.current_dir(own_target), Duration::from_mins(10)).map(drop)
 }
 
 fn clear(dir: &Path) -> Result<()> {

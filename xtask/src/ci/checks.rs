@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use e2e::scenarios::Count;
 use sandbox::background::Background;
-use sandbox::build_cache::Cache;
+use sandbox::build_cache::{Cache, copy_compiled_libraries};
 use sandbox::command::{cargo_command, last_lines, run_for_output};
 use sandbox::crd::{self, Validation, Versions};
 use sandbox::progress::Progress;
@@ -64,14 +64,18 @@ pub(crate) fn check_formatting(progress: &Progress) -> Result<Count> {
 pub(crate) fn check_lints(background: &Background, progress: &Progress) -> Result<Count> {
     let mut clippy =
         cargo_command(["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"]);
-    // Use a separate target directory, because cargo's lock would block the scenarios' builds.
-    clippy.env("CARGO_TARGET_DIR", target_folder().join("lints"));
+    clippy.env("CARGO_TARGET_DIR", prepare_background_target()?);
     run_check("lints", background.command(clippy), progress)
 }
 
-/// Returns cargo's target directory.
-pub(crate) fn target_folder() -> PathBuf {
-    std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| crate::root().join("target"), PathBuf::from)
+/// Returns the target directory for background builds, with the compiled dependencies copied into it.
+/// In the main target directory, cargo's lock would block the scenarios' builds.
+pub(crate) fn prepare_background_target() -> Result<PathBuf> {
+    let main =
+        std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| crate::root().join("target"), PathBuf::from);
+    let target = main.join("background");
+    copy_compiled_libraries(&target)?;
+    Ok(target)
 }
 
 fn run_check(what: &str, mut command: Command, progress: &Progress) -> Result<Count> {

@@ -14,7 +14,7 @@ use sandbox::images::executable_path;
 use sandbox::progress::Progress;
 use testkit::targets::{TARGETS, Target};
 
-use crate::ci::checks::target_folder;
+use crate::ci::checks::prepare_background_target;
 
 /// How long each fuzzer runs, in seconds.
 const SECONDS: u64 = 15;
@@ -77,10 +77,10 @@ pub(crate) fn run_fuzzers(background: &Background, progress: &Progress) -> Resul
 /// dependencies are not.
 fn build_fuzzer(background: &Background, progress: &Progress) -> Result<PathBuf> {
     let step = progress.step("build the fuzzers");
-    let arguments = ["build", "--locked", "--bin", "fuzz", "--message-format=json-render-diagnostics"];
-    let mut cargo = cargo_command(arguments.into_iter().chain(["--manifest-path", "fuzz/Cargo.toml"]));
+    let mut cargo = cargo_command(["build", "--workspace", "--locked", "--bin", "fuzz"]);
     cargo
-        .env("CARGO_TARGET_DIR", target_folder().join("fuzz"))
+        .args(["--features", "fuzz/libfuzzer", "--message-format=json-render-diagnostics"])
+        .env("CARGO_TARGET_DIR", prepare_background_target()?)
         .env("RUSTC_WORKSPACE_WRAPPER", crate::root().join("fuzz/rustc"));
     let program =
         executable_path(&run_with_progress(&mut background.command(cargo), BUILD_TIMEOUT, &step)?, "fuzz")?;

@@ -9,9 +9,9 @@ use anyhow::{Context as _, Result, ensure};
 use crate::harness::context::Suite;
 use crate::harness::results::Skipped;
 use sandbox::background::Background;
-use sandbox::build_cache::Cache;
+use sandbox::build_cache::{Cache, copy_compiled_libraries};
 use sandbox::command::{run_with_progress, succeeds_within};
-use sandbox::progress::{Progress, Step};
+use sandbox::progress::Progress;
 
 /// The environment variable that points to a prebuilt binary to use instead.
 const PROGRAM: &str = "EARLIER";
@@ -127,7 +127,8 @@ fn build(
     } else if [GUARANTEES_BASELINE.commit, CHANGES_BASELINE.commit].contains(&commit) {
         // A baseline needs the same development profile as the current operator.
         use_current_profiles(&source)?;
-        copy_compiled_libraries(&target, &step)?;
+        // With a shared target directory, the two builds would overwrite each other's binaries.
+        copy_compiled_libraries(&target)?;
         // Including `e2e` enables the same dependency features as in the copied artifacts.
         compile.args(["--package", "e2e"]);
     } else {
@@ -159,20 +160,6 @@ fn use_current_profiles(source: &Path) -> Result<()> {
     let (packages, _) = earlier.split_once(FIRST_PROFILE).context("the earlier Cargo.toml has no profile")?;
     let (_, profiles) = current.split_once(FIRST_PROFILE).context("Cargo.toml has no profile")?;
     Ok(std::fs::write(manifest, [packages, FIRST_PROFILE, profiles].concat())?)
-}
-
-/// Copies the current build's compiled dependencies, most of which recent releases can reuse. With a
-/// shared target directory, the two builds would overwrite each other's binaries.
-fn copy_compiled_libraries(target: &Path, step: &Step) -> Result<()> {
-    const COPY: &str =
-        r#"cp -a --parents debug/{.fingerprint,build,deps} "$1"/{.fingerprint,build,deps/lib*} "$0""#;
-    let binary = std::env::current_exe()?;
-    let profile = binary.parent().context("the binary has no parent directory")?;
-    let own_target = profile.ancestors().nth(2).context("the binary is not in a target directory")?;
-    std::fs::create_dir_all(target)?;
-    let mut copy = Command::new("bash");
-    copy.args(["-c", COPY]).arg(target).arg(profile.strip_prefix(own_target)?).current_dir(own_target);
-    run_with_progress(&mut copy, BUILD_TIMEOUT, step).map(drop)
 }
 
 fn git(arguments: &[&str]) -> Command {
