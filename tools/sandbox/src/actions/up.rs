@@ -31,7 +31,7 @@ pub struct UpOptions {
     pub kubernetes: Option<Kubernetes>,
     /// The IP families. Defaults to the current setting, or IPv4 for a new sandbox.
     pub ip_family: Option<IpFamily>,
-    /// Builds the operator without optimisation and skips the write checker, which saves minutes.
+    /// Builds the operator without optimisation, and skips the write checker and older Valkey versions.
     pub for_demo: bool,
 }
 
@@ -93,7 +93,8 @@ fn prepare_artifacts(
 ) -> Result<Artifacts> {
     std::thread::scope(|scope| {
         let kube = scope.spawn(|| version.programs(cache, progress));
-        let third_party = scope.spawn(|| images::third_party_images(cache, progress));
+        let download_images = if options.for_demo { images::demo_images } else { images::third_party_images };
+        let third_party = scope.spawn(move || download_images(cache, progress));
         let own_images = if options.for_demo {
             images::build_operator_image(images::Profile::Demo, cache, progress).map(|image| vec![image])
         } else {

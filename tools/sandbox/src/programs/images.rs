@@ -19,7 +19,7 @@ use crate::programs::debian::FileTree;
 use crate::programs::golang;
 use crate::programs::image_archive::{Archive, Image, Item};
 use crate::programs::servers::etcd_and_pause_dir;
-use crate::programs::valkey_releases::{ValkeyRoot, valkey_roots};
+use crate::programs::valkey_releases::{ValkeyRoot, newest_valkey_root, valkey_roots};
 use crate::progress::{Progress, Step};
 
 /// The pause image, which holds a Pod's namespaces.
@@ -64,6 +64,15 @@ exec "$@"
 /// # Errors
 /// If something cannot be downloaded, built or written.
 pub fn third_party_images(cache: &Cache, progress: &Progress) -> Result<Vec<Archive>> {
+    images_with_valkey(&valkey_roots(cache, progress)?, cache, progress)
+}
+
+/// Like [`third_party_images`], but with only the Valkey version that the demo runs.
+pub(crate) fn demo_images(cache: &Cache, progress: &Progress) -> Result<Vec<Archive>> {
+    images_with_valkey(&[newest_valkey_root(cache, progress)?], cache, progress)
+}
+
+fn images_with_valkey(roots: &[ValkeyRoot], cache: &Cache, progress: &Progress) -> Result<Vec<Archive>> {
     let pause = etcd_and_pause_dir(cache, progress)?.join("catatonit");
     let dns = match conda::try_download(&DNS_PACKAGES, cache, progress) {
         Some(dir) => dir.join("coredns"),
@@ -73,8 +82,8 @@ pub fn third_party_images(cache: &Cache, progress: &Progress) -> Result<Vec<Arch
         static_image("pause", &["-P"], &pause, PAUSE, "", cache)?,
         static_image("coredns", &[], &dns, DNS, "", cache)?,
     ];
-    for root in valkey_roots(cache, progress)? {
-        all.push(valkey(&root, cache, progress)?);
+    for root in roots {
+        all.push(valkey(root, cache, progress)?);
     }
     Ok(all)
 }

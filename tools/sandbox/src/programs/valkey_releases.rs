@@ -105,6 +105,12 @@ pub fn valkey_roots(cache: &Cache, progress: &Progress) -> Result<Vec<ValkeyRoot
     })
 }
 
+/// Like [`valkey_roots`], for the newest release line only.
+pub(crate) fn newest_valkey_root(cache: &Cache, progress: &Progress) -> Result<ValkeyRoot> {
+    let [.., newest] = &RELEASE_LINES;
+    valkey_root(newest, cache, progress)
+}
+
 /// Removes the unpacked versions, so that the next call downloads the current ones.
 ///
 /// # Errors
