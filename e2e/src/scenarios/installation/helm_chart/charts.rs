@@ -1,7 +1,8 @@
 //! Checks the charts without a cluster: Helm accepts them, their monitoring objects match
 //! `manifests/monitoring/`, each value has its effect, and invalid values are rejected.
 
-use std::collections::BTreeSet;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
@@ -114,19 +115,26 @@ impl Case {
 pub(super) fn check_values(helm: &Helm) -> Result<BTreeSet<String>> {
     let cases = include_str!("value_cases.yaml").replace("VERSION", env!("CARGO_PKG_VERSION"));
     let cases: Vec<Case> = serde_saphyr::from_str(&cases)?;
-    let mut manifests = BTreeSet::new();
+    // Each distinct manifest is parsed once, because the CRD is large.
+    let mut parsed: BTreeMap<String, Vec<Value>> = BTreeMap::new();
     for case in cases {
         let chart = if case.kind == "ValkeyCluster" { CLUSTER } else { OPERATOR };
         // The release is named `on` to catch missing quotes, since YAML would read that as a boolean.
         let base_args = ["template", "on", chart, "--namespace", NAMESPACE];
         let printed =
             helm.run(&[&base_args[..], &["--set", &case.set, "--set-json", &case.json]].concat())?;
-        // Like kustomize, this parser rejects duplicate keys.
-        let objects: Vec<Value> =
-            serde_saphyr::from_multiple(&printed).with_context(|| format!("{case:?}"))?;
-        let count = objects.iter().filter(|object| case.matches(object)).count();
+        let mut count = 0;
+        for manifest in printed.split("\n---\n") {
+            let objects = match parsed.entry(manifest.to_owned()) {
+                Entry::Occupied(known) => known.into_mut(),
+                // Like kustomize, this parser rejects duplicate keys.
+                Entry::Vacant(new) => {
+                    new.insert(serde_saphyr::from_multiple(manifest).with_context(|| format!("{case:?}"))?)
+                }
+            };
+            count += objects.iter().filter(|object| case.matches(object)).count();
+        }
         ensure!(count == case.count.unwrap_or(1), "{count} objects match {case:?}");
-        manifests.extend(printed.split("\n---\n").map(str::to_owned));
     }
-    Ok(manifests)
+    Ok(parsed.into_keys().collect())
 }
