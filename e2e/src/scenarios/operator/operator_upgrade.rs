@@ -47,11 +47,7 @@ const NEW_PERMISSION: &str = "client|kill";
 
 async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.sandbox("replaces the operator, which affects every cluster it manages")?;
-    if context.suite == Suite::Full {
-        upgrade_from_simulated_release(context, sandbox)
-            .await
-            .context("the upgrade from a simulated old release")?;
-    }
+    let mut has_upgraded = false;
     for earlier in previous_release::upgrade_sources(context.suite) {
         let what = format!("the upgrade from {:.8}", earlier.commit);
         let program = previous_release::earlier_program(&earlier, None, &context.progress);
@@ -61,6 +57,14 @@ async fn run(context: &TestContext) -> Result<()> {
         upgrade_from_release(context, sandbox, &program).await.with_context(|| what.clone())?;
         context.clean().await?;
         upgrade_with_full_cache(context, sandbox, &program).await.context("a full cache").context(what)?;
+        has_upgraded = true;
+    }
+    // Without the Git history, a simulated old release is the only upgrade that can be tested.
+    if context.suite == Suite::Full || !has_upgraded {
+        context.clean().await?;
+        upgrade_from_simulated_release(context, sandbox)
+            .await
+            .context("the upgrade from a simulated old release")?;
     }
     Ok(())
 }
