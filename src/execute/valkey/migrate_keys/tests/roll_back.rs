@@ -97,6 +97,16 @@ async fn use_keys(w: &TestCluster, name: usize, stop: &AtomicBool) -> u64 {
     rounds.unsigned_abs()
 }
 
+/// Rolls the slot back. The rollback uses optimistic locking, so on a busy machine a write can abort it.
+/// The planner then repeats the step, which must succeed.
+async fn roll_back_under_load(w: &TestCluster) {
+    let step = roll_back(w, 64 << 20);
+    match w.executor.run(&step).await {
+        Outcome::Failed(why) if why.contains("changed while being read") => w.run_ok(step).await,
+        outcome => assert_eq!(outcome, Outcome::Done),
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn rolls_back_busy_slot_on_real_servers() {
@@ -108,7 +118,7 @@ async fn rolls_back_busy_slot_on_real_servers() {
         let stop = AtomicBool::new(false);
         let operator = async {
             w.wait_until("clients write", |n| n[1].keys > MOVED_KEYS + 100).await;
-            w.run_ok(roll_back(&w, 64 << 20)).await;
+            roll_back_under_load(&w).await;
             let returned = w.wait_until("the slot is closed", |n| n[0].open_slots.is_empty()).await[0].keys;
             w.wait_until("clients keep writing", |n| n[0].keys > returned + 100).await;
             stop.store(true, Relaxed);
