@@ -44,10 +44,13 @@ pub(crate) fn start_sandbox(instance: &Instance, options: UpOptions, progress: &
     packages::install_missing(progress)?;
     let _lock = instance.lock()?;
     let cache = Cache::open()?;
-    let version = resolve_shape(instance, options)?.kubernetes;
-    let Artifacts { kube, third_party, own_images } = prepare_artifacts(version, options, &cache, progress)?;
-    // Resolve again, because another process may have taken the free port during the build.
-    let shape = resolve_shape(instance, options)?;
+    let mut shape = resolve_shape(instance, options)?;
+    let Artifacts { kube, third_party, own_images } =
+        prepare_artifacts(shape.kubernetes, options, &cache, progress)?;
+    // Choose the port after the build, so that another process has little time to take it.
+    if shape.port == 0 {
+        shape.port = relay::free_port()?;
+    }
     sysctl::save_values(instance)?;
     instance.set_shape(&shape)?;
     kube.link(&instance.path("bin"))?;
@@ -108,7 +111,7 @@ fn prepare_artifacts(
     })
 }
 
-/// Merges the options with the existing sandbox's configuration.
+/// Merges the options with the existing sandbox's configuration. A new sandbox has port 0.
 fn resolve_shape(instance: &Instance, options: UpOptions) -> Result<Shape> {
     let saved = instance.shape()?;
     let workers = options.workers.or(saved.as_ref().map(|shape| shape.workers)).unwrap_or(3);
@@ -128,10 +131,7 @@ fn resolve_shape(instance: &Instance, options: UpOptions) -> Result<Shape> {
     let kubernetes = resolve_immutable("Kubernetes", running, options.kubernetes)?;
     let running = saved.as_ref().map(|shape| shape.ip_family);
     let ip_family = resolve_immutable("the IP family", running, options.ip_family)?;
-    let port = match saved {
-        Some(saved) => saved.port,
-        None => relay::free_port()?,
-    };
+    let port = saved.map_or(0, |shape| shape.port);
     Ok(Shape { workers, zones, port, kubernetes, ip_family })
 }
 
