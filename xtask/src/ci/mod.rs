@@ -7,6 +7,7 @@ mod libtest;
 mod phases;
 mod tools;
 
+use std::panic::resume_unwind;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Instant;
@@ -94,13 +95,25 @@ fn start_background_checks(background: Arc<Background>, progress: Progress) -> J
     })
 }
 
+/// Compiles the tests while downloading tools and validating the CRD, which partly wait for the network.
+fn compile_tests_and_fetch_tools(phases: &mut Phases, progress: &Progress) {
+    std::thread::scope(|scope| {
+        let build = scope.spawn(|| checks::compile_tests(progress));
+        phases.run("fetch missing tools", || tools::fill_cache(progress).map(|()| Count::default()));
+        phases.run("CRD validation", || {
+            validate_crd(&crate::root().join(CRD), Versions::OldestAndNewest, progress)
+        });
+        phases.run("compile the tests", || build.join().unwrap_or_else(|panic| resume_unwind(panic)));
+    });
+}
+
 /// Runs the tests while building the previous release at idle priority.
 fn run_tests_and_build_last_release(background: &Background, phases: &mut Phases, progress: &Progress) {
     std::thread::scope(|scope| {
         let build = scope.spawn(|| scenarios::build_earlier_operators(Suite::Ci, Some(background), progress));
         phases.run("tests", || checks::run_tests(progress));
         phases.run("compile the previous release", || {
-            build.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)).map(|()| Count::default())
+            build.join().unwrap_or_else(|panic| resume_unwind(panic)).map(|()| Count::default())
         });
     });
 }
@@ -120,12 +133,8 @@ pub async fn run_everything(name: &str, progress: &Progress) -> Count {
     phases.add("compile the binaries", progress.compile_time(), Count::default());
     let names = || sandbox_names(name, SANDBOXES);
     phases.run("sandbox", || remove_sandboxes(names(), progress));
-    phases.run("fetch missing tools", || tools::fill_cache(progress).map(|()| Count::default()));
     phases.run("formatting", || checks::check_formatting(progress));
-    phases.run("CRD validation", || {
-        validate_crd(&crate::root().join(CRD), Versions::OldestAndNewest, progress)
-    });
-    phases.run("compile the tests", || checks::compile_tests(progress));
+    compile_tests_and_fetch_tools(&mut phases, progress);
     let background = Arc::new(Background::new(name));
     let background_checks = start_background_checks(Arc::clone(&background), progress.clone());
     run_tests_and_build_last_release(&background, &mut phases, progress);
