@@ -75,7 +75,7 @@ pub struct BackupSpec {
 #[serde(rename_all = "camelCase")]
 pub struct KeepSpec {
     /// Number of recent backups to keep (default 7).
-    #[serde(default = "default_last")]
+    #[serde(default = "default_keep_last")]
     #[schemars(range(min = 1, max = 10000))]
     pub last: i32,
 
@@ -98,11 +98,11 @@ pub struct KeepSpec {
 
 impl Default for KeepSpec {
     fn default() -> Self {
-        Self { last: default_last(), days: 0, pinned: Vec::new(), released: Vec::new() }
+        Self { last: default_keep_last(), days: 0, pinned: Vec::new(), released: Vec::new() }
     }
 }
 
-fn default_last() -> i32 {
+fn default_keep_last() -> i32 {
     7
 }
 

@@ -160,29 +160,29 @@ mod tests {
 
     /// `CONFIG SET` results recorded from real nodes: the setting name, then one column per version
     /// (ok, immutable, protected or absent).
-    const MEASURED: &str = include_str!("../../tests/golden/config-set.txt");
+    const CONFIG_SET_RESULTS: &str = include_str!("../../tests/golden/config-set.txt");
 
     #[test]
     fn immutable_settings_are_never_live() {
-        let mut immutable = 0;
-        for line in MEASURED.lines().filter(|l| !l.starts_with('#')) {
-            let mut words = line.split_whitespace();
-            let key = words.next().unwrap();
-            let is_immutable = words.any(|answer| answer == "immutable" || answer == "protected");
-            immutable += usize::from(is_immutable);
+        let mut immutable_count = 0;
+        for line in CONFIG_SET_RESULTS.lines().filter(|l| !l.starts_with('#')) {
+            let mut columns = line.split_whitespace();
+            let key = columns.next().unwrap();
+            let is_immutable = columns.any(|result| result == "immutable" || result == "protected");
+            immutable_count += usize::from(is_immutable);
             match owner(key) {
                 Owner::Live => assert!(!is_immutable, "{key} cannot be changed live"),
                 Owner::AtStart => assert!(is_immutable, "{key} can be changed live everywhere"),
                 Owner::Managed(_) => {}
             }
         }
-        assert!(immutable > 30, "only {immutable} immutable settings were parsed");
+        assert!(immutable_count > 30, "only {immutable_count} immutable settings were parsed");
     }
 
     #[test]
     fn startup_settings_exist_in_valkey() {
         for key in valkey_config::IMMUTABLE {
-            assert!(MEASURED.lines().any(|l| l.split_whitespace().next() == Some(key)), "{key}");
+            assert!(CONFIG_SET_RESULTS.lines().any(|l| l.split_whitespace().next() == Some(key)), "{key}");
         }
     }
 

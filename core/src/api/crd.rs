@@ -21,8 +21,8 @@ use super::{unsupported_fields, validation};
 pub const OPERATOR_LABEL: (&str, &str) = ("valkey.io/operator", "valkey-cluster-operator");
 
 /// Whether the existing CRD was written by an installation of this operator.
-pub fn is_ours(found: &CustomResourceDefinition) -> bool {
-    let label = found.metadata.labels.as_ref().and_then(|labels| labels.get(OPERATOR_LABEL.0));
+pub fn is_ours(existing: &CustomResourceDefinition) -> bool {
+    let label = existing.metadata.labels.as_ref().and_then(|labels| labels.get(OPERATOR_LABEL.0));
     label.is_some_and(|value| value == OPERATOR_LABEL.1)
 }
 
@@ -61,9 +61,9 @@ pub fn crd() -> CustomResourceDefinition {
         if let Some(schema) = version.schema.as_mut().and_then(|s| s.open_api_v3_schema.as_mut()) {
             declare_unsupported_fields(schema);
             set_default_status(schema);
-            default_for_null(schema);
+            default_null_fields(schema);
             attach_rules(schema);
-            unwrap_lines(schema);
+            join_description_lines(schema);
         }
     }
     crd
@@ -106,12 +106,12 @@ fn declare_unsupported_fields(schema: &mut JSONSchemaProps) {
 
 /// Removes `nullable` from fields with a default, so that the API server replaces a null with the
 /// default instead of storing it.
-fn default_for_null(schema: &mut JSONSchemaProps) {
+fn default_null_fields(schema: &mut JSONSchemaProps) {
     for property in schema.properties.iter_mut().flatten().map(|(_, property)| property) {
         if property.default.is_some() {
             property.nullable = None;
         }
-        default_for_null(property);
+        default_null_fields(property);
     }
 }
 
@@ -125,26 +125,26 @@ fn set_default_status(schema: &mut JSONSchemaProps) {
 
 fn attach_rules(schema: &mut JSONSchemaProps) {
     for placed in validation::crd_rules() {
-        if let Some(place) = schema_at(schema, placed.path) {
-            place.x_kubernetes_validations.get_or_insert_default().push(placed.rule);
+        if let Some(target) = schema_at(schema, placed.path) {
+            target.x_kubernetes_validations.get_or_insert_default().push(placed.rule);
         }
     }
 }
 
 /// Joins the wrapped lines of each description, because `kubectl explain` breaks lines itself.
-fn unwrap_lines(schema: &mut JSONSchemaProps) {
+fn join_description_lines(schema: &mut JSONSchemaProps) {
     for property in schema.properties.iter_mut().flatten().map(|(_, property)| property) {
         if let Some(description) = &mut property.description {
             let paragraphs: Vec<String> = description.split("\n\n").map(|p| p.replace('\n', " ")).collect();
             *description = paragraphs.join("\n\n");
         }
-        unwrap_lines(property);
+        join_description_lines(property);
     }
 }
 
 /// Returns the schema at a property path, if it exists.
 fn schema_at<'a>(schema: &'a mut JSONSchemaProps, path: &[&str]) -> Option<&'a mut JSONSchemaProps> {
-    path.iter().try_fold(schema, |at, property| at.properties.as_mut()?.get_mut(*property))
+    path.iter().try_fold(schema, |parent, property| parent.properties.as_mut()?.get_mut(*property))
 }
 
 #[cfg(test)]
@@ -154,8 +154,8 @@ mod tests {
     #[test]
     fn all_rules_are_attached() {
         let crd = crd();
-        let placed = serde_json::to_string(&crd).unwrap().matches("\"rule\":").count();
-        assert_eq!(placed, validation::crd_rules().len());
+        let rule_count = serde_json::to_string(&crd).unwrap().matches("\"rule\":").count();
+        assert_eq!(rule_count, validation::crd_rules().len());
     }
 
     #[test]
@@ -168,11 +168,11 @@ mod tests {
 
     #[test]
     fn crd_has_operator_label() {
-        let mut found = crd();
-        assert!(is_ours(&found));
-        found.metadata.labels.get_or_insert_default().insert(OPERATOR_LABEL.0.to_owned(), "other".to_owned());
-        assert!(!is_ours(&found));
-        found.metadata.labels = None;
-        assert!(!is_ours(&found));
+        let mut existing = crd();
+        assert!(is_ours(&existing));
+        existing.metadata.labels.get_or_insert_default().insert(OPERATOR_LABEL.0.to_owned(), "other".to_owned());
+        assert!(!is_ours(&existing));
+        existing.metadata.labels = None;
+        assert!(!is_ours(&existing));
     }
 }

@@ -49,7 +49,7 @@ pub fn desired(cr: &ValkeyCluster) -> Result<Desired, String> {
         ));
     }
     let networking = spec.networking.clone().unwrap_or_default();
-    let certificates = networking.tls.as_ref();
+    let tls_spec = networking.tls.as_ref();
     let paused_by_annotation = valkey_io::is_paused(cr.annotations());
     let replicas = in_range("replicas", valkey_io::replicas(spec.replicas, spec.replicas_per_shard)?, 0, 5)?;
     let backup = spec.backup.as_ref().map(|input| backup::desired_backup(input, &key)).transpose()?;
@@ -70,8 +70,8 @@ pub fn desired(cr: &ValkeyCluster) -> Result<Desired, String> {
             pod_security_context: spec.pod_security_context.clone().unwrap_or_default(),
             termination_grace_period_seconds: spec.termination_grace_period_seconds,
             restarted_at: spec.restarted_at.clone(),
-            tls: certificates.map(tls_settings),
-            client_certificates: certificates
+            tls: tls_spec.map(tls_settings),
+            client_certificates: tls_spec
                 .map(|tls| valkey_io::client_certificates(tls.client_auth, &tls.client_certificates))
                 .transpose()?
                 .unwrap_or_default(),
@@ -117,8 +117,8 @@ fn tls_settings(input: &TlsSpec) -> TlsSettings {
 
 /// Returns the Kubernetes DNS domain if clients connect by hostname.
 fn host_names(input: &NetworkingSpec) -> Option<String> {
-    let by_name = input.discovery.unwrap_or_default().preferred_endpoint_type == EndpointTypeSpec::Hostname;
-    by_name.then(|| cluster_domain(input))
+    let uses_hostnames = input.discovery.unwrap_or_default().preferred_endpoint_type == EndpointTypeSpec::Hostname;
+    uses_hostnames.then(|| cluster_domain(input))
 }
 
 fn cluster_domain(input: &NetworkingSpec) -> String {
@@ -162,10 +162,10 @@ fn canary_shards(spec: &ValkeyClusterSpec) -> Result<Option<u16>, String> {
 
 /// Converts a number of shards, or a percentage of them (rounded down), to a count of at least 1.
 fn max_disrupted(input: &IntOrString, shards: i32) -> Result<u16, String> {
-    let percent = |text: &str| text.strip_suffix('%')?.parse::<i32>().ok().filter(|p| (1..=100).contains(p));
+    let parse_percent = |text: &str| text.strip_suffix('%')?.parse::<i32>().ok().filter(|p| (1..=100).contains(p));
     let count = match input {
         IntOrString::Int(n) => Some(*n).filter(|n| *n >= 1),
-        IntOrString::String(text) => percent(text)
+        IntOrString::String(text) => parse_percent(text)
             .map(|p| (shards * p / 100).max(1))
             .or_else(|| text.parse().ok().filter(|n: &i32| *n >= 1)),
     };
@@ -181,8 +181,8 @@ fn check_config(desired: &Desired) -> Result<(), String> {
                 "spec.config.{key} is one of the operator's {class} settings: remove it from spec.config"
             ));
         }
-        let is_plain = key.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
-        if value.chars().any(char::is_control) || !is_plain {
+        let is_valid_name = key.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
+        if value.chars().any(char::is_control) || !is_valid_name {
             return Err(format!(
                 "spec.config.{key} must have a valid setting name and one line of text as its \
                 value"
@@ -208,7 +208,7 @@ mod tests {
     use super::*;
     use crate::api::ValkeyClusterSpec;
 
-    fn stored(spec: ValkeyClusterSpec) -> ValkeyCluster {
+    fn stored_cluster(spec: ValkeyClusterSpec) -> ValkeyCluster {
         let mut cr = ValkeyCluster::new("c", spec);
         cr.metadata.namespace = Some("ns".into());
         cr.metadata.uid = Some("u-1".into());
@@ -218,7 +218,7 @@ mod tests {
 
     #[test]
     fn converts_spec_to_desired_state() {
-        let d = desired(&stored(ValkeyClusterSpec { shards: 3, replicas: 1, ..Default::default() })).unwrap();
+        let d = desired(&stored_cluster(ValkeyClusterSpec { shards: 3, replicas: 1, ..Default::default() })).unwrap();
         assert_eq!((d.shards, d.replicas, d.generation, d.members()), (3, 1, 3, 6));
         assert_eq!(d.template.image, crate::api::DEFAULT_IMAGE);
         assert_eq!(d.template.termination_grace_period_seconds, crate::api::DEFAULT_GRACE_SECONDS);
@@ -227,34 +227,34 @@ mod tests {
 
     #[test]
     fn percentage_rounds_down_with_minimum_one() {
-        let share =
+        let limit =
             |text: &str, shards| max_disrupted(&IntOrString::String(text.to_owned()), shards).unwrap();
-        assert_eq!((share("25%", 6), share("50%", 6), share("100%", 6), share("1%", 6)), (1, 3, 6, 1));
-        assert_eq!((max_disrupted(&IntOrString::Int(4), 6), share("4", 6)), (Ok(4), 4));
+        assert_eq!((limit("25%", 6), limit("50%", 6), limit("100%", 6), limit("1%", 6)), (1, 3, 6, 1));
+        assert_eq!((max_disrupted(&IntOrString::Int(4), 6), limit("4", 6)), (Ok(4), 4));
     }
 
     #[test]
     fn rejects_invalid_stored_specs() {
-        let with = |key: &str, value: &str| ValkeyClusterSpec {
+        let with_setting = |key: &str, value: &str| ValkeyClusterSpec {
             config: [(key.to_owned(), value.to_owned())].into(),
             ..Default::default()
         };
-        let disrupted = |max: &str| ValkeyClusterSpec {
+        let with_max_disrupted = |max: &str| ValkeyClusterSpec {
             max_disrupted_shards: IntOrString::String(max.to_owned()),
             ..Default::default()
         };
-        let error = |spec| desired(&stored(spec)).unwrap_err();
+        let error = |spec| desired(&stored_cluster(spec)).unwrap_err();
         for (error, expected) in [
-            (error(disrupted("0%")), "spec.maxDisruptedShards must be a positive number"),
-            (error(disrupted("some")), "spec.maxDisruptedShards must be a positive number"),
+            (error(with_max_disrupted("0%")), "spec.maxDisruptedShards must be a positive number"),
+            (error(with_max_disrupted("some")), "spec.maxDisruptedShards must be a positive number"),
             (
                 error(ValkeyClusterSpec { shards: 0, ..Default::default() }),
                 "set it to a number from 1 to 1000",
             ),
             (error(ValkeyClusterSpec { replicas: -1, ..Default::default() }), "spec.replicas is -1"),
-            (error(with("port", "1")), "remove it from spec.config"),
-            (error(with("maxmemory", "1\nport 2")), "one line of text"),
-            (error(with("cluster-node-timeout", "5")), "milliseconds from 500 to 60000"),
+            (error(with_setting("port", "1")), "remove it from spec.config"),
+            (error(with_setting("maxmemory", "1\nport 2")), "one line of text"),
+            (error(with_setting("cluster-node-timeout", "5")), "milliseconds from 500 to 60000"),
         ] {
             assert!(error.contains(expected), "{error}");
         }

@@ -76,8 +76,8 @@ fn annotations_schema(_: &mut SchemaGenerator) -> Schema {
 }
 
 fn source_ranges_schema(_: &mut SchemaGenerator) -> Schema {
-    let network = json_schema!({"type": "string", "maxLength": 49, "pattern": "^[0-9a-fA-F:.]+/[0-9]{1,3}$"});
-    schema::atomic_list(64, &network)
+    let cidr = json_schema!({"type": "string", "maxLength": 49, "pattern": "^[0-9a-fA-F:.]+/[0-9]{1,3}$"});
+    schema::atomic_list(64, &cidr)
 }
 
 /// CEL rule and message for `spec.networking`: external access requires hostname discovery.

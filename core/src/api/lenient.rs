@@ -144,8 +144,8 @@ impl<'de> Deserializer<'de> for Lenient<'de> {
         visitor: V,
     ) -> Result<V::Value, Unread> {
         match self.0 {
-            Value::String(word) => {
-                StrDeserializer::<Unread>::new(word).deserialize_enum(name, variants, visitor)
+            Value::String(variant) => {
+                StrDeserializer::<Unread>::new(variant).deserialize_enum(name, variants, visitor)
             }
             other => Err(Unread::invalid_type(unexpected_type(other), &"a string")),
         }
@@ -196,8 +196,8 @@ impl<'de> MapAccess<'de> for Fields<'de> {
     type Error = Unread;
 
     fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, Unread> {
-        let nulls = self.keeps_nulls;
-        let next = self.remaining.by_ref().find(|(_, value)| nulls || !value.is_null());
+        let keeps_nulls = self.keeps_nulls;
+        let next = self.remaining.by_ref().find(|(_, value)| keeps_nulls || !value.is_null());
         self.next = next.map(|(k, v)| (k.as_str(), v));
         let Some((name, _)) = self.next else { return Ok(None) };
         seed.deserialize(BorrowedStrDeserializer::new(name)).map(Some)
@@ -229,9 +229,9 @@ mod tests {
         let labels = peer.pod_selector.unwrap().match_labels.unwrap();
         let expected = [("tier", "1"), ("empty", "")].map(|(k, v)| (k.to_owned(), v.to_owned()));
         assert_eq!(labels, BTreeMap::from(expected), "without its label the selector would match everything");
-        let amounts: ResourceRequirements =
+        let resources: ResourceRequirements =
             read(&json!({"limits": {"cpu": 2, "memory": "1Gi", "x": 1.5}})).unwrap();
-        let limits = amounts.limits.unwrap();
+        let limits = resources.limits.unwrap();
         assert_eq!([&limits["cpu"].0, &limits["memory"].0, &limits["x"].0], ["2", "1Gi", "1.5"]);
         assert_eq!(read::<i64>(&json!(3.0)), Ok(3));
         assert_eq!(read::<u64>(&json!(u64::MAX)), Ok(u64::MAX));

@@ -54,13 +54,13 @@ pub(super) const COORDINATOR_EXCLUDES_EXTERNAL: (&str, &str) = (
 /// Returns a user-facing message for invalid values that were not caught at admission, such as a
 /// newline, which would inject a line into the server configuration.
 pub(super) fn desired_modules(specs: &[ModuleSpec], is_external: bool) -> Result<Vec<Module>, String> {
-    let desired = |ModuleSpec { path, args }: &ModuleSpec| {
+    let convert = |ModuleSpec { path, args }: &ModuleSpec| {
         if args.iter().chain([path]).any(|text| text.chars().any(|c| c.is_ascii_control())) {
             return Err(format!("spec.modules: {path:?} and each of its args must be one line of text"));
         }
         Ok(Module { path: path.clone(), args: args.clone() })
     };
-    let modules: Vec<Module> = specs.iter().map(desired).collect::<Result<_, _>>()?;
+    let modules: Vec<Module> = specs.iter().map(convert).collect::<Result<_, _>>()?;
     if is_external && uses_coordinator(&modules) {
         return Err(format!("spec.{}", COORDINATOR_EXCLUDES_EXTERNAL.1));
     }
@@ -73,11 +73,11 @@ mod tests {
 
     #[test]
     fn conversion_mirrors_admission_rules() {
-        let with = |arg: &str| [ModuleSpec { path: "/a.so".to_owned(), args: vec![arg.to_owned()] }];
-        assert!(desired_modules(&with("a\nport 1"), false).unwrap_err().contains("one line of text"));
+        let with_arg = |arg: &str| [ModuleSpec { path: "/a.so".to_owned(), args: vec![arg.to_owned()] }];
+        assert!(desired_modules(&with_arg("a\nport 1"), false).unwrap_err().contains("one line of text"));
         assert!(
-            desired_modules(&with("--use-coordinator"), true).unwrap_err().contains("remove one of them")
+            desired_modules(&with_arg("--use-coordinator"), true).unwrap_err().contains("remove one of them")
         );
-        assert!(uses_coordinator(&desired_modules(&with("--use-coordinator"), false).unwrap()));
+        assert!(uses_coordinator(&desired_modules(&with_arg("--use-coordinator"), false).unwrap()));
     }
 }

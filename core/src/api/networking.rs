@@ -261,12 +261,12 @@ fn egress_rules_schema(_: &mut SchemaGenerator) -> Schema {
         list.insert("description".to_owned(), description.into());
         list
     };
-    let number = |description: &str| json_schema!({"type": "integer", "format": "int32", "minimum": 1, "maximum": 65535, "description": description});
+    let port_number = |description: &str| json_schema!({"type": "integer", "format": "int32", "minimum": 1, "maximum": 65535, "description": description});
     let port = json_schema!({
         "type": "object", "description": "A port or port range.", "required": ["port"],
         "properties": {
-            "port": number("Port number."),
-            "endPort": number("The last port of a range."),
+            "port": port_number("Port number."),
+            "endPort": port_number("The last port of a range."),
             "protocol": {"type": "string", "enum": ["TCP", "UDP", "SCTP"], "description": "Protocol. \
                 Defaults to `TCP`."}
         }

@@ -73,13 +73,13 @@ pub struct ExporterSpec {
 /// # Errors
 /// Returns a user-facing message if the security context cannot be parsed.
 pub(super) fn desired_exporter(input: Option<&ExporterSpec>) -> Result<Option<Exporter>, String> {
-    let Some(e) = input.filter(|e| e.enabled) else { return Ok(None) };
+    let Some(exporter) = input.filter(|exporter| exporter.enabled) else { return Ok(None) };
     Ok(Some(Exporter {
-        image: if e.image.is_empty() { DEFAULT_EXPORTER_IMAGE } else { &e.image }.to_owned(),
-        is_default_image: e.image.is_empty(),
-        args: e.args.clone(),
-        resources: e.resources.clone().unwrap_or_default(),
-        security_context: parse_pod_fragment("spec.exporter.securityContext", e.security_context.as_ref())?,
+        image: if exporter.image.is_empty() { DEFAULT_EXPORTER_IMAGE } else { &exporter.image }.to_owned(),
+        is_default_image: exporter.image.is_empty(),
+        args: exporter.args.clone(),
+        resources: exporter.resources.clone().unwrap_or_default(),
+        security_context: parse_pod_fragment("spec.exporter.securityContext", exporter.security_context.as_ref())?,
     }))
 }
 
@@ -98,11 +98,11 @@ pub(super) fn read_containers(input: &[serde_json::Value]) -> Result<Vec<Contain
 
 /// Parses a Pod spec fragment that the CRD schema does not validate.
 pub(super) fn parse_pod_fragment<T: serde::de::DeserializeOwned>(
-    what: &str,
+    field_path: &str,
     input: Option<&serde_json::Value>,
 ) -> Result<Option<T>, String> {
-    let read = input.map(lenient::read).transpose();
-    read.map_err(|error: Unread| format!("{}; use the same format as in a Pod spec", error.within(what)))
+    let parsed = input.map(lenient::read).transpose();
+    parsed.map_err(|error: Unread| format!("{}; use the same format as in a Pod spec", error.within(field_path)))
 }
 
 /// Returns the labels and annotations, which are empty if the field is unset.
@@ -172,10 +172,10 @@ pub(super) fn containers_schema(_: &mut SchemaGenerator) -> Schema {
             "description": description, "items": item
         })
     };
-    let words = || json_schema!({"type": "string", "maxLength": 1024});
-    let switch =
+    let argument = || json_schema!({"type": "string", "maxLength": 1024});
+    let boolean =
         |description: Cow<'static, str>| json_schema!({"type": "boolean", "description": description});
-    let refused = || {
+    let unsupported_list = || {
         list(
             "Always rejected: extra volumes are not supported and containers always restart; remove this \
              field."
@@ -183,7 +183,7 @@ pub(super) fn containers_schema(_: &mut SchemaGenerator) -> Schema {
             schema::open_object("A list entry."),
         )
     };
-    let variable = json_schema!({
+    let env_var = json_schema!({
         "type": "object", "x-kubernetes-preserve-unknown-fields": true, "required": ["name"],
         "description": "An environment variable.",
         "properties": {"name": {"type": "string", "maxLength": 256, "description": "Variable name."}}
@@ -200,9 +200,9 @@ pub(super) fn containers_schema(_: &mut SchemaGenerator) -> Schema {
                 },
                 "image": text("Container image. Sidecars only.".into()),
                 "imagePullPolicy": text("Always, IfNotPresent or Never.".into()),
-                "command": list("Entrypoint. Sidecars only.".into(), words()),
-                "args": list("Entrypoint arguments. Sidecars only.".into(), words()),
-                "env": list("Environment variables, as in a Pod.".into(), variable),
+                "command": list("Entrypoint. Sidecars only.".into(), argument()),
+                "args": list("Entrypoint arguments. Sidecars only.".into(), argument()),
+                "env": list("Environment variables, as in a Pod.".into(), env_var),
                 "envFrom": list("Environment variables from ConfigMaps and Secrets.".into(), schema::open_object("A ConfigMap or Secret source.")),
                 "ports": list("Container ports. Sidecars only.".into(), schema::open_object("A container \
                     port.")),
@@ -218,13 +218,13 @@ pub(super) fn containers_schema(_: &mut SchemaGenerator) -> Schema {
                     for one resource.")),
                 "terminationMessagePath": text("As in a Pod. Sidecars only.".into()),
                 "terminationMessagePolicy": text("As in a Pod. Sidecars only.".into()),
-                "stdin": switch("As in a Pod. Sidecars only.".into()),
-                "stdinOnce": switch("As in a Pod. Sidecars only.".into()),
-                "tty": switch("As in a Pod. Sidecars only.".into()),
+                "stdin": boolean("As in a Pod. Sidecars only.".into()),
+                "stdinOnce": boolean("As in a Pod. Sidecars only.".into()),
+                "tty": boolean("As in a Pod. Sidecars only.".into()),
                 "restartPolicy": text("Must be `Always` (the default): a container that exits is restarted.".into()),
-                "restartPolicyRules": refused(),
-                "volumeMounts": refused(),
-                "volumeDevices": refused()
+                "restartPolicyRules": unsupported_list(),
+                "volumeMounts": unsupported_list(),
+                "volumeDevices": unsupported_list()
             }
     });
     schema::named_list(8, &container)

@@ -22,7 +22,7 @@ pub enum Severity {
 }
 
 /// Placeholder for the cluster's name and namespace in a remedy.
-const CLUSTER: &str = "NAME -n NAMESPACE";
+const CLUSTER_PLACEHOLDER: &str = "NAME -n NAMESPACE";
 
 /// Defines [`StatusReason`] from a table. An empty remedy means that there is nothing to do.
 macro_rules! reasons {
@@ -341,7 +341,7 @@ impl StatusReason {
 
     /// Returns the remedy as plain text, with commands for this cluster.
     pub fn remedy_for(&self, name: &str, namespace: &str) -> Option<String> {
-        let remedy = self.remedy()?.replace('`', "").replace(CLUSTER, &format!("{name} -n NAMESPACE"));
+        let remedy = self.remedy()?.replace('`', "").replace(CLUSTER_PLACEHOLDER, &format!("{name} -n NAMESPACE"));
         Some(remedy.replace("-n NAMESPACE", &format!("-n {namespace}")))
     }
 }
@@ -368,9 +368,9 @@ mod tests {
         for reason in StatusReason::ALL.iter().chain([&StatusReason::from("FailedMount")]) {
             let remedy = reason.remedy().unwrap_or_default();
             assert!(!remedy.contains("message"), "{reason}: {remedy}");
-            let first = remedy.split([',', ';']).next().unwrap();
-            for loss in ["delete", "StartEmpty", "declare ", "remove `spec.restore`"] {
-                assert!(!first.contains(loss), "{reason}: {remedy}");
+            let first_clause = remedy.split([',', ';']).next().unwrap();
+            for destructive_action in ["delete", "StartEmpty", "declare ", "remove `spec.restore`"] {
+                assert!(!first_clause.contains(destructive_action), "{reason}: {remedy}");
             }
         }
     }

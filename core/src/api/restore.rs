@@ -211,12 +211,12 @@ fn backup_restore_work(
     key: &ClusterKey,
 ) -> Result<Work, String> {
     let storage = match &spec.storage {
-        Some(own) => desired_storage(own, key).map_err(|why| format!("spec.restore.backup.{why}"))?,
+        Some(storage_spec) => desired_storage(storage_spec, key).map_err(|why| format!("spec.restore.backup.{why}"))?,
         None => backup.ok_or(format!("spec.{NO_STORAGE}"))?.storage.clone(),
     };
     // An explicit path that this cluster does not back up to is assumed to hold another cluster's
     // backups.
-    let has_path = spec.storage.as_ref().is_some_and(|own| own.path.is_some());
+    let has_path = spec.storage.as_ref().is_some_and(|storage_spec| storage_spec.path.is_some());
     let is_own_backup_path = backup.is_some_and(|backup| backup.storage.to_string() == storage.to_string());
     let choice = match spec.name.as_str() {
         LATEST if has_path && !is_own_backup_path => BackupChoice::LatestOfAny,

@@ -20,9 +20,9 @@ impl<K: Resource + Default + DeserializeOwned> Salvage for K {
         match lenient::read(object) {
             Ok(object) => (object, None),
             Err(error) => {
-                let mut bare = Self::default();
-                *bare.meta_mut() = metadata;
-                (bare, Some(error.to_string()))
+                let mut metadata_only = Self::default();
+                *metadata_only.meta_mut() = metadata;
+                (metadata_only, Some(error.to_string()))
             }
         }
     }

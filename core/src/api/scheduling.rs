@@ -138,9 +138,9 @@ pub enum SpreadMode {
 /// schema does not validate them.
 pub(super) fn desired_scheduling(input: SchedulingSpec) -> Result<Scheduling, String> {
     let zone = input.zone.unwrap_or_default();
-    let constraint = |value: &serde_json::Value| {
-        let what = "spec.scheduling.topologySpreadConstraints";
-        parse_pod_fragment::<TopologySpreadConstraint>(what, Some(value)).map(Option::unwrap_or_default)
+    let parse_constraint = |value: &serde_json::Value| {
+        let field_path = "spec.scheduling.topologySpreadConstraints";
+        parse_pod_fragment::<TopologySpreadConstraint>(field_path, Some(value)).map(Option::unwrap_or_default)
     };
     Ok(Scheduling {
         node_selector: input.node_selector,
@@ -149,7 +149,7 @@ pub(super) fn desired_scheduling(input: SchedulingSpec) -> Result<Scheduling, St
         topology_spread_constraints: input
             .topology_spread_constraints
             .iter()
-            .map(constraint)
+            .map(parse_constraint)
             .collect::<Result<_, _>>()?,
         priority_class_name: input.priority_class_name,
         node: desired_spread(input.node.and_then(|n| n.spread)),

@@ -169,7 +169,7 @@ pub struct ValkeyClusterSpec {
     /// How many shards (default 1) may have a member replaced at the same time. A percentage such
     /// as `25%` is rounded down, to at least 1. Shards already missing a copy count too. Repairs
     /// ignore the limit. Applied live.
-    #[serde(default = "default_disrupted")]
+    #[serde(default = "default_max_disrupted")]
     #[schemars(schema_with = "number_or_percent")]
     pub max_disrupted_shards: IntOrString,
 
@@ -231,7 +231,7 @@ pub struct ValkeyClusterSpec {
     /// Time before a terminating Pod is killed (default 300). It keeps serving until its
     /// replacement is in sync or 15 s remain. Allow 5 to 25 s per GB of data. Values below 30 count
     /// as 30. Triggers a rolling update.
-    #[serde(default = "default_grace")]
+    #[serde(default = "default_grace_seconds")]
     #[schemars(range(min = 1, max = 86400))]
     pub termination_grace_period_seconds: i64,
 
@@ -287,12 +287,12 @@ impl ValkeyClusterSpec {
         if self.backup.as_ref().is_some_and(|backup| backup.storage.names_secret(secret)) {
             return true;
         }
-        let certificates = self.networking.as_ref().and_then(|n| n.tls.as_ref());
-        certificates.is_some_and(|tls| {
+        let tls_spec = self.networking.as_ref().and_then(|n| n.tls.as_ref());
+        tls_spec.is_some_and(|tls| {
             tls.certificates.server.secret_name == secret
                 || tls.client_certificates.ca.iter().any(|ca| ca.secret_name == secret)
         }) || valkey_io::users(&self.users, self.acl.as_ref())
-            .is_ok_and(|all| all.iter().any(|u| u.secret(cluster).as_deref() == Some(secret)))
+            .is_ok_and(|users| users.iter().any(|u| u.secret(cluster).as_deref() == Some(secret)))
     }
 }
 
@@ -313,7 +313,7 @@ impl Default for ValkeyClusterSpec {
             resources: None,
             pod_security_context: None,
             service_account_name: None,
-            max_disrupted_shards: default_disrupted(),
+            max_disrupted_shards: default_max_disrupted(),
             canary_shards: None,
             failover_policy: None,
             scheduling: None,
@@ -324,7 +324,7 @@ impl Default for ValkeyClusterSpec {
             restarted_at: None,
             networking: None,
             pod_disruption_budget: DisruptionBudgetSpec::default(),
-            termination_grace_period_seconds: default_grace(),
+            termination_grace_period_seconds: default_grace_seconds(),
             purge_keys_on_rebalance: false,
             balance: None,
             backup: None,
@@ -347,23 +347,23 @@ impl ValkeyCluster {
 /// Accepts everything that the schema does: an explicit null means the default, and an integer is
 /// accepted in place of a string.
 impl<'de> Deserialize<'de> for ValkeyClusterSpec {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let raw = Value::deserialize(from)?;
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let raw = Value::deserialize(deserializer)?;
         Self::deserialize(Lenient(&raw)).map_err(|error| D::Error::custom(error.within("spec")))
     }
 }
 
 impl Serialize for ValkeyClusterSpec {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match &self.unreadable {
             // Serializing the placeholder would overwrite the user's spec with defaults.
             Some(why) => Err(S::Error::custom(why)),
-            None => Self::serialize(self, to),
+            None => Self::serialize(self, serializer),
         }
     }
 }
 
-fn default_disrupted() -> IntOrString {
+fn default_max_disrupted() -> IntOrString {
     IntOrString::Int(1)
 }
 
@@ -374,21 +374,21 @@ fn number_or_percent(_: &mut SchemaGenerator) -> Schema {
 /// Deserializes null as an empty map. Server-side applying an empty map over a non-empty map leaves a
 /// null (observed on Kubernetes 1.34).
 pub(super) fn null_is_empty<'de, D: Deserializer<'de>>(
-    from: D,
+    deserializer: D,
 ) -> Result<BTreeMap<String, String>, D::Error> {
-    Ok(Option::deserialize(from)?.unwrap_or_default())
+    Ok(Option::deserialize(deserializer)?.unwrap_or_default())
 }
 
 /// Deserializes setting values as `valkey.conf` strings. YAML parses `yes` and `no` as booleans, so
 /// they are converted back.
-fn deserialize_settings<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeMap<String, String>, D::Error> {
+fn deserialize_settings<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<String, String>, D::Error> {
     let text = |(name, value): (String, Value)| match value {
         Value::String(text) => Ok((name, text)),
         Value::Number(number) => Ok((name, number.to_string())),
         Value::Bool(on) => Ok((name, if on { "yes" } else { "no" }.to_owned())),
         _ => Err(D::Error::custom(format!("{name} must be a string or a number"))),
     };
-    let raw = Option::<BTreeMap<String, Value>>::deserialize(from)?.unwrap_or_default();
+    let raw = Option::<BTreeMap<String, Value>>::deserialize(deserializer)?.unwrap_or_default();
     raw.into_iter().filter(|(_, value)| !value.is_null()).map(text).collect()
 }
 
@@ -396,7 +396,7 @@ fn default_image() -> String {
     DEFAULT_IMAGE.to_owned()
 }
 
-fn default_grace() -> i64 {
+fn default_grace_seconds() -> i64 {
     DEFAULT_GRACE_SECONDS
 }
 
@@ -433,7 +433,7 @@ fn config_schema(_: &mut SchemaGenerator) -> Schema {
 /// Returns the schema for resource limits and requests. `claims` is omitted because it requires
 /// Pod-level resource claims, which this API does not support.
 pub(super) fn resources_schema(_: &mut SchemaGenerator) -> Schema {
-    let amounts = |description: Cow<'static, str>| {
+    let quantities = |description: Cow<'static, str>| {
         json_schema!({
             "type": "object",
             "maxProperties": 16,
@@ -448,9 +448,9 @@ pub(super) fn resources_schema(_: &mut SchemaGenerator) -> Schema {
     json_schema!({
         "type": "object",
         "properties": {
-            "limits": amounts("Resource limits, such as `memory: 1Gi`. A container that exceeds its memory \
+            "limits": quantities("Resource limits, such as `memory: 1Gi`. A container that exceeds its memory \
                 limit is OOMKilled. If this happens to `server`, the operator replaces the Pod.".into()),
-            "requests": amounts("Resources reserved for the container, such as `cpu: 500m`. Requests default \
+            "requests": quantities("Resources reserved for the container, such as `cpu: 500m`. Requests default \
                 to the limits.".into())
         }
     })

@@ -266,6 +266,6 @@ impl StorageSpec {
     /// Whether the storage references the named Secret.
     pub(super) fn names_secret(&self, secret: &str) -> bool {
         let storage = desired_storage(self, &ClusterKey::default());
-        storage.is_ok_and(|storage| storage.secrets().iter().any(|need| need.name == secret))
+        storage.is_ok_and(|storage| storage.secrets().iter().any(|required| required.name == secret))
     }
 }

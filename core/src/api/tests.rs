@@ -32,9 +32,9 @@ const EXPECTED_STATES: [(&str, &str); 3] =
 #[test]
 fn kstatus_waits_for_reconciliation() {
     let folders = ["tests", "../tests"].map(|f| Path::new(env!("CARGO_MANIFEST_DIR")).join(f));
-    let mut reports = folders.into_iter().map(|f| f.join("golden/report")).filter(|f| f.is_dir());
+    let mut report_dirs = folders.into_iter().map(|f| f.join("golden/report")).filter(|f| f.is_dir());
     let mut count = 0;
-    for entry in fs::read_dir(reports.next().unwrap()).unwrap() {
+    for entry in fs::read_dir(report_dirs.next().unwrap()).unwrap() {
         let path = entry.unwrap().path();
         let status: Value = serde_saphyr::from_str(&fs::read_to_string(&path).unwrap()).unwrap();
         let name = path.file_stem().unwrap().to_str().unwrap();

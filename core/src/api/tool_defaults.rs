@@ -11,7 +11,7 @@ const LABELS: [(&str, &str); 3] = [
     // Disables Istio sidecar injection. A non-native sidecar exits as soon as the Pod starts
     // terminating, while the node is still serving. The label takes precedence over the annotation of
     // the same name (`injectRequired` in istio/istio, `pkg/kube/inject/inject.go`).
-    (ISTIO, "false"),
+    (ISTIO_INJECT, "false"),
     // Excludes the Pod from Velero backups. A restored Pod would have no owner and no data
     // (<https://velero.io/docs/main/resource-filtering/>).
     ("velero.io/exclude-from-backup", "true"),
@@ -35,12 +35,12 @@ const ANNOTATIONS: [(&str, &str); 2] = [
 const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
 
 /// Key of Istio's sidecar injection label, and of the older annotation.
-const ISTIO: &str = "sidecar.istio.io/inject";
+const ISTIO_INJECT: &str = "sidecar.istio.io/inject";
 
 /// Adds the defaults to the spec's labels and annotations. `replicas` is the replica count per shard.
 pub(super) fn with_defaults(mut metadata: Metadata, replicas: u16) -> Metadata {
-    let by_annotation = metadata.annotations.contains_key(ISTIO);
-    for (key, value) in LABELS.into_iter().filter(|(key, _)| *key != ISTIO || !by_annotation) {
+    let has_istio_annotation = metadata.annotations.contains_key(ISTIO_INJECT);
+    for (key, value) in LABELS.into_iter().filter(|(key, _)| *key != ISTIO_INJECT || !has_istio_annotation) {
         metadata.labels.entry(key.to_owned()).or_insert_with(|| value.to_owned());
     }
     for (key, value) in ANNOTATIONS.into_iter().filter(|(key, _)| *key != SAFE_TO_EVICT || replicas > 0) {
@@ -60,11 +60,11 @@ mod tests {
             with_defaults(Metadata { labels: map(labels), annotations: map(annotations) }, 1)
         };
         assert_eq!(defaulted(&[], &[]), Metadata { labels: map(&LABELS), annotations: map(&ANNOTATIONS) });
-        let meshed = defaulted(&[(ISTIO, "true"), ("team", "a")], &[("linkerd.io/inject", "enabled")]);
-        assert_eq!((meshed.labels[ISTIO].as_str(), meshed.labels["team"].as_str()), ("true", "a"));
+        let meshed = defaulted(&[(ISTIO_INJECT, "true"), ("team", "a")], &[("linkerd.io/inject", "enabled")]);
+        assert_eq!((meshed.labels[ISTIO_INJECT].as_str(), meshed.labels["team"].as_str()), ("true", "a"));
         assert_eq!(meshed.annotations["linkerd.io/inject"], "enabled");
-        let by_annotation = defaulted(&[], &[(ISTIO, "true")]);
-        assert!(!by_annotation.labels.contains_key(ISTIO), "the label would override the annotation");
+        let annotated = defaulted(&[], &[(ISTIO_INJECT, "true")]);
+        assert!(!annotated.labels.contains_key(ISTIO_INJECT), "the label would override the annotation");
     }
 
     #[test]

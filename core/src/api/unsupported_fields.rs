@@ -48,9 +48,9 @@ impl Refused {
 
     /// Returns the validation rule to attach to the field's parent object.
     pub(super) fn rule(&self) -> ValidationRule {
-        let or = self.accepted_value().map(|value| format!(" || self.{} == '{value}'", self.field));
+        let or_accepted_value = self.accepted_value().map(|value| format!(" || self.{} == '{value}'", self.field));
         ValidationRule {
-            rule: format!("!has(self.{}){}", self.field, or.unwrap_or_default()),
+            rule: format!("!has(self.{}){}", self.field, or_accepted_value.unwrap_or_default()),
             message: Some(self.sentence.to_owned()),
             field_path: Some(format!(".{}", self.field)),
             ..Default::default()
@@ -59,23 +59,23 @@ impl Refused {
 
     /// Returns the schema of the field.
     pub(super) fn schema(&self) -> JSONSchemaProps {
-        let open = || JSONSchemaProps {
+        let free_form = || JSONSchemaProps {
             type_: Some("object".to_owned()),
             x_kubernetes_preserve_unknown_fields: Some(true),
             ..Default::default()
         };
-        let plain = |type_: &str| JSONSchemaProps { type_: Some(type_.to_owned()), ..Default::default() };
+        let of_type = |type_: &str| JSONSchemaProps { type_: Some(type_.to_owned()), ..Default::default() };
         let schema = match self.kind {
-            Kind::Object => open(),
+            Kind::Object => free_form(),
             Kind::List => JSONSchemaProps {
                 items: Some(JSONSchemaPropsOrArray::Schema(Box::new(JSONSchemaProps {
                     description: Some("A list entry.".to_owned()),
-                    ..open()
+                    ..free_form()
                 }))),
                 x_kubernetes_list_type: Some("atomic".to_owned()),
-                ..plain("array")
+                ..of_type("array")
             },
-            Kind::Text | Kind::Default(_) => plain("string"),
+            Kind::Text | Kind::Default(_) => of_type("string"),
         };
         let text = match self.accepted_value() {
             Some(value) => format!("Accepts only {value}, which has no effect: {}.", self.sentence),

@@ -157,7 +157,7 @@ fn enabled_by_default() -> bool {
     true
 }
 
-fn word_list_schema(description: &str, pattern: &str) -> Schema {
+fn string_list_schema(description: &str, pattern: &str) -> Schema {
     json_schema!({
         "type": "array",
         "maxItems": MAX_LIST_ENTRIES,
@@ -168,11 +168,11 @@ fn word_list_schema(description: &str, pattern: &str) -> Schema {
 }
 
 /// Regular expression for a command, subcommand or category.
-const COMMAND: &str = r"^@?[A-Za-z0-9_.-]+(\|[A-Za-z0-9_.:-]+)?$";
+const COMMAND_REGEX: &str = r"^@?[A-Za-z0-9_.-]+(\|[A-Za-z0-9_.:-]+)?$";
 /// Regular expression for a string without whitespace or control characters.
-const WORD: &str = r"^[^\s\x00-\x1f\x7f]+$";
+const NO_WHITESPACE_REGEX: &str = r"^[^\s\x00-\x1f\x7f]+$";
 /// Regular expression for a Secret key.
-const KEY: &str = r"^[-._a-zA-Z0-9]+$";
+const SECRET_KEY_REGEX: &str = r"^[-._a-zA-Z0-9]+$";
 
 /// Returns the schema of `spec.users`.
 pub(super) fn users_schema(_: &mut SchemaGenerator) -> Schema {
@@ -214,31 +214,31 @@ pub(super) fn users_schema_with(extra: &Value) -> Schema {
                 "type": "object", "description": "Commands the user can run: everything in `allow` that is \
                     not in `deny`. Defaults to none.",
                 "properties": {
-                    "allow": word_list_schema("Commands (`get`), subcommands (`config|get`) and categories \
-                        (`@read`) to allow.", COMMAND),
-                    "deny": word_list_schema("Commands, subcommands and categories to exclude from `allow`, \
-                        such as `@dangerous`.", COMMAND)
+                    "allow": string_list_schema("Commands (`get`), subcommands (`config|get`) and categories \
+                        (`@read`) to allow.", COMMAND_REGEX),
+                    "deny": string_list_schema("Commands, subcommands and categories to exclude from `allow`, \
+                        such as `@dangerous`.", COMMAND_REGEX)
                 }
             },
             "keys": {
                 "type": "object", "description": "Keys the user can access, as patterns such as `app:*`. \
                     Defaults to none.",
                 "properties": {
-                    "readWrite": word_list_schema("Key patterns with read and write access.", WORD),
-                    "readOnly": word_list_schema("Key patterns with read-only access.", WORD),
-                    "writeOnly": word_list_schema("Key patterns with write-only access.", WORD)
+                    "readWrite": string_list_schema("Key patterns with read and write access.", NO_WHITESPACE_REGEX),
+                    "readOnly": string_list_schema("Key patterns with read-only access.", NO_WHITESPACE_REGEX),
+                    "writeOnly": string_list_schema("Key patterns with write-only access.", NO_WHITESPACE_REGEX)
                 }
             },
             "channels": {
                 "type": "object", "description": "Channels the user can publish and subscribe to. Defaults \
                     to none.",
-                "properties": {"patterns": word_list_schema("Channel patterns, such as `news:*`.", WORD)}
+                "properties": {"patterns": string_list_schema("Channel patterns, such as `news:*`.", NO_WHITESPACE_REGEX)}
             },
             "databases": databases_schema()
         }
     });
-    if let (Some(Value::Object(all)), Value::Object(extra)) = (item.get_mut("properties"), extra) {
-        all.extend(extra.clone());
+    if let (Some(Value::Object(properties)), Value::Object(extra)) = (item.get_mut("properties"), extra) {
+        properties.extend(extra.clone());
     }
     schema::named_list(MAX_USERS, &item)
 }
@@ -271,8 +271,8 @@ pub(super) fn password_secret_schema() -> Value {
         "properties": {
             "name": {"type": "string", "maxLength": 253, "description": "Name of a Secret in the cluster's \
                 namespace. Defaults to `NAME-users`, where `NAME` is the cluster name."},
-            "keys": word_list_schema("Keys in the Secret. Each holds a password, or `#` followed by its \
-                SHA-256 hash (64 hex digits). Defaults to a single key named after the user.", KEY)
+            "keys": string_list_schema("Keys in the Secret. Each holds a password, or `#` followed by its \
+                SHA-256 hash (64 hex digits). Defaults to a single key named after the user.", SECRET_KEY_REGEX)
         }
     })
 }
@@ -350,21 +350,21 @@ fn desired_user(cluster: &str, u: &UserSpec) -> Result<User, String> {
         return Err(format!("spec.users: {:?} is not a valid user name: {}", u.name, NAMES.1));
     }
     let mut rules = vec!["resetchannels".to_owned()];
-    let mut add = |prefix: &str, words: &[String]| rules.extend(words.iter().map(|w| format!("{prefix}{w}")));
-    add("~", &u.keys.read_write);
-    add("%R~", &u.keys.read_only);
-    add("%W~", &u.keys.write_only);
-    add("&", &u.channels.patterns);
-    add("+", &u.commands.allow);
-    add("-", &u.commands.deny);
+    let mut add_rules = |prefix: &str, entries: &[String]| rules.extend(entries.iter().map(|w| format!("{prefix}{w}")));
+    add_rules("~", &u.keys.read_write);
+    add_rules("%R~", &u.keys.read_only);
+    add_rules("%W~", &u.keys.write_only);
+    add_rules("&", &u.channels.patterns);
+    add_rules("+", &u.commands.allow);
+    add_rules("-", &u.commands.deny);
     if let Some(invalid) = rules.iter().find(|w| w.chars().any(|c| c.is_whitespace() || c.is_control())) {
         return Err(format!(
             "spec.users: user {}: {invalid:?} must not contain whitespace or control characters",
             u.name
         ));
     }
-    let secret = |w: &&str| w.starts_with(['>', '<', '#', '!']);
-    if u.permissions.split_whitespace().any(|w| secret(&w)) || u.permissions.chars().any(char::is_control) {
+    let is_password_rule = |w: &&str| w.starts_with(['>', '<', '#', '!']);
+    if u.permissions.split_whitespace().any(|w| is_password_rule(&w)) || u.permissions.chars().any(char::is_control) {
         return Err(format!("spec.users: user {}: {}", u.name, PERMISSIONS.1));
     }
     rules.extend(u.permissions.split_whitespace().map(str::to_owned));
@@ -430,8 +430,8 @@ mod tests {
             Passwords::None
         );
         assert_eq!(passwords_for(serde_json::json!({"name": "a", "nopass": true})), Passwords::Any);
-        let extra = Passwords::In { secret: "c-users".into(), keys: vec!["a".into()] };
-        assert_eq!(passwords_for(serde_json::json!({"name": "a"})), extra);
+        let default_secret = Passwords::In { secret: "c-users".into(), keys: vec!["a".into()] };
+        assert_eq!(passwords_for(serde_json::json!({"name": "a"})), default_secret);
     }
 
     #[test]

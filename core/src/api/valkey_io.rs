@@ -30,7 +30,7 @@ pub struct AclSpec {
     /// `password.secret` replaces `passwordSecret`, and `password.type` is `Secret` (default),
     /// `Any` (`nopass`) or `Disabled` (`resetpass`).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(schema_with = "acl_users")]
+    #[schemars(schema_with = "acl_users_schema")]
     pub users: Vec<AclUserSpec>,
 }
 
@@ -153,10 +153,10 @@ pub struct AuthoritySpec {
 }
 
 impl<'de> Deserialize<'de> for WrittenClientAuth {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        match Value::deserialize(from)? {
-            word @ Value::String(_) => {
-                lenient::read(&word).map(|mode| Self { mode, ..Self::default() }).map_err(D::Error::custom)
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        match Value::deserialize(deserializer)? {
+            text @ Value::String(_) => {
+                lenient::read(&text).map(|mode| Self { mode, ..Self::default() }).map_err(D::Error::custom)
             }
             object => Self::deserialize(Lenient(&object)).map_err(D::Error::custom),
         }
@@ -165,20 +165,20 @@ impl<'de> Deserialize<'de> for WrittenClientAuth {
 
 impl Serialize for WrittenClientAuth {
     /// Uses the string form where possible, so that earlier releases can read it.
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        let is_simple = self.certificate_user == CertificateUser::Disabled && self.ca.is_empty();
-        if is_simple { self.mode.serialize(to) } else { Self::serialize(self, to) }
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let has_only_mode = self.certificate_user == CertificateUser::Disabled && self.ca.is_empty();
+        if has_only_mode { self.mode.serialize(serializer) } else { Self::serialize(self, serializer) }
     }
 }
 
 /// Deserializes `spec.podDisruptionBudget`, which was a string (`Managed` or `Disabled`) in earlier
 /// versions of the valkey-io operator.
 pub(super) fn deserialize_budget<'de, D: Deserializer<'de>>(
-    from: D,
+    deserializer: D,
 ) -> Result<DisruptionBudgetSpec, D::Error> {
-    match Value::deserialize(from)? {
-        Value::String(word) if word == "Managed" => Ok(DisruptionBudgetSpec::default()),
-        word @ Value::String(_) => lenient::read::<DisruptionBudgetMode>(&word)
+    match Value::deserialize(deserializer)? {
+        Value::String(text) if text == "Managed" => Ok(DisruptionBudgetSpec::default()),
+        text @ Value::String(_) => lenient::read::<DisruptionBudgetMode>(&text)
             .map(|mode| DisruptionBudgetSpec { mode })
             .map_err(D::Error::custom),
         object => lenient::read(&object).map_err(D::Error::custom),
@@ -266,8 +266,8 @@ pub(super) fn client_certificates(
         CertificateUser::CN => CertificateLogin::CommonName,
         CertificateUser::URI => CertificateLogin::Uri,
     };
-    let is_used = login != CertificateLogin::Off || !input.ca.is_empty();
-    if mode == ClientAuthSpec::Disabled && is_used {
+    let has_certificate_settings = login != CertificateLogin::Off || !input.ca.is_empty();
+    if mode == ClientAuthSpec::Disabled && has_certificate_settings {
         return Err(
             "spec.networking.tls.clientAuth: certificateUser and ca have no effect with mode Disabled; \
                     set mode to Optional or Required, or remove them"
@@ -295,8 +295,8 @@ fn authority_source(input: &AuthoritySpec) -> Result<AuthoritySource, String> {
 }
 
 /// Whether the pause annotation is exactly `true`.
-pub(super) fn is_paused(all: &BTreeMap<String, String>) -> bool {
-    all.get(annotations::PAUSE).is_some_and(|value| value == "true")
+pub(super) fn is_paused(cluster_annotations: &BTreeMap<String, String>) -> bool {
+    cluster_annotations.get(annotations::PAUSE).is_some_and(|value| value == "true")
 }
 
 /// Returns the schema of `replicasPerShard`. It is not nullable, so the API server drops a null, as the
@@ -310,8 +310,8 @@ pub(super) fn acl_schema(generator: &mut SchemaGenerator) -> Schema {
     AclSpec::json_schema(generator)
 }
 
-fn acl_users(_: &mut SchemaGenerator) -> Schema {
-    let refused =
+fn acl_users_schema(_: &mut SchemaGenerator) -> Schema {
+    let unsupported_flag =
         || json!({"description": "Always rejected: use state and password instead.", "type": "boolean"});
     users::users_schema_with(&json!({
         "state": {"type": "string", "enum": ["Enabled", "Disabled"], "description": "Whether the user can \
@@ -327,14 +327,14 @@ fn acl_users(_: &mut SchemaGenerator) -> Schema {
                 "secret": users::password_secret_schema()
             }
         },
-        "enabled": refused(), "nopass": refused(), "resetpass": refused(),
+        "enabled": unsupported_flag(), "nopass": unsupported_flag(), "resetpass": unsupported_flag(),
         "passwordSecret": schema::open_object("Always rejected: use password.secret instead.")
     }))
 }
 
 /// Returns the schema of `clientAuth`.
 pub(super) fn client_auth_schema(_: &mut SchemaGenerator) -> Schema {
-    let name = |what: &str| json!({"type": "string", "minLength": 1, "maxLength": 253, "description": what});
+    let name = |description: &str| json!({"type": "string", "minLength": 1, "maxLength": 253, "description": description});
     string_or_object(
         "^(Optional|Required|Disabled)$",
         &json!({
@@ -378,10 +378,10 @@ pub(super) fn budget_schema(_: &mut SchemaGenerator) -> Schema {
 /// Such a schema is untyped and must preserve unknown fields, or the API server would prune the string.
 /// To reject unknown fields anyway, every property must have a default, so that any extra field exceeds
 /// `maxProperties`. The `not` clause rejects all other types.
-fn string_or_object(words: &str, properties: &Value) -> Schema {
+fn string_or_object(string_pattern: &str, properties: &Value) -> Schema {
     json_schema!({
         "x-kubernetes-preserve-unknown-fields": true,
-        "pattern": words,
+        "pattern": string_pattern,
         "properties": properties,
         "maxProperties": properties.as_object().map_or(0, serde_json::Map::len),
         "not": {"maxLength": 0, "maxProperties": 0}

@@ -89,7 +89,7 @@ fn fallback_for_invalid_spec(
 ) -> Option<Desired> {
     let Some(stored) = stored else { return without_pod_fragments(cluster, why) };
     let spec = with_current_pause(cluster, stored);
-    Some(Desired { source: SpecSource::LastWorking(why.to_owned()), ..desired_with(cluster, spec)? })
+    Some(Desired { source: SpecSource::LastWorking(why.to_owned()), ..desired_with_spec(cluster, spec)? })
 }
 
 /// Builds a fallback by omitting the fields that the CRD does not validate. This covers specs that
@@ -104,7 +104,7 @@ fn without_pod_fragments(cluster: &ValkeyCluster, why: &str) -> Option<Desired> 
         scheduling: None,
         ..cluster.spec.clone()
     };
-    Some(Desired { source: SpecSource::Partial(why.to_owned()), ..desired_with(cluster, spec)? })
+    Some(Desired { source: SpecSource::Partial(why.to_owned()), ..desired_with_spec(cluster, spec)? })
 }
 
 /// Returns the current spec with the stored Pod template, if the templates differ and the combination
@@ -132,10 +132,10 @@ fn with_stored_template(
     if spec == cluster.spec {
         return None;
     }
-    let previous = desired_with(cluster, spec.clone())?;
+    let previous = desired_with_spec(cluster, spec.clone())?;
     Some((spec, previous))
 }
 
-fn desired_with(cluster: &ValkeyCluster, spec: ValkeyClusterSpec) -> Option<Desired> {
+fn desired_with_spec(cluster: &ValkeyCluster, spec: ValkeyClusterSpec) -> Option<Desired> {
     desired(&ValkeyCluster { metadata: cluster.metadata.clone(), spec, status: None }).ok()
 }

@@ -162,9 +162,9 @@ fn cluster_domain() -> Placed {
 }
 
 fn pinning_excludes_spread() -> Placed {
-    let is_disabled = |what| {
+    let is_disabled = |field| {
         format!(
-            "(!has(self.spread.{what}) || !has(self.spread.{what}.mode) || self.spread.{what}.mode == 'Disabled')"
+            "(!has(self.spread.{field}) || !has(self.spread.{field}.mode) || self.spread.{field}.mode == 'Disabled')"
         )
     };
     rule_at(
@@ -208,11 +208,11 @@ const METADATA: &[(&str, &[&str], bool)] = &[
 ];
 
 fn metadata_rules() -> impl Iterator<Item = Placed> {
-    METADATA.iter().flat_map(|(id, path, labels)| {
-        let recommended = " || k.startsWith('app.kubernetes.io/') && k != 'app.kubernetes.io/version'";
-        let recommended = if *labels { recommended } else { "" };
+    METADATA.iter().flat_map(|(id, path, is_labels)| {
+        let or_app_prefix = " || k.startsWith('app.kubernetes.io/') && k != 'app.kubernetes.io/version'";
+        let or_app_prefix = if *is_labels { or_app_prefix } else { "" };
         let is_reserved =
-            format!("k.startsWith('valkey.io/') || k.startsWith('before.valkey.io/'){recommended}");
+            format!("k.startsWith('valkey.io/') || k.startsWith('before.valkey.io/'){or_app_prefix}");
         let explanation = "is reserved for the operator to identify members; use a different prefix";
         let reserved = ValidationRule {
             rule: format!("!self.exists(k, {is_reserved})"),
@@ -225,11 +225,11 @@ fn metadata_rules() -> impl Iterator<Item = Placed> {
 }
 
 fn built_in_container_overrides() -> Placed {
-    let is_set = pod_template::FIXED_CONTAINER_FIELDS.map(|f| format!("has(c.{f})")).join(" || ");
+    let sets_fixed_field = pod_template::FIXED_CONTAINER_FIELDS.map(|f| format!("has(c.{f})")).join(" || ");
     rule_at(
         "ours-changed",
         CONTAINERS,
-        &format!("self.all(c, !(c.name in ['server', 'metrics-exporter']) || !({is_set}))"),
+        &format!("self.all(c, !(c.name in ['server', 'metrics-exporter']) || !({sets_fixed_field}))"),
         "containers: only env, envFrom, imagePullPolicy and securityContext can be overridden for server and \
          metrics-exporter; use spec.image, spec.resources, spec.config or spec.exporter for the rest (a \
          failing probe would stop a node during a sync)",
@@ -257,12 +257,12 @@ fn sidecar_requires_image() -> Placed {
 }
 
 fn unsupported_container_fields() -> Placed {
-    let refused = ["volumeMounts", "volumeDevices", "restartPolicyRules"];
-    let none = refused.map(|f| format!("!has(c.{f})")).join(" && ");
+    let unsupported = ["volumeMounts", "volumeDevices", "restartPolicyRules"];
+    let all_absent = unsupported.map(|f| format!("!has(c.{f})")).join(" && ");
     rule_at(
         "added-volumes",
         CONTAINERS,
-        &format!("self.all(c, {none} && (!has(c.restartPolicy) || c.restartPolicy == 'Always'))"),
+        &format!("self.all(c, {all_absent} && (!has(c.restartPolicy) || c.restartPolicy == 'Always'))"),
         "containers: volumeMounts, volumeDevices, restartPolicyRules and a restartPolicy other than Always \
          are not supported, because Pods have no extra volumes and containers always restart; remove them, \
          and build any files into the image",
@@ -422,18 +422,18 @@ fn single_user_list() -> Placed {
 /// offending setting. Listing them all would exceed the CEL cost budget, because the API server assumes
 /// that map keys have unbounded length.
 fn managed_settings_rule(class: &ManagedClass) -> Placed {
-    let list = class.keys.iter().map(|k| format!("'{k}'")).collect::<Vec<_>>().join(", ");
-    let tests = class
+    let quoted_keys = class.keys.iter().map(|k| format!("'{k}'")).collect::<Vec<_>>().join(", ");
+    let is_managed = class
         .prefixes
         .iter()
         .map(|p| format!("k.startsWith('{p}')"))
-        .chain((!class.keys.is_empty()).then(|| format!("k in [{list}]")))
+        .chain((!class.keys.is_empty()).then(|| format!("k in [{quoted_keys}]")))
         .collect::<Vec<_>>()
         .join(" || ");
     let rule = ValidationRule {
-        rule: format!("!self.exists(k, {tests})"),
+        rule: format!("!self.exists(k, {is_managed})"),
         message: Some(format!("config: this {} setting {}", class.name, class.why)),
-        message_expression: Some(format!("'config: ' + self.filter(k, {tests})[0] + \" {}\"", class.why)),
+        message_expression: Some(format!("'config: ' + self.filter(k, {is_managed})[0] + \" {}\"", class.why)),
         ..Default::default()
     };
     Placed { id: format!("managed-{}", class.name), path: CONFIG, rule }

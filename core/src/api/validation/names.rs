@@ -4,7 +4,7 @@ use super::rule::{OBJECT_NAME, Placed, absent_or_matches, rule_at};
 
 /// Spec fields that hold an object name, as (rule ID, path). Storage fields and lists are validated
 /// separately.
-const NAMES: [(&str, &[&str]); 7] = [
+const NAME_FIELDS: [(&str, &[&str]); 7] = [
     ("member-account-name", &["spec", "serviceAccountName"]),
     ("priority-class-name", &["spec", "scheduling", "priorityClassName"]),
     ("tls-secret-name", &["spec", "networking", "tls", "certificates", "server", "secretName"]),
@@ -23,7 +23,7 @@ const NAME_ADVICE: &str =
 
 pub(super) fn all() -> Vec<Placed> {
     let mut rules = Vec::new();
-    for (id, path) in NAMES {
+    for (id, path) in NAME_FIELDS {
         let message = format!("{} {NAME_ADVICE}", path.last().unwrap_or(&id));
         rules.push(rule_at(id, path, &format!("self.matches('^({OBJECT_NAME})?$')"), &message));
     }

@@ -4,7 +4,7 @@
 use super::rule::{Placed, rule_at};
 
 const EGRESS: &[&str] = &["spec", "networking", "egress"];
-const NETWORK_ADVICE: &str = "such as 192.0.2.0/24, with a prefix length up to 32, or up to 128 for IPv6";
+const CIDR_ADVICE: &str = "such as 192.0.2.0/24, with a prefix length up to 32, or up to 128 for IPv6";
 
 pub(super) fn all() -> [Placed; 4] {
     [
@@ -12,19 +12,19 @@ pub(super) fn all() -> [Placed; 4] {
             "external-source-range-values",
             &["spec", "networking", "external", "loadBalancerSourceRanges"],
             &format!("self.all(r, {})", is_cidr("r")),
-            &format!("networking.external.loadBalancerSourceRanges must be CIDR blocks {NETWORK_ADVICE}"),
+            &format!("networking.external.loadBalancerSourceRanges must be CIDR blocks {CIDR_ADVICE}"),
         ),
         rule_at(
             "client-networks",
             &["spec", "networking", "allowedClients"],
             &have_valid_cidrs("self"),
-            &format!("networking.allowedClients: ipBlock.cidr must be a CIDR block {NETWORK_ADVICE}"),
+            &format!("networking.allowedClients: ipBlock.cidr must be a CIDR block {CIDR_ADVICE}"),
         ),
         rule_at(
             "egress-networks",
             EGRESS,
             &in_each_egress_rule(&have_valid_cidrs("r.to")),
-            &format!("networking.egress: ipBlock.cidr must be a CIDR block {NETWORK_ADVICE}"),
+            &format!("networking.egress: ipBlock.cidr must be a CIDR block {CIDR_ADVICE}"),
         ),
         rule_at(
             "egress-port-ranges",
@@ -38,8 +38,8 @@ pub(super) fn all() -> [Placed; 4] {
 /// Returns a CEL check for a CIDR block. It uses a regular expression because Kubernetes 1.29 lacks
 /// `isCIDR`.
 fn is_cidr(text: &str) -> String {
-    let byte = "(25[0-5]|2[0-4][0-9]|[01]?[0-9]?[0-9])";
-    let ipv4 = format!("({byte}[.]){{3}}{byte}/(3[0-2]|[12]?[0-9])");
+    let octet = "(25[0-5]|2[0-4][0-9]|[01]?[0-9]?[0-9])";
+    let ipv4 = format!("({octet}[.]){{3}}{octet}/(3[0-2]|[12]?[0-9])");
     let ipv6 = "[0-9a-fA-F]{0,4}(:[0-9a-fA-F.]*){2,8}/(12[0-8]|1[01][0-9]|[0-9]?[0-9])";
     format!("{text}.matches('^({ipv4}|{ipv6})$')")
 }

@@ -59,11 +59,11 @@ fn cpu_within_limit() -> Placed {
 /// minimum depends on the image.
 fn exporter_resources() -> Placed {
     let (is_limited, limit) = quantity_expressions("limits", "memory");
-    let within = ["memory", "cpu"].map(request_within_limit).join(" && ");
+    let within_limits = ["memory", "cpu"].map(request_within_limit).join(" && ");
     rule_at(
         "exporter-resources",
         &["spec", "exporter", "resources"],
-        &format!("(!({is_limited}) || {limit}.compareTo(quantity('1Mi')) >= 0) && {within}"),
+        &format!("(!({is_limited}) || {limit}.compareTo(quantity('1Mi')) >= 0) && {within_limits}"),
         "exporter.resources: limits.memory must use the suffix Mi or Gi, not m, and a request must not \
          exceed its limit",
     )

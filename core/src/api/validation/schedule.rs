@@ -26,17 +26,17 @@ const MISTAKES: [&str; 4] = [
 
 /// The only alphabetic tokens allowed in cron fields. `FRIL` is the last Friday, and `15W` is the
 /// weekday nearest the 15th.
-const WORDS: &str = "l|w|sun|mon|tue|wed|thu|fri|sat|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec";
+const ALLOWED_WORDS: &str = "l|w|sun|mon|tue|wed|thu|fri|sat|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec";
 
 pub(super) fn schedule_values() -> Placed {
     let in_field =
-        |(before, numbers)| format!(r"^\\s*([^@\\s]+\\s+){{{before}}}(\\S*[,-])?0*({numbers})([^0-9]|$)");
-    let all = OUT_OF_RANGE.into_iter().enumerate().map(in_field).chain(MISTAKES.map(str::to_owned));
-    let absent: Vec<String> = all.map(|mistake| format!("!self.matches('(?i){mistake}')")).collect();
+        |(field_index, numbers)| format!(r"^\\s*([^@\\s]+\\s+){{{field_index}}}(\\S*[,-])?0*({numbers})([^0-9]|$)");
+    let mistakes = OUT_OF_RANGE.into_iter().enumerate().map(in_field).chain(MISTAKES.map(str::to_owned));
+    let checks: Vec<String> = mistakes.map(|mistake| format!("!self.matches('(?i){mistake}')")).collect();
     rule_at(
         "backup-schedule-values",
         &["spec", "backup", "schedule"],
-        &format!("self.matches('(?i)^(@.*|([^a-z]|{WORDS})*)$') && {}", absent.join(" && ")),
+        &format!("self.matches('(?i)^(@.*|([^a-z]|{ALLOWED_WORDS})*)$') && {}", checks.join(" && ")),
         "backup.schedule would never run; use minutes 0-59, hours 0-23, a day that exists in the month, \
          months 1-12 or Jan-Dec, and weekdays 0-6 or Sun-Sat, or an interval in h, m and s",
     )

@@ -65,14 +65,14 @@ pub(super) fn with_ratcheting(placed: Placed) -> Vec<Placed> {
     let is_unchanged = format!("(!({}) && {new} == {old})", is_absent(&old));
     let is_valid = placed.rule.rule.replace("self", &new);
 
-    let mut both = Vec::new();
+    let mut rules = Vec::new();
     for exception in ["has(self.status)", &is_unchanged] {
         let rule = ValidationRule {
             rule: format!("{} || {exception} || ({is_valid})", is_absent(&new)),
             field_path: Some(format!(".{field}")),
             ..placed.rule.clone()
         };
-        both.push(Placed { id: placed.id.clone(), path: ROOT, rule });
+        rules.push(Placed { id: placed.id.clone(), path: ROOT, rule });
     }
-    both
+    rules
 }

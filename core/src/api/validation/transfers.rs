@@ -17,7 +17,7 @@ const STORAGES: [(&str, Path); 3] = [
 ];
 
 /// Storage fields that hold a Kubernetes object name, as (parent, field).
-const NAMES: [(&str, &str); 9] = [
+const NAME_FIELDS: [(&str, &str); 9] = [
     ("s3", "secretName"),
     ("s3", "caSecretName"),
     ("gcs", "secretName"),
@@ -48,14 +48,14 @@ fn storage_rules(id: &str, path: Path) -> [Placed; 11] {
     let rule = |name: &str, rule: &str, message| rule_at(&format!("{id}-{name}"), path, rule, message);
     let folder = "[A-Za-z0-9_][-A-Za-z0-9_.]*";
     let url = &format!(r"https?://([^@?#\\s/:,]+|[\\[][0-9A-Fa-f:.]+[\\]])(:{PORT})?(/[^@?#\\s]*)?");
-    let names = NAMES.map(|(object, field)| matches(object, field, OBJECT_NAME));
-    let places =
-        ["s3", "gcs", "azure", "persistentVolumeClaim"].map(|place| format!("(has(self.{place}) ? 1 : 0)"));
+    let name_checks = NAME_FIELDS.map(|(object, field)| matches(object, field, OBJECT_NAME));
+    let backend_counts =
+        ["s3", "gcs", "azure", "persistentVolumeClaim"].map(|backend| format!("(has(self.{backend}) ? 1 : 0)"));
     [
-        rule("place", &format!("{} == 1", places.join(" + ")), storage::ONE_BACKEND),
+        rule("place", &format!("{} == 1", backend_counts.join(" + ")), storage::ONE_BACKEND),
         rule(
             "object-names",
-            &names.join(" && "),
+            &name_checks.join(" && "),
             "secretName, caSecretName and claimName must be object names (lowercase letters, digits, '-' and \
              '.') without a namespace; the cluster's namespace is used",
         ),
@@ -67,13 +67,13 @@ fn storage_rules(id: &str, path: Path) -> [Placed; 11] {
         ),
         rule(
             "endpoint",
-            &["s3", "gcs", "azure"].map(|place| matches(place, "endpoint", url)).join(" && "),
+            &["s3", "gcs", "azure"].map(|backend| matches(backend, "endpoint", url)).join(" && "),
             "the storage endpoint must be a URL without credentials, such as https://s3.example, and any \
              port must be at most 65535; store the access key in a Secret",
         ),
         rule(
             "bucket",
-            &["s3", "gcs"].map(|place| matches(place, "bucket", "[A-Za-z0-9][-A-Za-z0-9_.]*")).join(" && "),
+            &["s3", "gcs"].map(|backend| matches(backend, "bucket", "[A-Za-z0-9][-A-Za-z0-9_.]*")).join(" && "),
             "bucket must be a plain bucket name, such as backups, without s3:// or slashes; use storage.path \
              for a prefix",
         ),
@@ -139,13 +139,13 @@ fn resource_rules(id: &str, path: Path) -> [Placed; 2] {
 }
 
 fn backup_rules() -> [Placed; 6] {
-    let are_names = |list: &str| {
+    let are_backup_names = |list: &str| {
         format!(
             "(!has(self.{list}) || self.{list}.all(n, n.matches('^[0-9]{{8}}T[0-9]{{6}}Z-[-0-9A-Za-z]{{1,8}}$')))"
         )
     };
-    let has_login =
-        |place: &str| format!("(!has(self.storage.{place}) || has(self.storage.{place}.secretName))");
+    let has_credentials =
+        |backend: &str| format!("(!has(self.storage.{backend}) || has(self.storage.{backend}.secretName))");
     [
         rule_at(
             "backup-schedule",
@@ -158,14 +158,14 @@ fn backup_rules() -> [Placed; 6] {
         rule_at(
             "backup-identity",
             &["spec", "backup"],
-            &format!("has(self.serviceAccountName) || ({} && {})", has_login("s3"), has_login("azure")),
+            &format!("has(self.serviceAccountName) || ({} && {})", has_credentials("s3"), has_credentials("azure")),
             "backup requires bucket credentials: set secretName in storage.s3 or storage.azure, or set \
              serviceAccountName",
         ),
         rule_at(
             "backup-names",
             &["spec", "backup", "keep"],
-            &["pinned", "released"].map(are_names).join(" && "),
+            &["pinned", "released"].map(are_backup_names).join(" && "),
             "backup.keep.pinned and released must list backup names, such as 20261225T060000Z-3f2a9c1e; see \
              kubectl valkey backup list",
         ),

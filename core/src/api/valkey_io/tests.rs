@@ -238,9 +238,9 @@ fn manifests_convert_or_fail_with_message() {
         let result = admitted(&spec).and_then(|object| api::desired(&object));
         match (expected, result) {
             (Accepted(predicate), Ok(desired)) => assert!(predicate(&desired), "{spec}\n{desired:#?}"),
-            (Rejected(part), Err(message)) => assert!(message.contains(part), "{spec}\n{message}"),
+            (Rejected(substring), Err(message)) => assert!(message.contains(substring), "{spec}\n{message}"),
             (Accepted(_), Err(message)) => panic!("{spec}\nrefused: {message}"),
-            (Rejected(part), Ok(_)) => panic!("{spec}\naccepted instead of: {part}"),
+            (Rejected(substring), Ok(_)) => panic!("{spec}\naccepted instead of: {substring}"),
         }
     }
 }
@@ -259,13 +259,13 @@ fn only_true_pauses() {
 #[test]
 fn simple_client_auth_serializes_as_string() {
     let spec = |auth: Value| json!({"shards": 1, "networking": {"tls": {"certificates": {"server": {"secretName": "a"}}, "clientAuth": auth}}});
-    let written = |auth: Value| {
+    let round_trip = |auth: Value| {
         let object = serde_json::to_value(admitted(&spec(auth)).unwrap()).unwrap();
         object["spec"]["networking"]["tls"]["clientAuth"].clone()
     };
-    assert_eq!(written(json!({"mode": "Required"})), "Required");
+    assert_eq!(round_trip(json!({"mode": "Required"})), "Required");
     let object = json!({"mode": "Required", "certificateUser": "CN", "ca": [{"secretName": "b"}]});
-    assert_eq!(written(object.clone()), object);
+    assert_eq!(round_trip(object.clone()), object);
 }
 
 /// Downstream crates match on this enum, so it must stay an enum.
@@ -273,12 +273,12 @@ fn simple_client_auth_serializes_as_string() {
 fn client_auth_mode_stays_enum() {
     let tls = json!({"certificates": {"server": {"secretName": "a"}}, "clientAuth": {"mode": "Required", "certificateUser": "URI"}});
     let tls: TlsSpec = serde_json::from_value(tls).unwrap();
-    let word = match tls.client_auth {
+    let requirement = match tls.client_auth {
         ClientAuthSpec::Optional => "may",
         ClientAuthSpec::Required => "must",
         ClientAuthSpec::Disabled => "need not",
     };
-    assert_eq!(word, "must");
+    assert_eq!(requirement, "must");
     assert_eq!(tls.client_certificates.certificate_user, CertificateUser::URI);
 }
 
@@ -291,17 +291,17 @@ fn admitted(spec: &Value) -> Result<ValkeyCluster, String> {
         "metadata": {"name": "c", "namespace": "ns", "uid": "u"}, "spec": spec
     });
     for field in FIELDS {
-        let actual = field.path().split('.').fold(&object, |at, name| &at[name]).clone();
+        let actual = field.path().split('.').fold(&object, |parent, name| &parent[name]).clone();
         if !actual.is_null() && actual.as_str() != field.accepted_value().or(Some("\0")) {
             return Err(field.sentence.to_owned());
         }
     }
-    check(&mut object["spec"], &schema["properties"]["spec"], "spec", false)?;
+    validate(&mut object["spec"], &schema["properties"]["spec"], "spec", false)?;
     serde_json::from_value(object).map_err(|error| error.to_string())
 }
 
 /// Applies defaults and checks types, enum values, unknown fields and `maxProperties`.
-fn check(value: &mut Value, schema: &Value, path: &str, in_list: bool) -> Result<(), String> {
+fn validate(value: &mut Value, schema: &Value, path: &str, in_list: bool) -> Result<(), String> {
     let has_valid_type = match schema["type"].as_str() {
         Some("object") => value.is_object(),
         Some("array") => value.is_array(),
@@ -314,11 +314,11 @@ fn check(value: &mut Value, schema: &Value, path: &str, in_list: bool) -> Result
         }
         _ => schema["x-kubernetes-preserve-unknown-fields"] == true,
     };
-    if !has_valid_type || schema["enum"].as_array().is_some_and(|all| !all.contains(value)) {
+    if !has_valid_type || schema["enum"].as_array().is_some_and(|allowed| !allowed.contains(value)) {
         return Err(format!("{path} cannot be {value}"));
     }
     for item in value.as_array_mut().into_iter().flatten() {
-        check(item, &schema["items"], &format!("{path}[]"), true)?;
+        validate(item, &schema["items"], &format!("{path}[]"), true)?;
     }
     let Some(fields) = value.as_object_mut() else { return Ok(()) };
     for (name, property) in schema["properties"].as_object().into_iter().flatten() {
@@ -333,11 +333,11 @@ fn check(value: &mut Value, schema: &Value, path: &str, in_list: bool) -> Result
     }
     for (name, field) in fields {
         let path = format!("{path}.{name}");
-        let known = schema["properties"]
+        let field_schema = schema["properties"]
             .get(name)
             .or(schema["additionalProperties"].as_object().map(|_| &schema["additionalProperties"]));
-        match known {
-            Some(known) => check(field, known, &path, in_list)?,
+        match field_schema {
+            Some(field_schema) => validate(field, field_schema, &path, in_list)?,
             None if schema["x-kubernetes-preserve-unknown-fields"] == true => {}
             None => return Err(format!("unknown field {path}")),
         }
