@@ -30,30 +30,30 @@ const ROUNDS: usize = 5;
 const WRITES: u32 = 20_000;
 
 #[derive(Clone, Copy)]
-enum Work {
+enum Workload {
     PlannedFailover,
     Crash,
     Writes,
 }
 
 async fn run(context: &TestContext, table: &Table) -> Result<()> {
-    let (stable, by_pod) = (create(context, "Service").await?, create(context, "Pod").await?);
-    for work in [Work::Writes, Work::PlannedFailover, Work::Crash] {
+    let (stable, pod_addressed) = (create(context, "Service").await?, create(context, "Pod").await?);
+    for workload in [Workload::Writes, Workload::PlannedFailover, Workload::Crash] {
         let (mut times, mut baselines) = (Vec::new(), Vec::new());
         for _ in 0..ROUNDS {
-            times.push(measure(context, &stable, work).await?);
-            baselines.push(measure(context, &by_pod, work).await?);
+            times.push(measure(context, &stable, workload).await?);
+            baselines.push(measure(context, &pod_addressed, workload).await?);
         }
         let (time, baseline) = (median(times), median(baselines));
-        let gap = |what| {
-            let row = Row::new(format!("gap of a {what} with stable addresses"), time);
+        let gap_row = |event| {
+            let row = Row::new(format!("gap of a {event} with stable addresses"), time);
             row.against("Pod addresses", baseline).with_goal(Goal::RatioAtMost(1.5))
         };
         let rate = |time: Duration| Figure::new(f64::from(WRITES) / time.as_secs_f64(), "writes/s");
-        table.add(match work {
-            Work::PlannedFailover => gap("planned failover"),
-            Work::Crash => gap("crash"),
-            Work::Writes => Row::new("one connection through a stable address", rate(time))
+        table.add(match workload {
+            Workload::PlannedFailover => gap_row("planned failover"),
+            Workload::Crash => gap_row("crash"),
+            Workload::Writes => Row::new("one connection through a stable address", rate(time))
                 .against("a Pod address", rate(baseline))
                 .with_goal(Goal::RatioAtLeast(0.67)),
         });
@@ -69,11 +69,11 @@ async fn create(context: &TestContext, addresses: &str) -> Result<Cluster> {
     Ok(cluster)
 }
 
-async fn measure(context: &TestContext, cluster: &Cluster, work: Work) -> Result<Duration> {
-    match work {
-        Work::Writes => time_writes(cluster).await,
-        Work::PlannedFailover => gap_during(cluster, planned_failover(context, cluster)).await,
-        Work::Crash => gap_during(cluster, crash_primary(context, cluster)).await,
+async fn measure(context: &TestContext, cluster: &Cluster, workload: Workload) -> Result<Duration> {
+    match workload {
+        Workload::Writes => time_writes(cluster).await,
+        Workload::PlannedFailover => gap_during(cluster, planned_failover(context, cluster)).await,
+        Workload::Crash => gap_during(cluster, crash_primary(context, cluster)).await,
     }
 }
 

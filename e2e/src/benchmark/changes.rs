@@ -33,7 +33,7 @@ const ROUNDS: usize = 3;
 const KEYS: usize = 20_000;
 const VALUE_BYTES: usize = 200;
 /// Writes per second on each connection of the write checker.
-const RATE: f64 = 50.0;
+const WRITES_PER_SECOND: f64 = 50.0;
 /// Two tags of the same image, so that switching replaces all Pods without changing the version.
 const IMAGES: [&str; 2] = ["docker.io/valkey/valkey:9.1.2", "docker.io/valkey/valkey:9.1"];
 
@@ -46,7 +46,7 @@ enum Change {
 }
 
 /// Each compared change, with its description and the highest acceptable ratio.
-const COMPARED: [(Change, &str, f64); 4] = [
+const COMPARISONS: [(Change, &str, f64); 4] = [
     (Change::Update, "rolling update", 1.0),
     (Change::UpdateWithinQuota, "rolling update with quota for one extra Pod", 1.2),
     (Change::ScaleOut, "3 to 4 shards", 1.2),
@@ -70,18 +70,18 @@ impl Times {
 }
 
 async fn run(context: &TestContext, table: &Table) -> Result<()> {
-    let earlier = block_in_place(|| earlier_program(&CHANGES_BASELINE, None, &context.progress))?;
-    let current = block_in_place(|| build_operator(Profile::Dev, &context.progress))?;
-    switch_operator(context, &earlier).await?;
+    let baseline_program = block_in_place(|| earlier_program(&CHANGES_BASELINE, None, &context.progress))?;
+    let current_program = block_in_place(|| build_operator(Profile::Dev, &context.progress))?;
+    switch_operator(context, &baseline_program).await?;
     let baseline = measure(context, &json!({})).await?;
-    switch_operator(context, &current).await?;
+    switch_operator(context, &current_program).await?;
     for addresses in ["Pod", "Service"] {
         let times = measure(context, &json!({ "addresses": addresses })).await?;
-        let row = |change, what| Row::new(format!("{what}, {addresses} addresses"), times.median(change));
-        for (change, what, max_ratio) in COMPARED {
+        let row = |change, description| Row::new(format!("{description}, {addresses} addresses"), times.median(change));
+        for (change, description, max_ratio) in COMPARISONS {
             let name = format!("the operator of {:.7}", CHANGES_BASELINE.commit);
             table.add(
-                row(change, what)
+                row(change, description)
                     .against(name, baseline.median(change))
                     .with_goal(Goal::RatioAtMost(max_ratio)),
             );
@@ -126,7 +126,7 @@ async fn time_change_under_load(
     })
     .await?;
     let mut application = cluster.application();
-    application.rate = Some(RATE);
+    application.rate = Some(WRITES_PER_SECOND);
     let checker = context.kubernetes().start_write_checker(application, &nodes, 0).await?;
     checker.flowing().await?;
 

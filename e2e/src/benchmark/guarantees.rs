@@ -47,18 +47,18 @@ struct Medians {
 }
 
 async fn run(context: &TestContext, table: &Table) -> Result<()> {
-    let earlier = block_in_place(|| earlier_program(&GUARANTEES_BASELINE, None, &context.progress))?;
+    let previous_release = block_in_place(|| earlier_program(&GUARANTEES_BASELINE, None, &context.progress))?;
     let current = block_in_place(|| build_operator(Profile::Dev, &context.progress))?;
-    let (earlier, current) = (measure_fast(context, &earlier).await?, measure_fast(context, &current).await?);
+    let (previous_release, current) = (measure_fast(context, &previous_release).await?, measure_fast(context, &current).await?);
     let in_ms = |time: Duration| Figure::new(time.as_secs_f64() * 1000.0, "ms");
-    for (work, time, baseline) in [
-        ("gap of a crash in a 1×1 with `Fast` and a journal", current.one_shard_gap, earlier.one_shard_gap),
-        ("the same in a 3×1", current.three_shard_gap, earlier.three_shard_gap),
-        ("`SET` and `WAITAOF` in a 1×1", current.confirmation, earlier.confirmation),
+    for (description, time, baseline) in [
+        ("gap of a crash in a 1×1 with `Fast` and a journal", current.one_shard_gap, previous_release.one_shard_gap),
+        ("the same in a 3×1", current.three_shard_gap, previous_release.three_shard_gap),
+        ("`SET` and `WAITAOF` in a 1×1", current.confirmation, previous_release.confirmation),
     ] {
         let name = format!("the operator of {:.7}", GUARANTEES_BASELINE.commit);
         table.add(
-            Row::new(work, in_ms(time)).against(name, in_ms(baseline)).with_goal(Goal::RatioAtMost(1.2)),
+            Row::new(description, in_ms(time)).against(name, in_ms(baseline)).with_goal(Goal::RatioAtMost(1.2)),
         );
     }
     measure_safe(context, table).await
@@ -117,9 +117,9 @@ async fn measure_safe(context: &TestContext, table: &Table) -> Result<()> {
             .push(gap_during(&cluster, Box::pin(crash_and_recover(context, &cluster, &replica))).await?);
     }
     for (member, stalls) in [("primary", primary_stalls), ("only replica", replica_stalls)] {
-        let work = format!("stall of a 1×1 with `Safe` when its {member} crashes");
-        context.say(format_args!("{work}: {stalls:.1?}"));
-        table.add(Row::new(work, median(stalls)).with_goal(Goal::AtMost(2.0)));
+        let description = format!("stall of a 1×1 with `Safe` when its {member} crashes");
+        context.say(format_args!("{description}: {stalls:.1?}"));
+        table.add(Row::new(description, median(stalls)).with_goal(Goal::AtMost(2.0)));
     }
     Ok(())
 }

@@ -18,14 +18,14 @@ pub(super) const MEASUREMENT: Measurement = Measurement {
 
 async fn run(context: &TestContext, table: &Table) -> Result<()> {
     let mut queues = Queues::start(context, true, FRAMEWORKS.len()).await?;
-    let mut planned = Vec::new();
+    let mut planned_gaps = Vec::new();
     for change in [Change::Failover, Change::Restart, Change::Drain] {
-        planned.push((change, queues.measure_change(context, change).await?));
+        planned_gaps.push((change, queues.measure_change(context, change).await?));
     }
     // This comes last, because a crash may lose jobs.
-    let in_crash = queues.measure_change(context, Change::Crash).await?;
-    for (change, gaps) in planned {
-        for ((library, gap), baseline) in FRAMEWORKS.iter().zip(gaps).zip(&in_crash) {
+    let crash_gaps = queues.measure_change(context, Change::Crash).await?;
+    for (change, gaps) in planned_gaps {
+        for ((library, gap), baseline) in FRAMEWORKS.iter().zip(gaps).zip(&crash_gaps) {
             let row = Row::new(format!("gap of {} in a {}", library.name, change.name()), gap);
             table.add(row.against("a crash", *baseline).with_goal(Goal::RatioAtMost(1.0)));
         }

@@ -109,26 +109,26 @@ pub async fn run_benchmark(
 ) -> Result<Count> {
     let selected = options.selected_measurements()?;
     let program = tokio::task::block_in_place(|| options.operator_program(progress))?;
-    let (mut count, mut prepared) = (Count::default(), None);
+    let (mut count, mut sandbox_context) = (Count::default(), None);
     for Measurement { name: measurement, run } in selected {
         progress.line(format_args!("measurement {measurement}"));
         let began = Instant::now();
         let result = match run {
-            Run::WithProgram(run) => within_limit(run(&program, table)).await,
+            Run::WithProgram(run) => with_timeout(run(&program, table)).await,
             Run::OnSandbox(run) | Run::WithDevBuilds(run) => {
-                let context = match &prepared {
+                let context = match &sandbox_context {
                     Some(context) => context,
-                    None => prepared.insert(sandbox_with_operator(name, &program, progress).await?),
+                    None => sandbox_context.insert(sandbox_with_operator(name, &program, progress).await?),
                 };
                 context.begin(measurement);
-                let result = within_limit(run(context, table)).await;
+                let result = with_timeout(run(context, table)).await;
                 if result.is_err() {
                     progress.line(context.diagnostics());
                 }
                 result.and(context.clean().await)
             }
         };
-        if let (Run::WithDevBuilds(_), Some(context)) = (run, &prepared) {
+        if let (Run::WithDevBuilds(_), Some(context)) = (run, &sandbox_context) {
             switch_operator(context, &program).await?;
         }
         let outcome = if result.is_ok() { "ok" } else { "FAILED" };
@@ -140,9 +140,9 @@ pub async fn run_benchmark(
     Ok(count)
 }
 
-async fn within_limit(measurement: impl Future<Output = Result<()>>) -> Result<()> {
-    let ended = tokio::time::timeout(LIMIT, measurement).await;
-    ended.with_context(|| format!("the measurement timed out after {} s", LIMIT.as_secs()))?
+async fn with_timeout(measurement: impl Future<Output = Result<()>>) -> Result<()> {
+    let result = tokio::time::timeout(LIMIT, measurement).await;
+    result.with_context(|| format!("the measurement timed out after {} s", LIMIT.as_secs()))?
 }
 
 /// Prepares the sandbox and deploys the given operator binary.

@@ -32,9 +32,9 @@ async fn run(context: &TestContext, table: &Table) -> Result<()> {
     patch(&cluster, json!({ "spec": { "backup": storage.continuous_backup("demo") } })).await?;
     wait_for_journal(&cluster).await?;
 
-    let (time, writes) = (now(), RefCell::default());
+    let (rewind_to, writes) = (now(), RefCell::default());
     let rewind = async {
-        annotate(&cluster, 1, time).await?;
+        annotate(&cluster, 1, rewind_to).await?;
         wait_for_rewind(&cluster, 1).await?;
         wait_for_journal(&cluster).await.map(drop)
     };
@@ -46,12 +46,12 @@ async fn run(context: &TestContext, table: &Table) -> Result<()> {
         .map(|(last, next)| next.acknowledged.since(last.acknowledged));
     let downtime = Duration::from_millis(gaps.max().context("nothing was written")?.try_into()?);
 
-    let source = json!({ "storage": storage.spec, "pointInTime": time.rfc_3339() });
+    let source = json!({ "storage": storage.spec, "pointInTime": rewind_to.rfc_3339() });
     let copy = context
         .apply(&namespace, "copy", json!({ "shards": 3, "replicas": 1, "restore": { "backup": source } }))
         .await?;
-    let restore = copy.ready(copy.applied, LIMIT).await?;
+    let restore_time = copy.ready(copy.applied, LIMIT).await?;
     let row = Row::new("downtime of a rewind, 3×1 with 300 MB", downtime);
-    table.add(row.against("restore into a new cluster", restore).with_goal(Goal::RatioAtMost(1.0)));
+    table.add(row.against("restore into a new cluster", restore_time).with_goal(Goal::RatioAtMost(1.0)));
     Ok(())
 }

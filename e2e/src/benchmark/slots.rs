@@ -51,7 +51,7 @@ const SMALL_KEYS: (u32, u32) = (2_000_000, 100);
 /// Key count and value size in bytes for whole-slot migration.
 const LARGE_KEYS: (u32, u32) = (500_000, 4000);
 /// Interval at which nodes are polled.
-const POLL: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Command timeout for a node that is migrating slots.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -59,47 +59,47 @@ async fn empty_slots(context: &TestContext, table: &Table) -> Result<()> {
     let sandbox = context.sandbox("replaces the operator")?;
     let program = tokio::task::block_in_place(|| earlier_program(&SLOTS_BASELINE, None, &context.progress))?;
     let scale_out = async || {
-        let cluster = three_shards(context, json!({ "image": OLD_IMAGE }), (0, 0)).await?;
+        let cluster = create_three_shards(context, json!({ "image": OLD_IMAGE }), (0, 0)).await?;
         let (took, _) = scale(context, &cluster, 4).await?;
         context.clean().await.map(|()| took)
     };
     let current = scale_out().await?;
     scale_operator(&context.client, 0).await?;
-    let earlier = async {
+    let baseline = async {
         let _operator = OperatorProcess::start(sandbox, &program)?;
         scale_out().await
     };
-    let earlier = earlier.await;
+    let baseline = baseline.await;
     scale_operator(&context.client, 2).await?;
     let row =
-        Row::new("4,096 nearly empty slots on 8.x", current).against("the operator of cc1a938", earlier?);
+        Row::new("4,096 nearly empty slots on 8.x", current).against("the operator of cc1a938", baseline?);
     table.add(row.with_goal(Goal::RatioAtMost(0.25)));
     Ok(())
 }
 
 async fn slots_by_key(context: &TestContext, table: &Table) -> Result<()> {
-    let cluster = three_shards(context, json!({ "image": OLD_IMAGE }), SMALL_KEYS).await?;
+    let cluster = create_three_shards(context, json!({ "image": OLD_IMAGE }), SMALL_KEYS).await?;
     let (took, gap) = scale(context, &cluster, 4).await?;
     pause(&cluster, 4).await?;
     let (cli_took, cli_gap) = reshard_with_cli(context, &cluster).await?;
     let rate =
         |slots, took| Figure::new(f64::from(SMALL_KEYS.0) * fraction_per_second(slots, took), "keys/s");
-    let (work, cli) = ("slots with 2 million small keys on 8.x", "`valkey-cli --cluster reshard`");
-    let row = Row::new(work, rate(MIGRATED_SLOTS, took)).against(cli, rate(CLI_SLOT_COUNT, cli_took));
+    let (description, cli) = ("slots with 2 million small keys on 8.x", "`valkey-cli --cluster reshard`");
+    let row = Row::new(description, rate(MIGRATED_SLOTS, took)).against(cli, rate(CLI_SLOT_COUNT, cli_took));
     table.add(row.with_goal(Goal::RatioAtLeast(2.0)));
     table.add(Row::new("the same: longest gap", gap).against(cli, cli_gap).with_goal(Goal::RatioAtMost(1.0)));
     Ok(())
 }
 
 async fn whole_slots(context: &TestContext, table: &Table) -> Result<()> {
-    let limited = json!({ "resources": { "limits": { "memory": "2Gi" } } });
-    let cluster = three_shards(context, limited, LARGE_KEYS).await?;
+    let spec = json!({ "resources": { "limits": { "memory": "2Gi" } } });
+    let cluster = create_three_shards(context, spec, LARGE_KEYS).await?;
     let megabytes = f64::from(LARGE_KEYS.0) * f64::from(LARGE_KEYS.1) / 1e6;
     let rate = |took| Figure::new(megabytes * fraction_per_second(MIGRATED_SLOTS, took), "MB/s");
     let mut memory = MemoryWatch::new(context, &cluster.namespace);
-    let out_and_in =
+    let scale_out_and_in =
         async { anyhow::Ok([scale(context, &cluster, 4).await?, scale(context, &cluster, 3).await?]) };
-    let changes = memory.during(out_and_in).await?;
+    let changes = memory.during(scale_out_and_in).await?;
     pause(&cluster, 3).await?;
     let (plain_took, plain_gap) = migrate_there_and_back(context, &cluster).await?;
     let plain = "one plain `CLUSTER MIGRATESLOTS`";
@@ -122,7 +122,7 @@ fn fraction_per_second(slots: u16, took: Duration) -> f64 {
 }
 
 /// Creates three shards with one replica each, and writes `keys` values of `bytes` bytes each.
-async fn three_shards(context: &TestContext, mut spec: Value, (keys, bytes): (u32, u32)) -> Result<Cluster> {
+async fn create_three_shards(context: &TestContext, mut spec: Value, (keys, bytes): (u32, u32)) -> Result<Cluster> {
     let fields = spec.as_object_mut().context("the spec should be an object")?;
     fields.extend([("shards".to_owned(), json!(3)), ("replicas".to_owned(), json!(1))]);
     let cluster = context.cluster(spec).await?;
@@ -134,12 +134,12 @@ async fn three_shards(context: &TestContext, mut spec: Value, (keys, bytes): (u3
 /// Scales the cluster under write load. Returns the migration time and the longest write gap.
 async fn scale(context: &TestContext, cluster: &Cluster, shards: u16) -> Result<(Duration, Duration)> {
     let keys = count_keys(cluster).await?;
-    let mut watch = SlotWatch::open(cluster).await?;
+    let mut monitor = MigrationMonitor::open(cluster).await?;
     let is_even = |nodes: &[NodeLine]| {
-        let even = |node: &&NodeLine| node.slots.len().abs_diff(SLOTS / shards) <= 1;
-        nodes.iter().filter(even).count() == usize::from(shards)
+        let has_even_share = |node: &&NodeLine| node.slots.len().abs_diff(SLOTS / shards) <= 1;
+        nodes.iter().filter(has_even_share).count() == usize::from(shards)
     };
-    let scaled = Instant::now();
+    let scaled_at = Instant::now();
     let change = async {
         if shards < 4 {
             let load = Load::start(context, cluster).await?;
@@ -156,19 +156,19 @@ async fn scale(context: &TestContext, cluster: &Cluster, shards: u16) -> Result<
         .await?;
         Load::start(context, cluster).await
     };
-    let (took, load) = tokio::try_join!(watch.time_until(is_even), change)?;
+    let (took, load) = tokio::try_join!(monitor.time_until(is_even), change)?;
     let gap = longest_gap(context, load, &format!("to {shards} shards in {took:.2?}")).await?;
-    cluster.ready(scaled, LIMIT).await?;
-    let left = count_keys(cluster).await?;
-    ensure!(left == keys, "the key count changed from {keys} to {left}");
+    cluster.ready(scaled_at, LIMIT).await?;
+    let keys_after = count_keys(cluster).await?;
+    ensure!(keys_after == keys, "the key count changed from {keys} to {keys_after}");
     Ok((took, gap))
 }
 
 /// Uses `valkey-cli` with default options to move slots to one shard from all the others.
 async fn reshard_with_cli(context: &TestContext, cluster: &Cluster) -> Result<(Duration, Duration)> {
-    let mut watch = SlotWatch::open(cluster).await?;
+    let mut monitor = MigrationMonitor::open(cluster).await?;
     let target =
-        watch.nodes().await?.into_iter().find(|node| !node.slots.is_empty()).context("no node owns slots")?;
+        monitor.nodes().await?.into_iter().find(|node| !node.slots.is_empty()).context("no node owns slots")?;
     let password = Credentials::from_secret(&cluster.secret().await?).map_err(anyhow::Error::msg)?.operator;
     let pod = cluster.primary_of(0).await?;
     // `valkey-cli` passes this address to the source nodes, so `localhost` would make them connect to
@@ -179,19 +179,19 @@ async fn reshard_with_cli(context: &TestContext, cluster: &Cluster) -> Result<(D
          --cluster reshard {address} --cluster-from all --cluster-to {} --cluster-slots {CLI_SLOT_COUNT} --cluster-yes",
         cluster.namespace, target.id
     );
-    let words: Vec<&str> = command.split_whitespace().collect();
+    let args: Vec<&str> = command.split_whitespace().collect();
     // Allow for `valkey-cli` rounding each source's share.
     let expected = target.slots.len() + CLI_SLOT_COUNT - 2;
-    let has_all = |nodes: &[NodeLine]| nodes.iter().any(|node| node.slots.len() >= expected);
+    let is_resharded = |nodes: &[NodeLine]| nodes.iter().any(|node| node.slots.len() >= expected);
     let load = Load::start(context, cluster).await?;
-    let (took, _) = tokio::try_join!(watch.time_until(has_all), context.kubectl(&words))?;
+    let (took, _) = tokio::try_join!(monitor.time_until(is_resharded), context.kubectl(&args))?;
     Ok((took, longest_gap(context, load, "valkey-cli").await?))
 }
 
 /// Moves a quarter of all slots to another shard and back, each time with one plain migration.
 /// Returns the mean time, and the longest gap.
 async fn migrate_there_and_back(context: &TestContext, cluster: &Cluster) -> Result<(Duration, Duration)> {
-    let mut watch = SlotWatch::open(cluster).await?;
+    let mut monitor = MigrationMonitor::open(cluster).await?;
     let check = cluster.check().await?;
     let mut owners = check.answered().filter(|(_, _, me)| me.primary && !me.slots.is_empty());
     let ((source_addr, _, source), (target_addr, _, target)) =
@@ -213,7 +213,7 @@ async fn migrate_there_and_back(context: &TestContext, cluster: &Cluster) -> Res
         let mut node = connect(cluster, from).await?;
         let began = Instant::now();
         query(&mut node, &command).await?;
-        watch
+        monitor
             .wait_until(|nodes| nodes.iter().any(|n| n.id.as_str() == to && slots.is_subset(&n.slots)))
             .await?;
         took += began.elapsed();
@@ -223,28 +223,28 @@ async fn migrate_there_and_back(context: &TestContext, cluster: &Cluster) -> Res
 }
 
 /// Stops the load and returns its longest gap. Fails if a write was lost.
-async fn longest_gap(context: &TestContext, load: Load, what: &str) -> Result<Duration> {
-    let (report, _) = load.end(context, what).await?;
+async fn longest_gap(context: &TestContext, load: Load, label: &str) -> Result<Duration> {
+    let (report, _) = load.end(context, label).await?;
     ensure!(report.lost() == 0, "acknowledged writes were lost: {}", report.summary());
     Ok(report.longest_gap())
 }
 
 /// Connections to the first three shards' primaries, used to detect slot migrations.
-struct SlotWatch {
+struct MigrationMonitor {
     primaries: Vec<Connection>,
     /// The primaries' migration command counters at the time of connecting.
     calls: String,
 }
 
-impl SlotWatch {
+impl MigrationMonitor {
     async fn open(cluster: &Cluster) -> Result<Self> {
-        let mut watch = Self { primaries: Vec::new(), calls: String::new() };
+        let mut monitor = Self { primaries: Vec::new(), calls: String::new() };
         for shard in 0..3 {
             let addr = cluster.address(&cluster.primary_of(shard).await?).await?;
-            watch.primaries.push(connect(cluster, addr).await?);
+            monitor.primaries.push(connect(cluster, addr).await?);
         }
-        watch.calls = watch.migration_calls().await?;
-        Ok(watch)
+        monitor.calls = monitor.migration_calls().await?;
+        Ok(monitor)
     }
 
     /// Returns the time from the first migration command until the node list satisfies the predicate.
@@ -252,7 +252,7 @@ impl SlotWatch {
         let wait_start = Instant::now();
         while self.migration_calls().await? == self.calls {
             ensure!(wait_start.elapsed() < LIMIT, "no slot has moved within {LIMIT:?}");
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         let began = Instant::now();
         self.wait_until(is_done).await.map(|()| began.elapsed())
@@ -262,7 +262,7 @@ impl SlotWatch {
         let wait_start = Instant::now();
         while !is_done(&self.nodes().await?) {
             ensure!(wait_start.elapsed() < LIMIT, "the slots have not moved within {LIMIT:?}");
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }

@@ -66,8 +66,8 @@ impl Row {
     }
 
     /// Adds the baseline, which must use the same unit as the figure.
-    pub(crate) fn against(self, what: impl Into<String>, baseline: impl Into<Figure>) -> Self {
-        Self { baseline: Some((what.into(), baseline.into())), ..self }
+    pub(crate) fn against(self, label: impl Into<String>, baseline: impl Into<Figure>) -> Self {
+        Self { baseline: Some((label.into(), baseline.into())), ..self }
     }
 
     /// Adds the goal.
@@ -102,7 +102,7 @@ impl Row {
 impl fmt::Display for Row {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let optional = [
-            self.baseline.as_ref().map(|(what, figure)| format!("{figure} ({what})")),
+            self.baseline.as_ref().map(|(label, figure)| format!("{figure} ({label})")),
             self.ratio().map(|ratio| format!("{ratio:.2}")),
             self.goal.map(|goal| self.goal_text(goal)),
             self.goal.map(|goal| if self.has_reached(goal) { "yes" } else { "no" }.to_owned()),

@@ -39,7 +39,7 @@ const VALUE_BYTES: usize = 10_000;
 /// Number of keys per `MSET` when filling an unmanaged server.
 const KEYS_PER_BATCH: usize = 50;
 /// Starts an unmanaged server with the same full sync settings as cluster members.
-const BARE_SERVER: &str = "exec valkey-server --protected-mode no --save '' --rdbcompression no \
+const UNMANAGED_SERVER_COMMAND: &str = "exec valkey-server --protected-mode no --save '' --rdbcompression no \
                            --repl-diskless-sync-delay 0 --repl-diskless-load swapdb";
 
 async fn upgrade_empty(context: &TestContext, table: &Table) -> Result<()> {
@@ -52,7 +52,7 @@ async fn upgrade_empty(context: &TestContext, table: &Table) -> Result<()> {
         context.clean().await?;
     }
     let creation = median(creations);
-    let row = |work, time| Row::new(work, time).against("its creation", creation);
+    let row = |description, time| Row::new(description, time).against("its creation", creation);
     table.add(row("upgrade of an empty 3×1", median(upgrades)).with_goal(Goal::RatioAtMost(1.8)));
     Ok(())
 }
@@ -66,15 +66,15 @@ async fn upgrade_with_data(context: &TestContext, table: &Table) -> Result<()> {
     let keys = Server::primary(&cluster, 0).await?.number(&["DBSIZE"]).await?;
     ensure!(usize::try_from(keys)? == data.count, "{keys} of {} keys are left", data.count);
 
-    let (source, first_start) = start_bare_server(&cluster, "source").await?;
-    let (target, second_start) = start_bare_server(&cluster, "target").await?;
-    fill_bare_server(&cluster, source, data.count).await?;
-    let sync = bare_sync(&cluster, source, target).await?;
+    let (source, first_start) = start_unmanaged_server(&cluster, "source").await?;
+    let (target, second_start) = start_unmanaged_server(&cluster, "target").await?;
+    fill_unmanaged_server(&cluster, source, data.count).await?;
+    let sync = time_unmanaged_sync(&cluster, source, target).await?;
     context.say(format_args!(
         "unmanaged sync {sync:.2?}, Pod startups {first_start:.2?} and {second_start:.2?}"
     ));
-    let bare = 2 * sync + first_start + second_start;
-    let row = Row::new("upgrade of a 1×1 with 1 GB", time).against("two bare syncs and two Pod starts", bare);
+    let baseline = 2 * sync + first_start + second_start;
+    let row = Row::new("upgrade of a 1×1 with 1 GB", time).against("two bare syncs and two Pod starts", baseline);
     table.add(row.with_goal(Goal::RatioAtMost(1.3)));
     Ok(())
 }
@@ -94,11 +94,11 @@ async fn upgrade(cluster: &Cluster, mut spec: Value) -> Result<Duration> {
 
 /// Starts an unmanaged server in the cluster's namespace. Returns its address and the time until
 /// Kubernetes reported that address and the server replied.
-async fn start_bare_server(cluster: &Cluster, name: &str) -> Result<(SocketAddr, Duration)> {
+async fn start_unmanaged_server(cluster: &Cluster, name: &str) -> Result<(SocketAddr, Duration)> {
     let pod = json!({ "metadata": { "name": name }, "spec": {
         "terminationGracePeriodSeconds": 1,
         "securityContext": { "runAsNonRoot": true, "runAsUser": 999, "seccompProfile": { "type": "RuntimeDefault" } },
-        "containers": [{ "name": "server", "image": NEW_IMAGE, "command": ["sh", "-c", BARE_SERVER],
+        "containers": [{ "name": "server", "image": NEW_IMAGE, "command": ["sh", "-c", UNMANAGED_SERVER_COMMAND],
             "securityContext": { "allowPrivilegeEscalation": false, "capabilities": { "drop": ["ALL"] } } }] } });
     let (pods, began) = (cluster.pod_api(), Instant::now());
     pods.create(&PostParams::default(), &serde_json::from_value(pod)?).await?;
@@ -112,7 +112,7 @@ async fn start_bare_server(cluster: &Cluster, name: &str) -> Result<(SocketAddr,
     .await
 }
 
-async fn fill_bare_server(cluster: &Cluster, address: SocketAddr, keys: usize) -> Result<()> {
+async fn fill_unmanaged_server(cluster: &Cluster, address: SocketAddr, keys: usize) -> Result<()> {
     let mut server = Server::at(cluster, address).await?;
     let names: Vec<String> = (0..keys).map(|number| format!("bulk:{number}")).collect();
     for names in names.chunks(KEYS_PER_BATCH) {
@@ -123,7 +123,7 @@ async fn fill_bare_server(cluster: &Cluster, address: SocketAddr, keys: usize) -
 }
 
 /// Returns the time from `REPLICAOF` until the target has all of the source's keys.
-async fn bare_sync(cluster: &Cluster, source: SocketAddr, target: SocketAddr) -> Result<Duration> {
+async fn time_unmanaged_sync(cluster: &Cluster, source: SocketAddr, target: SocketAddr) -> Result<Duration> {
     let keys = Server::at(cluster, source).await?.number(&["DBSIZE"]).await?;
     let (mut replica, began) = (Server::at(cluster, target).await?, Instant::now());
     replica.call(&["REPLICAOF", &source.ip().to_string(), &source.port().to_string()]).await?;

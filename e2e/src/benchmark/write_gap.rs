@@ -10,14 +10,14 @@ use crate::harness::valkey_cluster::Cluster;
 use crate::scenarios::clients::changes::settled;
 
 /// Writes per second on each connection, which gives a resolution of 5 ms.
-const RATE: f64 = 200.0;
+const WRITES_PER_SECOND: f64 = 200.0;
 
 /// Returns the longest gap during a change, once the cluster has settled again.
 pub(super) async fn gap_during(
     cluster: &Cluster,
     change: impl Future<Output = Result<()>>,
 ) -> Result<Duration> {
-    let checker = WriteChecker::start(Options { rate: RATE, ..light_options(cluster, 0).await? }).await?;
+    let checker = WriteChecker::start(Options { rate: WRITES_PER_SECOND, ..light_options(cluster, 0).await? }).await?;
     checker.wait_flowing().await?;
     change.await?;
     checker.wait_flowing().await?;

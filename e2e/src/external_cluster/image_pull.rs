@@ -21,8 +21,8 @@ impl PullFailure {
             let reason = waiting.reason.as_deref()?;
             let pull_errors = ["ErrImagePull", "ImagePullBackOff", "InvalidImageName", "ErrImageNeverPull"];
             let message = waiting.message.clone().unwrap_or_default();
-            let found = Self { image: container.image.clone(), reason: reason.to_owned(), message };
-            pull_errors.contains(&reason).then_some(found)
+            let failure = Self { image: container.image.clone(), reason: reason.to_owned(), message };
+            pull_errors.contains(&reason).then_some(failure)
         })
     }
 
@@ -30,8 +30,8 @@ impl PullFailure {
     /// either. `option` is the command-line option that selects another image.
     pub fn advice(&self, context: &str, option: &str) -> String {
         let Self { image, reason, message } = self;
-        let local = image.starts_with("localhost/");
-        let archive = if local {
+        let is_local = image.starts_with("localhost/");
+        let archive_step = if is_local {
             "build it with `cargo sandbox images`, which prints the archive path"
         } else {
             "save it to an archive"
@@ -39,14 +39,14 @@ impl PullFailure {
         let (kind, k3d) = (context.strip_prefix("kind-"), context.strip_prefix("k3d-"));
         let load_kind = format!("`kind load image-archive ARCHIVE --name {}`", kind.unwrap_or("CLUSTER"));
         let load_k3d = format!("`k3d image import ARCHIVE --cluster {}`", k3d.unwrap_or("CLUSTER"));
-        let load = match (kind, k3d) {
+        let load_command = match (kind, k3d) {
             (Some(_), _) => load_kind,
             (None, Some(_)) => load_k3d,
             (None, None) => format!("{load_kind} or {load_k3d}"),
         };
         format!(
-            "the workers have no image {image} and cannot pull it ({reason}: {message}): {archive}, \
-             then load it with {load}; or push it to a registry and specify it with {option}"
+            "the workers have no image {image} and cannot pull it ({reason}: {message}): {archive_step}, \
+             then load it with {load_command}; or push it to a registry and specify it with {option}"
         )
     }
 }
@@ -64,13 +64,13 @@ mod tests {
 
     #[test]
     fn advice_includes_image_load_command() {
-        let pull = PullFailure::of(&pod("ErrImagePull")).unwrap();
-        let kind = pull.advice("kind-try", "--ledger-image");
+        let failure = PullFailure::of(&pod("ErrImagePull")).unwrap();
+        let kind = failure.advice("kind-try", "--ledger-image");
         assert!(
             kind.contains("kind load image-archive ARCHIVE --name try") && !kind.contains("k3d"),
             "{kind}"
         );
-        let other = pull.advice("prod", "--ledger-image");
+        let other = failure.advice("prod", "--ledger-image");
         assert!(other.contains("k3d image import") && other.contains("--ledger-image"), "{other}");
         assert_eq!(PullFailure::of(&pod("ContainerCreating")), None);
     }

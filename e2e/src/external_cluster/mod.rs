@@ -31,7 +31,7 @@ use sandbox::progress::Progress;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Extra latency allowed for port forwarding through the API server: a TLS handshake, two protocol
 /// upgrades, and an extra hop.
-const SLACK: Duration = Duration::from_secs(3);
+const PORT_FORWARD_LATENCY: Duration = Duration::from_secs(3);
 /// The oldest Kubernetes 1.x minor version that the operator supports.
 const MIN_MINOR_VERSION: u32 = 29;
 /// Timeout for `kubectl version --client`.
@@ -61,12 +61,12 @@ impl ExternalCluster {
             )?,
         };
         let context = selected_context(&kubeconfig, options.context.as_deref())?;
-        let choice = KubeConfigOptions { context: Some(context.clone()), ..KubeConfigOptions::default() };
-        let mut config = Config::from_custom_kubeconfig(kubeconfig, &choice).await?;
+        let config_options = KubeConfigOptions { context: Some(context.clone()), ..KubeConfigOptions::default() };
+        let mut config = Config::from_custom_kubeconfig(kubeconfig, &config_options).await?;
         config.connect_timeout = Some(CONNECT_TIMEOUT);
         let client = Client::try_from(config)?;
-        let answer = tokio::time::timeout(CONNECT_TIMEOUT, client.apiserver_version()).await;
-        let version = answer
+        let response = tokio::time::timeout(CONNECT_TIMEOUT, client.apiserver_version()).await;
+        let version = response
             .with_context(|| format!("no answer within {} s", CONNECT_TIMEOUT.as_secs()))
             .and_then(|reply| Ok(reply?))
             .with_context(|| format!("the API server of the context {context} cannot be reached"))?;
@@ -103,9 +103,9 @@ impl ExternalCluster {
 
     /// Returns a kubectl command with this kubeconfig and context; the caller adds the arguments.
     pub fn kubectl_command(&self) -> Command {
-        let mut words = self.kubectl.iter();
-        let mut command = Command::new(words.next().map_or_else(|| "kubectl".into(), PathBuf::clone));
-        command.args(words);
+        let mut argv = self.kubectl.iter();
+        let mut command = Command::new(argv.next().map_or_else(|| "kubectl".into(), PathBuf::clone));
+        command.args(argv);
         if let Some(path) = &self.options.kubeconfig {
             command.arg("--kubeconfig").arg(path);
         }
@@ -121,7 +121,7 @@ impl ExternalCluster {
 
     /// Returns the connection settings for reaching the namespace's nodes by port forwarding.
     pub fn access(&self, namespace: &str) -> Access {
-        Access::through_api_server(port_forward::pod_connector(self.client.clone(), namespace), SLACK)
+        Access::through_api_server(port_forward::pod_connector(self.client.clone(), namespace), PORT_FORWARD_LATENCY)
     }
 }
 

@@ -30,8 +30,8 @@ const FLOWING_TIMEOUT: Duration = Duration::from_secs(45);
 /// Timeout for the write checker to exit. Reading the writes back takes at most ten seconds.
 const EXIT_TIMEOUT: Duration = Duration::from_mins(1);
 /// Seconds after which an abandoned write checker is terminated. No scenario runs this long.
-const DEADLINE: i64 = 3600;
-const TICK: Duration = Duration::from_millis(100);
+const ACTIVE_DEADLINE_SECONDS: i64 = 3600;
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Exit codes that come with a report: 0 for success, 3 if a limit was exceeded.
 const REPORT_EXIT_CODES: [i32; 2] = [0, 3];
 /// Number of log lines to show if the write checker fails to run.
@@ -66,8 +66,8 @@ impl WriteCheckerPod {
         let name = format!("ledger-{:08x}", rand::random::<u32>());
         pods.create(&PostParams::default(), &pod(&name, external.ledger_image(), nodes, copies)?).await?;
         let (commands, pending_commands) = mpsc::unbounded_channel();
-        let (lines, stderr_lines) = mpsc::unbounded_channel();
-        let (output, stdout_lines) = mpsc::unbounded_channel();
+        let (stderr_sender, stderr_lines) = mpsc::unbounded_channel();
+        let (stdout_sender, stdout_lines) = mpsc::unbounded_channel();
         let image = external.ledger_image().to_owned();
         let this = Self {
             pods,
@@ -78,11 +78,11 @@ impl WriteCheckerPod {
             stdout_lines,
             next_request_id: AtomicUsize::new(0),
         };
-        let listening = async {
+        let wait_and_attach = async {
             this.wait_until_running(external).await?;
-            this.attach(pending_commands, output, lines).await
+            this.attach(pending_commands, stdout_sender, stderr_sender).await
         };
-        if let Err(error) = listening.await {
+        if let Err(error) = wait_and_attach.await {
             this.remove().await;
             return Err(error);
         }
@@ -93,8 +93,8 @@ impl WriteCheckerPod {
         let began = Instant::now();
         loop {
             let pod = self.pods.get(&self.name).await?;
-            if let Some(pull) = PullFailure::of(&pod) {
-                bail!(pull.advice(external.context(), "--ledger-image"));
+            if let Some(failure) = PullFailure::of(&pod) {
+                bail!(failure.advice(external.context(), "--ledger-image"));
             }
             let status = pod.status.unwrap_or_default();
             match status.phase.as_deref() {
@@ -111,23 +111,23 @@ impl WriteCheckerPod {
                     serde_json::to_string(&status.conditions)?
                 ),
             }
-            sleep(TICK).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
     async fn attach(
         &self,
         mut pending_commands: mpsc::UnboundedReceiver<String>,
-        output: mpsc::UnboundedSender<String>,
-        lines: mpsc::UnboundedSender<String>,
+        stdout_sender: mpsc::UnboundedSender<String>,
+        stderr_sender: mpsc::UnboundedSender<String>,
     ) -> Result<()> {
         let params = AttachParams::default().container(CONTAINER).stdin(true).stdout(true).stderr(true);
         let mut attached =
             self.pods.attach(&self.name, &params).await.context("attach to the write checker's Pod")?;
         let mut stdin = attached.stdin().context("no standard input")?;
         let (stdout, stderr) = (attached.stdout(), attached.stderr());
-        tokio::spawn(forward_lines(stdout.context("no standard output")?, output));
-        tokio::spawn(forward_lines(stderr.context("no standard error")?, lines));
+        tokio::spawn(forward_lines(stdout.context("no standard output")?, stdout_sender));
+        tokio::spawn(forward_lines(stderr.context("no standard error")?, stderr_sender));
         tokio::spawn(async move {
             while let Some(command) = pending_commands.recv().await {
                 if write_line(&mut stdin, &command).await.is_err() {
@@ -149,11 +149,11 @@ impl WriteCheckerPod {
     /// # Errors
     /// If any lanes are stalled (the error lists them), or the write checker is unresponsive.
     pub async fn wait_flowing(&self) -> Result<()> {
-        let number = self.next_request_id.fetch_add(1, Ordering::Relaxed);
+        let request_id = self.next_request_id.fetch_add(1, Ordering::Relaxed);
         let mut stderr_lines = self.stderr_lines.lock().await;
-        self.send(format!("flowing {number}"));
-        let (success_line, failure_prefix) = (format!("flowing {number}"), format!("not flowing {number}: "));
-        let answer = async {
+        self.send(format!("flowing {request_id}"));
+        let (success_line, failure_prefix) = (format!("flowing {request_id}"), format!("not flowing {request_id}: "));
+        let read_reply = async {
             while let Some(line) = stderr_lines.recv().await {
                 if line == success_line {
                     return Ok(());
@@ -173,7 +173,7 @@ impl WriteCheckerPod {
                 self.log_excerpt().await
             )
         };
-        timeout(FLOWING_TIMEOUT, answer).await.with_context(|| {
+        timeout(FLOWING_TIMEOUT, read_reply).await.with_context(|| {
             format!("the write checker Pod did not reply within {} s", FLOWING_TIMEOUT.as_secs())
         })?
     }
@@ -221,7 +221,7 @@ impl WriteCheckerPod {
             if let Some(terminated) = terminated {
                 return Ok(terminated);
             }
-            sleep(TICK).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -253,12 +253,12 @@ fn pod(name: &str, image: &str, nodes: &[SocketAddr], copies: u16) -> Result<Pod
     let seeds: Vec<String> = nodes.iter().map(ToString::to_string).collect();
     let security = json!({ "allowPrivilegeEscalation": false, "readOnlyRootFilesystem": true,
         "capabilities": { "drop": ["ALL"] } });
-    let numbers = [format!("--client-lanes={}", client_lanes(copies)), format!("--copies={copies}")];
-    let [lanes, copies] = &numbers;
+    let count_flags = [format!("--client-lanes={}", client_lanes(copies)), format!("--copies={copies}")];
+    let [lanes, copies] = &count_flags;
     let args = ["--seeds", &seeds.join(","), lanes, copies, "--stdin", "--json", "-"];
     let container = json!({ "name": CONTAINER, "image": image, "imagePullPolicy": "IfNotPresent",
         "args": args, "stdin": true, "securityContext": security });
-    let spec = json!({ "restartPolicy": "Never", "activeDeadlineSeconds": DEADLINE, "containers": [container],
+    let spec = json!({ "restartPolicy": "Never", "activeDeadlineSeconds": ACTIVE_DEADLINE_SECONDS, "containers": [container],
         "automountServiceAccountToken": false, "enableServiceLinks": false, "terminationGracePeriodSeconds": 1,
         "securityContext": { "runAsNonRoot": true, "runAsUser": 65532, "seccompProfile": { "type": "RuntimeDefault" } } });
     let labels = json!({ "app.kubernetes.io/name": "valkey-ledger" });

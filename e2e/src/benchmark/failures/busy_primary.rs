@@ -41,7 +41,7 @@ async fn run(context: &TestContext, table: &Table) -> Result<()> {
     let variants = [Some(SHORT_TIMEOUT_MS), None, Some(LONG_TIMEOUT_MS)]
         .map(|node_timeout_ms| ClusterVariant { node_timeout_ms, is_paused: false });
     let clusters = try_join_all(variants.map(|variant| variant.create(context))).await?;
-    for (shard, work, what) in
+    for (shard, work, activity) in
         [(0, BusyCause::Script, "runs a script"), (1, BusyCause::Stopped, "is suspended")]
     {
         let times =
@@ -50,7 +50,7 @@ async fn run(context: &TestContext, table: &Table) -> Result<()> {
         let [baseline, default, long] = times[..] else { anyhow::bail!("expected one result per cluster") };
         for (timeout, figure) in [("default node timeout", default), ("node timeout 15 s", long)] {
             let work =
-                format!("a primary that {what} for {} s keeps its role, {timeout}", BUSY_DURATION.as_secs());
+                format!("a primary that {activity} for {} s keeps its role, {timeout}", BUSY_DURATION.as_secs());
             let row = Row::new(work, figure).against("node timeout 2 s", baseline);
             table.add(row.with_goal(Goal::AtLeast(BUSY_DURATION.as_secs_f64())));
         }
@@ -64,26 +64,26 @@ async fn time_as_primary(
     context: &TestContext,
     cluster: &Cluster,
     shard: u16,
-    work: BusyCause,
+    cause: BusyCause,
 ) -> Result<Duration> {
     let primary = cluster.primary_of(shard).await?;
     let mut replica = Server::of_pod(cluster, &cluster.replica_of(shard, &primary).await?).await?;
     let checker = start_writes(cluster, 1).await?;
-    let ((), promoted) =
-        tokio::try_join!(keep_busy(context, cluster, &primary, work), promoted_after(&mut replica))?;
+    let ((), promotion_delay) =
+        tokio::try_join!(keep_busy(context, cluster, &primary, cause), promoted_after(&mut replica))?;
     cluster.wait_healthy(SHARDS.into(), 1, LIMIT).await?;
     cluster.ready(Instant::now(), LIMIT).await?;
     finish_writes(checker, 0).await?;
-    Ok(promoted.map_or(BUSY_DURATION, |after| after.min(BUSY_DURATION.saturating_sub(TICK))))
+    Ok(promotion_delay.map_or(BUSY_DURATION, |delay| delay.min(BUSY_DURATION.saturating_sub(TICK))))
 }
 
-async fn keep_busy(context: &TestContext, cluster: &Cluster, pod: &str, work: BusyCause) -> Result<()> {
-    match work {
+async fn keep_busy(context: &TestContext, cluster: &Cluster, pod: &str, cause: BusyCause) -> Result<()> {
+    match cause {
         BusyCause::Stopped => {
             let server = running_server(context, cluster, pod).await?;
-            let stopped = suspend_server(context.sandbox("suspends a process")?, server)?;
+            let suspension = suspend_server(context.sandbox("suspends a process")?, server)?;
             tokio::time::sleep(BUSY_DURATION).await;
-            stopped.repair()
+            suspension.repair()
         }
         BusyCause::Script => {
             let (mut script_client, mut kill_client) =

@@ -34,7 +34,7 @@ const CLUSTERS_PER_ROUND: usize = 3;
 
 /// The topologies with more primaries on one worker than on the other, where it matters which worker is
 /// lost.
-const UNEVEN: [Shape; CLUSTERS_PER_ROUND] = [Shape::fast(1, 1), Shape::fast(1, 2), Shape::fast(3, 1)];
+const UNEVEN_SHAPES: [Shape; CLUSTERS_PER_ROUND] = [Shape::fast(1, 1), Shape::fast(1, 2), Shape::fast(3, 1)];
 
 async fn measure(context: &TestContext, table: &Table, with_leader: bool) -> Result<()> {
     let shapes = [&SHAPES[..], &[Shape::safe(1, 1)]].concat();
@@ -51,7 +51,7 @@ async fn measure_other_worker(context: &TestContext, table: &Table) -> Result<()
     for with_leader in [false, true] {
         for loss in [WorkerLoss::Power, WorkerLoss::Network] {
             let round = Round { loss, with_leader, with_most_primaries: false, is_loaded: true };
-            measure_round(context, table, round, &UNEVEN).await?;
+            measure_round(context, table, round, &UNEVEN_SHAPES).await?;
         }
     }
     Ok(())

@@ -42,15 +42,15 @@ const BASELINE: ClusterVariant = ClusterVariant { node_timeout_ms: Some(SHORT_TI
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 async fn with_operator(context: &TestContext, table: &Table) -> Result<()> {
-    for (loss, what) in [(WorkerLoss::Power, "power"), (WorkerLoss::Network, "network")] {
+    for (loss, lost_resource) in [(WorkerLoss::Power, "power"), (WorkerLoss::Network, "network")] {
         let [candidate, baseline] = median_outcomes(context, loss, ClusterVariant::default()).await?;
         table.add(
-            Row::new(format!("a worker loses its {what}: longest gap"), candidate.gap)
+            Row::new(format!("a worker loses its {lost_resource}: longest gap"), candidate.gap)
                 .against("Valkey's election, node timeout 2 s", baseline.gap)
                 .with_goal(Goal::RatioAtMost(0.5)),
         );
-        let work = format!("a worker loses its {what}: all copies in sync again, small nodes");
-        table.add(Row::new(work, candidate.recovery_time).with_goal(Goal::AtMost(8.0)));
+        let description = format!("a worker loses its {lost_resource}: all copies in sync again, small nodes");
+        table.add(Row::new(description, candidate.recovery_time).with_goal(Goal::AtMost(8.0)));
     }
     Ok(())
 }
@@ -59,7 +59,7 @@ async fn with_operator(context: &TestContext, table: &Table) -> Result<()> {
 async fn node_timeout_cost(context: &TestContext, table: &Table) -> Result<()> {
     let without_operator = ClusterVariant { is_paused: true, ..ClusterVariant::default() };
     let [candidate, baseline] = median_outcomes(context, WorkerLoss::Network, without_operator).await?;
-    for (work, figure, baseline) in [
+    for (description, figure, baseline) in [
         ("a worker is lost while no operator acts: longest gap", candidate.gap, baseline.gap),
         (
             "a partitioned primary accepts local writes",
@@ -68,7 +68,7 @@ async fn node_timeout_cost(context: &TestContext, table: &Table) -> Result<()> {
         ),
     ] {
         table.add(
-            Row::new(work, figure).against("node timeout 2 s", baseline).with_goal(Goal::RatioAtMost(3.0)),
+            Row::new(description, figure).against("node timeout 2 s", baseline).with_goal(Goal::RatioAtMost(3.0)),
         );
     }
     Ok(())
@@ -99,10 +99,10 @@ async fn median_outcomes(
         rounds.extend([outcomes]);
         context.clean().await?;
     }
-    Ok([rounds.0, rounds.1].map(|all: Vec<Outcome>| Outcome {
-        gap: median(all.iter().map(|outcome| outcome.gap).collect()),
-        recovery_time: median(all.iter().map(|outcome| outcome.recovery_time).collect()),
-        time_to_rejection: median(all.iter().map(|outcome| outcome.time_to_rejection).collect()),
+    Ok([rounds.0, rounds.1].map(|samples: Vec<Outcome>| Outcome {
+        gap: median(samples.iter().map(|outcome| outcome.gap).collect()),
+        recovery_time: median(samples.iter().map(|outcome| outcome.recovery_time).collect()),
+        time_to_rejection: median(samples.iter().map(|outcome| outcome.time_to_rejection).collect()),
     }))
 }
 
@@ -113,15 +113,15 @@ async fn lose_worker(
     candidate: ClusterVariant,
 ) -> Result<(Outcome, Outcome)> {
     let worker = workers_without_leader(context).await?.pop().context("at least two workers are needed")?;
-    let (first, second) = tokio::try_join!(
+    let (candidate_victim, baseline_victim) = tokio::try_join!(
         Victim::prepare(context, candidate, &worker),
         Victim::prepare(context, BASELINE, &worker)
     )?;
-    let writes = tokio::try_join!(start_writes(&first.cluster, 0), start_writes(&second.cluster, 0))?;
+    let checkers = tokio::try_join!(start_writes(&candidate_victim.cluster, 0), start_writes(&baseline_victim.cluster, 0))?;
     let lost_at = Instant::now();
     let fault = loss.cause(context.sandbox("powers off and partitions workers")?, &worker)?;
     let outcomes =
-        tokio::try_join!(first.observe(writes.0, loss, lost_at), second.observe(writes.1, loss, lost_at));
+        tokio::try_join!(candidate_victim.observe(checkers.0, loss, lost_at), baseline_victim.observe(checkers.1, loss, lost_at));
     fault.repair()?;
     wait_for_worker(context, &worker).await?;
     outcomes
@@ -176,11 +176,11 @@ impl<'a> Victim<'a> {
 
 /// Waits until every shard has two in-sync copies outside the lost worker. Skips that worker's nodes,
 /// because every query to them would time out.
-async fn wait_for_copies_elsewhere(cluster: &Cluster, lost: &str) -> Result<()> {
+async fn wait_for_copies_elsewhere(cluster: &Cluster, lost_worker: &str) -> Result<()> {
     eventually("copies on the other workers", LIMIT, async || {
         let (workers, addresses) = tokio::try_join!(cluster.workers(), cluster.addresses())?;
         let elsewhere =
-            addresses.into_iter().filter(|(pod, _)| workers.get(pod).is_some_and(|on| on != lost));
+            addresses.into_iter().filter(|(pod, _)| workers.get(pod).is_some_and(|worker| worker != lost_worker));
         let nodes: Vec<SocketAddr> = elsewhere.map(|(_, address)| address).collect();
         let copies: Vec<usize> =
             cluster.check_nodes(&nodes).await?.shards().iter().map(Shard::copies).collect();
@@ -195,8 +195,8 @@ async fn write_until_refused(node: &mut Connection, key: &str) -> Result<()> {
     let began = Instant::now();
     loop {
         if let Some(error) = node.call(&["SET", key, "1"], REPLY_TIMEOUT).await?.error() {
-            let has_stopped = error.starts_with("CLUSTERDOWN") || error.starts_with("NOREPLICAS");
-            ensure!(has_stopped, "the partitioned primary replies {error}");
+            let is_write_rejection = error.starts_with("CLUSTERDOWN") || error.starts_with("NOREPLICAS");
+            ensure!(is_write_rejection, "the partitioned primary replies {error}");
             return Ok(());
         }
         ensure!(began.elapsed() < LIMIT, "the partitioned primary accepts writes after {LIMIT:?}");

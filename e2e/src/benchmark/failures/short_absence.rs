@@ -27,7 +27,7 @@ pub(in crate::benchmark) const MEASUREMENT: Measurement = Measurement {
 const PARTITION_DURATION: Duration = Duration::from_secs(10);
 /// Shard size in megabytes. It exceeds 256 MiB, because smaller shards get a missing copy replaced
 /// immediately.
-const MEGABYTES: usize = 300;
+const SHARD_MEGABYTES: usize = 300;
 
 async fn run(context: &TestContext, table: &Table) -> Result<()> {
     let spec = json!({ "shards": SHARDS, "replicas": 1, "resources": { "limits": { "memory": "1Gi" } } });
@@ -35,7 +35,7 @@ async fn run(context: &TestContext, table: &Table) -> Result<()> {
     cluster.ready(cluster.applied, LIMIT).await?;
     let (shard, worker) = replica_not_on(&cluster, &leader_worker(context).await?).await?;
     let data = BulkData::of(Values::Strings(20_000)).in_shard(&cluster, shard).await?;
-    data.fill(&cluster, Level::Bytes(MEGABYTES * 1_000_000)).await?;
+    data.fill(&cluster, Level::Bytes(SHARD_MEGABYTES * 1_000_000)).await?;
     let primary = cluster.primary_of(shard).await?;
     let full_syncs = async || Server::of_pod(&cluster, &primary).await?.info(["sync_full"]).await;
     let [before] = full_syncs().await?;
@@ -50,21 +50,21 @@ async fn run(context: &TestContext, table: &Table) -> Result<()> {
 
     let [after] = full_syncs().await?;
     let syncs = Figure::new(u32::try_from(after - before)?.into(), "full syncs");
-    let work = format!(
-        "the worker of a replica with {MEGABYTES} MB is back after {} s",
+    let description = format!(
+        "the worker of a replica with {SHARD_MEGABYTES} MB is back after {} s",
         PARTITION_DURATION.as_secs()
     );
-    table.add(Row::new(work, syncs).with_goal(Goal::AtMost(0.0)));
+    table.add(Row::new(description, syncs).with_goal(Goal::AtMost(0.0)));
     finish_writes(checker, 0).await.map(drop)
 }
 
 /// Returns a shard whose replica is not on the worker `excluded`, along with the replica's worker.
 async fn replica_not_on(cluster: &Cluster, excluded: &str) -> Result<(u16, String)> {
     let mut workers = cluster.workers().await?;
-    let mut found = None;
+    let mut placement = None;
     for shard in 0..SHARDS {
         let replica = cluster.replica_of(shard, &cluster.primary_of(shard).await?).await?;
-        found = found.or(workers.remove(&replica).filter(|on| on != excluded).map(|on| (shard, on)));
+        placement = placement.or(workers.remove(&replica).filter(|worker| worker != excluded).map(|worker| (shard, worker)));
     }
-    found.with_context(|| format!("all replicas are on {excluded}"))
+    placement.with_context(|| format!("all replicas are on {excluded}"))
 }

@@ -35,21 +35,21 @@ pub(in crate::benchmark) const MEASUREMENT: Measurement = Measurement {
 
 const WORKERS: usize = 1000;
 /// The fleet sizes to compare. Each cluster has three shards with one replica each.
-const FEW: usize = 20;
-const MANY: usize = 200;
+const SMALL_FLEET: usize = 20;
+const LARGE_FLEET: usize = 200;
 const SHARDS: usize = 3;
 const MEMBERS: usize = 2 * SHARDS;
-/// The namespace of the cluster whose primaries are killed. All clusters share the name `NAME`.
-const VICTIM: &str = "victim";
-const NAME: &str = "c";
+/// The namespace of the cluster whose primaries are killed. All clusters share the name `CLUSTER_NAME`.
+const VICTIM_NAMESPACE: &str = "victim";
+const CLUSTER_NAME: &str = "c";
 /// Number of primary crashes per median.
 const CRASHES: usize = 7;
 /// The time from startup to the first periodic passes. Measuring earlier would understate the idle CPU.
 const WARM_UP: Duration = Duration::from_secs(40);
 /// How long the CPU time is measured. It covers at least one periodic pass of every cluster.
-const IDLE: Duration = Duration::from_mins(1);
+const IDLE_WINDOW: Duration = Duration::from_mins(1);
 /// Timeout for each wait.
-const LIMIT: Duration = Duration::from_mins(1);
+const WAIT_TIMEOUT: Duration = Duration::from_mins(1);
 
 async fn run(program: &Path, table: &Table) -> Result<()> {
     let roots = block_in_place(|| valkey_roots(&Cache::open()?, &Progress::hidden()))?;
@@ -60,17 +60,17 @@ async fn run(program: &Path, table: &Table) -> Result<()> {
         api.put(&worker(&worker_name(number)));
     }
     let [mut prototype, mut victim] =
-        [PROTOTYPE, VICTIM].map(|namespace| Kubelet::new(&api, namespace, valkey));
+        [PROTOTYPE, VICTIM_NAMESPACE].map(|namespace| Kubelet::new(&api, namespace, valkey));
     let operator = OperatorProcess::start(program, &api).await?;
     create_cluster(&api, PROTOTYPE, &mut prototype).await.with_context(|| operator.log_tail())?;
-    create_cluster(&api, VICTIM, &mut victim).await.with_context(|| operator.log_tail())?;
+    create_cluster(&api, VICTIM_NAMESPACE, &mut victim).await.with_context(|| operator.log_tail())?;
     drop(operator);
 
-    let few = measure(program, &api, FEW, &prototype, &mut victim).await?;
-    let many = measure(program, &api, MANY, &prototype, &mut victim).await?;
-    let row = |what: &str, figure: fn(&Results) -> Figure| {
-        Row::new(format!("{MANY} clusters of 3×1, {WORKERS} workers: {what}"), figure(&many))
-            .against(format!("{FEW} clusters"), figure(&few))
+    let few = measure(program, &api, SMALL_FLEET, &prototype, &mut victim).await?;
+    let many = measure(program, &api, LARGE_FLEET, &prototype, &mut victim).await?;
+    let row = |metric: &str, figure: fn(&Results) -> Figure| {
+        Row::new(format!("{LARGE_FLEET} clusters of 3×1, {WORKERS} workers: {metric}"), figure(&many))
+            .against(format!("{SMALL_FLEET} clusters"), figure(&few))
     };
     table.add(row("peak memory", |r| r.peak_memory).with_goal(Goal::AtMost(256.0)));
     table.add(row("idle CPU", |r| r.idle_cpu).with_goal(Goal::AtMost(300.0)));
@@ -102,8 +102,8 @@ async fn measure(
     let operator = start_with_more_clusters(program, api, clusters).await?;
     sleep(WARM_UP).await;
     let before = operator.cpu_seconds()?;
-    sleep(IDLE).await;
-    let millicores = (operator.cpu_seconds()? - before) / IDLE.as_secs_f64() * 1000.0;
+    sleep(IDLE_WINDOW).await;
+    let millicores = (operator.cpu_seconds()? - before) / IDLE_WINDOW.as_secs_f64() * 1000.0;
     let failover = median_failover(api, victim, 0).await.with_context(|| operator.log_tail())?;
     let busy_failover = median_failover(api, victim, WORKERS).await.with_context(|| operator.log_tail())?;
 
@@ -141,27 +141,27 @@ fn is_ready(cluster: &ValkeyCluster) -> bool {
 }
 
 async fn create_cluster(api: &ApiServer, namespace: &str, kubelet: &mut Kubelet) -> Result<()> {
-    let mut new = cluster(namespace, NAME);
-    (new.metadata.uid, new.spec.replicas) = (Some(namespace.to_owned()), 1);
-    api.put(&new);
-    ready_pair(api, namespace, kubelet, 0, None).await.map(drop)
+    let mut resource = cluster(namespace, CLUSTER_NAME);
+    (resource.metadata.uid, resource.spec.replicas) = (Some(namespace.to_owned()), 1);
+    api.put(&resource);
+    wait_for_ready_shard(api, namespace, kubelet, 0, None).await.map(drop)
 }
 
-/// Runs the Pods until the cluster is Ready and `dead` is no longer a primary. Returns the names of the
+/// Runs the Pods until the cluster is Ready and `dead_primary` is no longer a primary. Returns the names of the
 /// shard's primary and replica Pods.
-async fn ready_pair(
+async fn wait_for_ready_shard(
     api: &ApiServer,
     namespace: &str,
     kubelet: &mut Kubelet,
     shard: usize,
-    dead: Option<&str>,
+    dead_primary: Option<&str>,
 ) -> Result<(String, String)> {
-    eventually("the cluster to be Ready", LIMIT, async || {
+    eventually("the cluster to be Ready", WAIT_TIMEOUT, async || {
         kubelet.sync().await?;
-        let ready = api.find(namespace, NAME).filter(is_ready).context("the cluster is not Ready")?;
+        let ready = api.find(namespace, CLUSTER_NAME).filter(is_ready).context("the cluster is not Ready")?;
         let topology = ready.status.context("the cluster has no status")?.topology;
         let mut primaries = topology.iter().filter_map(|shard| shard.primary.as_ref());
-        ensure!(primaries.all(|primary| Some(primary.pod.as_str()) != dead), "the status is outdated");
+        ensure!(primaries.all(|primary| Some(primary.pod.as_str()) != dead_primary), "the status is outdated");
         let shard = topology.into_iter().nth(shard);
         let pair = shard.and_then(|shard| Some((shard.primary?.pod, shard.replicas.into_iter().next()?.pod)));
         pair.context("the shard is incomplete")
@@ -175,7 +175,7 @@ async fn start_with_more_clusters(program: &Path, api: &ApiServer, total: usize)
     let namespaces: Vec<String> = (existing..total).map(|number| format!("copy-{number}")).collect();
     block_in_place(|| copy_prototype(api, &namespaces, (existing * MEMBERS..).map(worker_name)))?;
     let operator = OperatorProcess::start(program, api).await?;
-    eventually("the operator to observe every cluster", LIMIT, async || {
+    eventually("the operator to observe every cluster", WAIT_TIMEOUT, async || {
         let idle = operator.idle_namespaces().len();
         ensure!(idle == total, "{idle} of {total} clusters are reconciled");
         Ok(())
@@ -184,28 +184,28 @@ async fn start_with_more_clusters(program: &Path, api: &ApiServer, total: usize)
     Ok(operator)
 }
 
-/// Kills primaries one at a time, each halfway through relabelling `relabelled` workers. Returns the
+/// Kills primaries one at a time, each halfway through relabelling `relabel_count` workers. Returns the
 /// median time until the replica receives `CLUSTER FAILOVER`.
-async fn median_failover(api: &ApiServer, kubelet: &mut Kubelet, relabelled: usize) -> Result<Figure> {
-    let (mut times, mut dead) = (Vec::new(), None::<String>);
+async fn median_failover(api: &ApiServer, kubelet: &mut Kubelet, relabel_count: usize) -> Result<Figure> {
+    let (mut times, mut dead_primary) = (Vec::new(), None::<String>);
     // Rotate through the shards, because repeated crashes in one shard delay its replacement Pod.
     for shard in (0..SHARDS).cycle().take(CRASHES) {
-        let (primary, replica) = ready_pair(api, VICTIM, kubelet, shard, dead.as_deref()).await?;
-        relabel(api, 0..relabelled / 2).await?;
-        let rest = relabel(api, relabelled / 2..relabelled);
-        let killed = Timestamp::now();
+        let (primary, replica) = wait_for_ready_shard(api, VICTIM_NAMESPACE, kubelet, shard, dead_primary.as_deref()).await?;
+        relabel(api, 0..relabel_count / 2).await?;
+        let second_half = relabel(api, relabel_count / 2..relabel_count);
+        let killed_at = Timestamp::now();
         kubelet.kill(&primary);
         // The time comes from the log, because frequent polling would compete with the operator for CPU.
-        let commanded = eventually("the failover command", LIMIT, async || {
+        let failover_at = eventually("the failover command", WAIT_TIMEOUT, async || {
             forced_failover_time(&kubelet.log_tail(&replica)?)
         })
         .await?;
-        times.push(Duration::try_from(commanded.duration_since(killed))?);
-        rest.await?;
+        times.push(Duration::try_from(failover_at.duration_since(killed_at))?);
+        second_half.await?;
         kubelet.report_kill(&primary).await?;
-        dead = Some(primary);
+        dead_primary = Some(primary);
     }
-    ready_pair(api, VICTIM, kubelet, 0, dead.as_deref()).await?;
+    wait_for_ready_shard(api, VICTIM_NAMESPACE, kubelet, 0, dead_primary.as_deref()).await?;
     Ok(Figure::new(median(times).as_secs_f64() * 1000.0, "ms"))
 }
 

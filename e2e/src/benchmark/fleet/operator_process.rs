@@ -14,7 +14,7 @@ use tokio::process::{Child, Command};
 use tokio::task::JoinSet;
 
 /// Number of log lines to show on failure.
-const LOG_TAIL: usize = 30;
+const LOG_TAIL_LINES: usize = 30;
 
 /// A running operator. It is killed when it is dropped.
 pub(super) struct OperatorProcess {
@@ -75,8 +75,8 @@ impl OperatorProcess {
     /// Returns the tail of the operator's log.
     pub(super) fn log_tail(&self) -> String {
         let log = self.log();
-        let earlier = log.lines().count().saturating_sub(LOG_TAIL);
-        log.lines().skip(earlier).collect::<Vec<_>>().join("\n")
+        let skipped_lines = log.lines().count().saturating_sub(LOG_TAIL_LINES);
+        log.lines().skip(skipped_lines).collect::<Vec<_>>().join("\n")
     }
 
     fn log(&self) -> String {

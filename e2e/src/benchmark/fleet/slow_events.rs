@@ -23,11 +23,11 @@ pub(in crate::benchmark) const MEASUREMENT: Measurement = Measurement {
 /// Latency injected into each event write.
 const EVENT_LATENCY: Duration = Duration::from_secs(10);
 /// Number of samples per median.
-const CHANGES: usize = 9;
+const SAMPLES: usize = 9;
 /// Delay before each change, so that reconciliation of the previous change can finish.
-const PAUSE: Duration = Duration::from_millis(300);
+const SETTLE_TIME: Duration = Duration::from_millis(300);
 /// Timeout for one step.
-const LIMIT: Duration = Duration::from_mins(1);
+const STEP_TIMEOUT: Duration = Duration::from_mins(1);
 
 async fn run(program: &Path, table: &Table) -> Result<()> {
     let baseline = milliseconds_to_next_step(program, Duration::ZERO).await?;
@@ -45,15 +45,15 @@ async fn milliseconds_to_next_step(program: &Path, delay: Duration) -> Result<Fi
     api.put(&worker("w1"));
     api.fault(move |call| (call.resource == "events" && call.verb != "list").then_some(Fault::Delay(delay)));
     let operator = OperatorProcess::start(program, &api).await?;
-    let (mut growing, mut times) = (cluster("ns", "c"), Vec::new());
-    for _ in 0..=CHANGES {
-        let new_pod = format!("valkey-c-{}-0", growing.spec.shards);
-        growing.spec.shards += 1;
-        sleep(PAUSE).await;
-        api.put(&growing);
+    let (mut resource, mut times) = (cluster("ns", "c"), Vec::new());
+    for _ in 0..=SAMPLES {
+        let new_pod = format!("valkey-c-{}-0", resource.spec.shards);
+        resource.spec.shards += 1;
+        sleep(SETTLE_TIME).await;
+        api.put(&resource);
         let began = Instant::now();
         while api.value::<Pod>("ns", &new_pod).is_none() {
-            ensure!(began.elapsed() < LIMIT, "{new_pod} was not created:\n{}", operator.log_tail());
+            ensure!(began.elapsed() < STEP_TIMEOUT, "{new_pod} was not created:\n{}", operator.log_tail());
             sleep(Duration::from_millis(1)).await;
         }
         times.push(began.elapsed());
