@@ -12,10 +12,10 @@ use common::processes::{Processes, node_config};
 use common::{call_node, newest_version};
 
 /// Returns an object with the given observed generation, and the given conditions set to true.
-fn object(observed: i64, conditions: &[&str]) -> Value {
+fn object(observed_generation: i64, conditions: &[&str]) -> Value {
     let condition = |type_: &&str| json!({ "type": type_, "status": "True", "message": type_ });
-    let all: Vec<Value> = conditions.iter().map(condition).collect();
-    json!({ "metadata": { "generation": 2 }, "status": { "observedGeneration": observed, "conditions": all } })
+    let entries: Vec<Value> = conditions.iter().map(condition).collect();
+    json!({ "metadata": { "generation": 2 }, "status": { "observedGeneration": observed_generation, "conditions": entries } })
 }
 
 #[tokio::test]

@@ -68,17 +68,17 @@ async fn sampler_tracks_failover_and_crash() {
     // Shard 0 fails over, keeping both copies and its shard ID. Shard 1 loses its replica permanently.
     let replica = processes.addr(THREE.replica(0, 0));
     call_node(replica, &["CLUSTER", "FAILOVER"]).await;
-    let all = processes.addrs();
-    ClusterCheck::wait(&access, &all, &HEALTHY, Duration::from_secs(10)).await.unwrap();
+    let addrs = processes.addrs();
+    ClusterCheck::wait(&access, &addrs, &HEALTHY, Duration::from_secs(10)).await.unwrap();
     // The latest sample may have been taken during the failover.
     let has_all_shards = || sampler.latest().formed() && sampler.latest().shards().len() == 3;
     wait_until("the sampler sees three shards again", async || has_all_shards()).await;
-    let steady = sampler.latest().shards();
+    let shards_before_kill = sampler.latest().shards();
     let before_kill = sampler.elapsed();
     processes.server(THREE.replica(1, 0)).kill();
     let after_kill = sampler.elapsed();
     let affected_shard =
-        steady.iter().find(|shard| shard.primary_addr == Some(processes.addr(1))).unwrap().id.clone();
+        shards_before_kill.iter().find(|shard| shard.primary_addr == Some(processes.addr(1))).unwrap().id.clone();
     wait_until("the sampler sees the loss", async || {
         sampler.latest().shards().iter().any(|shard| shard.id == affected_shard && shard.copies() == 1)
     })
@@ -86,15 +86,15 @@ async fn sampler_tracks_failover_and_crash() {
     tokio::time::sleep(Duration::from_secs(1)).await;
     let history = sampler.stop().await.unwrap();
 
-    let below = history.below(2);
-    let reported = below[&affected_shard];
-    let (most, least) = (history.end.saturating_sub(before_kill), history.end.saturating_sub(after_kill));
+    let time_below_two_copies = history.below(2);
+    let reported = time_below_two_copies[&affected_shard];
+    let (max_dead_time, min_dead_time) = (history.end.saturating_sub(before_kill), history.end.saturating_sub(after_kill));
     assert!(
-        reported <= most + Duration::from_millis(200),
-        "{reported:?} below two copies, dead for {most:?}"
+        reported <= max_dead_time + Duration::from_millis(200),
+        "{reported:?} below two copies, dead for {max_dead_time:?}"
     );
-    assert!(reported + Duration::from_secs(1) > least, "{reported:?} below two copies, dead for {least:?}");
-    assert_eq!(steady.len(), 3);
+    assert!(reported + Duration::from_secs(1) > min_dead_time, "{reported:?} below two copies, dead for {min_dead_time:?}");
+    assert_eq!(shards_before_kill.len(), 3);
     // Nodes are not sampled at exactly the same time, so during the failover both or neither may claim
     // the slots.
     assert!(history.uncovered() < Duration::from_millis(200), "{}", history.summary());

@@ -32,20 +32,20 @@ use common::processes::{Processes, node_config};
 use common::shape::Shape;
 use common::{REPLY, all_versions, call_node, run_alone, wait_until};
 
-const LIMIT: Duration = Duration::from_secs(1);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(1);
 const PASSWORD: &str = "0123456789abcdef";
 
 /// Starts two servers on which `user` has all its permissions except `omitted`.
-fn servers(root: &ValkeyRoot, user: &str, omitted: &str, lines: &str) -> Processes {
+fn servers(root: &ValkeyRoot, user: &str, omitted: &str, config_lines: &str) -> Processes {
     let rules: Vec<&str> = user_permissions(user).filter(|permission| *permission != omitted).collect();
     let acl = format!("user default on nopass ~* &* +@all\nuser {user} on >{PASSWORD} {}\n", rules.join(" "));
-    let config = node_config().with_acl(&acl).with_lines(lines);
+    let config = node_config().with_acl(&acl).with_lines(config_lines);
     Processes::start(root, 2, config)
 }
 
 /// Returns the commands and keys denied to `user`, according to the ACL log.
-async fn refused(at: SocketAddr, user: &str) -> Vec<String> {
-    let log = call_node(at, &["ACL", "LOG", "100"]).await;
+async fn acl_denials(node: SocketAddr, user: &str) -> Vec<String> {
+    let log = call_node(node, &["ACL", "LOG", "100"]).await;
     let entry = |entry: &Reply| {
         let fields = entry.items()?;
         let field = |name: &str| fields.chunks(2).find(|f| f[0].text() == Some(name))?[1].text();
@@ -55,10 +55,10 @@ async fn refused(at: SocketAddr, user: &str) -> Vec<String> {
     log.items().unwrap().iter().filter_map(entry).collect()
 }
 
-async fn operator(at: SocketAddr) -> Box<dyn Node> {
+async fn operator(addr: SocketAddr) -> Box<dyn Node> {
     let (username, password) = (Some(OPERATOR_USER.to_owned()), Some(PASSWORD.to_owned()));
     FredConnector
-        .connect(at, &ConnectOptions { username, password, ..ConnectOptions::default() })
+        .connect(addr, &ConnectOptions { username, password, ..ConnectOptions::default() })
         .await
         .unwrap()
 }
@@ -90,7 +90,7 @@ async fn run_operator_commands(node: &dyn Node, other: SocketAddr) {
     let _ = functions::delete_library(node, "lib").await;
     let (host, port) = (other.ip().to_string(), other.port().to_string());
     let key = [vec![b"key".to_vec()]];
-    let _ = commands::migrate_keys(node, (&host, &port), (OPERATOR_USER, PASSWORD), LIMIT, (0, &key)).await;
+    let _ = commands::migrate_keys(node, (&host, &port), (OPERATOR_USER, PASSWORD), COMMAND_TIMEOUT, (0, &key)).await;
 }
 
 /// Number of server pairs to run concurrently. Each is mostly idle during its two-second startup delay.
@@ -99,17 +99,17 @@ const CONCURRENCY: usize = 6;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn operator_needs_every_permission() {
     let _alone = run_alone().await;
-    let all: Vec<&str> =
+    let omissions: Vec<&str> =
         user_permissions(OPERATOR_USER).filter(|permission| permission.starts_with(['+', '~'])).collect();
-    let all: Vec<&str> = [""].into_iter().chain(all).collect();
+    let omissions: Vec<&str> = [""].into_iter().chain(omissions).collect();
     for root in all_versions() {
-        for batch in all.chunks(CONCURRENCY) {
-            join_all(batch.iter().map(|omitted| operator_without(root, omitted))).await;
+        for batch in omissions.chunks(CONCURRENCY) {
+            join_all(batch.iter().map(|omitted| check_operator_without(root, omitted))).await;
         }
     }
 }
 
-async fn operator_without(root: &ValkeyRoot, omitted: &str) {
+async fn check_operator_without(root: &ValkeyRoot, omitted: &str) {
     let servers = servers(root, OPERATOR_USER, omitted, "");
     let (first_node, second_node) = (servers.addr(0), servers.addr(1));
     call_node(first_node, &["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]).await;
@@ -119,22 +119,22 @@ async fn operator_without(root: &ValkeyRoot, omitted: &str) {
     .await;
     call_node(first_node, &["SET", "key", "value"]).await;
     run_operator_commands(&*operator(first_node).await, second_node).await;
-    let found =
-        [refused(first_node, OPERATOR_USER).await, refused(second_node, OPERATOR_USER).await].concat();
-    let what = format!("Valkey {} without {omitted:?}: refused {found:?}", root.version);
+    let denials =
+        [acl_denials(first_node, OPERATOR_USER).await, acl_denials(second_node, OPERATOR_USER).await].concat();
+    let message = format!("Valkey {} without {omitted:?}: refused {denials:?}", root.version);
     match omitted.split_at_checked(1) {
-        None => assert!(found.is_empty(), "{what}"),
-        Some(("~", _)) => assert!(found.iter().any(|f| f.starts_with("key ")), "{what}"),
+        None => assert!(denials.is_empty(), "{message}"),
+        Some(("~", _)) => assert!(denials.iter().any(|f| f.starts_with("key ")), "{message}"),
         Some((_, command)) => {
             let expected = format!("command {command}");
-            assert!(found.iter().any(|f| *f == expected || f.starts_with(&format!("{expected}|"))), "{what}");
+            assert!(denials.iter().any(|f| *f == expected || f.starts_with(&format!("{expected}|"))), "{message}");
         }
     }
 }
 
 /// The commands that `redis_exporter` (<https://github.com/oliver006/redis_exporter>) sends to scrape a
 /// cluster node when configured not to read settings.
-const SCRAPE: [&[&str]; 7] = [
+const SCRAPE_COMMANDS: [&[&str]; 7] = [
     &["CLIENT", "SETNAME", "redis_exporter"],
     &["PING"],
     &["INFO", "ALL"],
@@ -145,23 +145,23 @@ const SCRAPE: [&[&str]; 7] = [
 ];
 /// Exporter commands that are denied on purpose. `CONFIG GET` reveals the replication password, and
 /// `SLOWLOG GET` reveals client data.
-const WITHHELD: [&[&str]; 2] = [&["CONFIG", "GET", "*"], &["SLOWLOG", "GET", "1"]];
+const DENIED_COMMANDS: [&[&str]; 2] = [&["CONFIG", "GET", "*"], &["SLOWLOG", "GET", "1"]];
 
 /// Runs the commands as the exporter's user and returns those that were denied.
-async fn denied_to_exporter(at: SocketAddr, commands: &[&[&str]]) -> Vec<String> {
+async fn denied_to_exporter(addr: SocketAddr, commands: &[&[&str]]) -> Vec<String> {
     let login = Credentials { user: Some(EXPORTER_USER.to_owned()), password: Some(PASSWORD.to_owned()) };
-    let mut open = Connection::open(&Login::default().with_login(login), at, REPLY).await.unwrap();
-    let mut refused = Vec::new();
+    let mut connection = Connection::open(&Login::default().with_login(login), addr, REPLY).await.unwrap();
+    let mut denied = Vec::new();
     for command in commands {
-        let reply = open.call(command, REPLY).await.unwrap();
-        let words = command.iter().take(2).map(|w| w.to_ascii_lowercase()).collect::<Vec<_>>();
+        let reply = connection.call(command, REPLY).await.unwrap();
+        let name_parts = command.iter().take(2).map(|w| w.to_ascii_lowercase()).collect::<Vec<_>>();
         match reply.error() {
-            Some(why) if why.starts_with("NOPERM") => refused.push(words.join("|")),
+            Some(why) if why.starts_with("NOPERM") => denied.push(name_parts.join("|")),
             Some(why) => panic!("{command:?}: {why}"),
             None => {}
         }
     }
-    refused
+    denied
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -177,18 +177,18 @@ async fn exporter_needs_every_permission() {
         );
         for omitted in granted {
             let servers = servers(root, EXPORTER_USER, omitted, "");
-            let found = denied_to_exporter(servers.addr(0), &SCRAPE).await;
+            let denials = denied_to_exporter(servers.addr(0), &SCRAPE_COMMANDS).await;
             let expected = omitted.trim_start_matches('+');
             let is_expected = |f: &String| f == expected || f.split('|').next() == Some(expected);
             assert!(
-                found.len() == 1 && found.iter().all(is_expected),
-                "Valkey {} without {omitted}: {found:?}",
+                denials.len() == 1 && denials.iter().all(is_expected),
+                "Valkey {} without {omitted}: {denials:?}",
                 root.version
             );
         }
         let servers = servers(root, EXPORTER_USER, "", "");
-        assert!(denied_to_exporter(servers.addr(0), &SCRAPE).await.is_empty(), "Valkey {}", root.version);
-        let withheld = denied_to_exporter(servers.addr(0), &WITHHELD).await;
+        assert!(denied_to_exporter(servers.addr(0), &SCRAPE_COMMANDS).await.is_empty(), "Valkey {}", root.version);
+        let withheld = denied_to_exporter(servers.addr(0), &DENIED_COMMANDS).await;
         assert_eq!(withheld, ["config|get", "slowlog|get"], "Valkey {}", root.version);
     }
 }
@@ -211,7 +211,7 @@ async fn replication_needs_every_permission() {
             call_node(replica, &["REPLICAOF", &primary.ip().to_string(), &primary.port().to_string()]).await;
             let expected = format!("command {}", permission.trim_start_matches('+'));
             wait_until(&format!("Valkey {} to refuse {permission}", root.version), async || {
-                refused(primary, REPLICATION_USER).await.contains(&expected)
+                acl_denials(primary, REPLICATION_USER).await.contains(&expected)
             })
             .await;
         }
@@ -226,7 +226,7 @@ async fn replication_needs_every_permission() {
                 .contains("master_link_status:up")
         })
         .await;
-        assert!(refused(primary, REPLICATION_USER).await.is_empty(), "Valkey {}", root.version);
+        assert!(acl_denials(primary, REPLICATION_USER).await.is_empty(), "Valkey {}", root.version);
     }
 }
 
@@ -234,7 +234,7 @@ async fn replication_needs_every_permission() {
 struct MigrationPair {
     servers: Processes,
     /// The index of the primary that owns the slot now.
-    at: usize,
+    owner: usize,
 }
 
 /// The slot that moves.
@@ -244,49 +244,49 @@ impl MigrationPair {
     async fn new(root: &ValkeyRoot) -> Self {
         let lines = format!("primaryuser {REPLICATION_USER}\nprimaryauth {PASSWORD}\n");
         let shape = Shape { shards: 2, replicas: 0 };
-        Self { servers: Processes::cluster(root, shape, &lines).await, at: 0 }
+        Self { servers: Processes::cluster(root, shape, &lines).await, owner: 0 }
     }
 
     /// Gives the replication user all its permissions except one.
-    async fn grant(&self, omitted: &str) {
+    async fn grant_all_except(&self, omitted: &str) {
         let password = format!(">{PASSWORD}");
         let user = ["ACL", "SETUSER", REPLICATION_USER, "reset", "on", password.as_str()];
-        let all = user_permissions(REPLICATION_USER).chain(IMPORT_PERMISSIONS);
+        let permissions = user_permissions(REPLICATION_USER).chain(IMPORT_PERMISSIONS);
         let rules =
-            [&user[..], &all.filter(|permission| *permission != omitted).collect::<Vec<_>>()].concat();
-        for end in self.servers.addrs() {
-            call_node(end, &rules).await;
-            call_node(end, &["ACL", "LOG", "RESET"]).await;
+            [&user[..], &permissions.filter(|permission| *permission != omitted).collect::<Vec<_>>()].concat();
+        for addr in self.servers.addrs() {
+            call_node(addr, &rules).await;
+            call_node(addr, &["ACL", "LOG", "RESET"]).await;
         }
     }
 
     /// Runs one slot migration while a client sends transactions, `PFCOUNT` and `PUBLISH`. Returns the
     /// migration's final state.
     async fn migrate(&mut self) -> String {
-        let (from, to) = (self.servers.addr(self.at), self.servers.addr(1 - self.at));
+        let (from, to) = (self.servers.addr(self.owner), self.servers.addr(1 - self.owner));
         let (target, slot) = (call_node(to, &["CLUSTER", "MYID"]).await, SLOT.to_string());
         let target = target.text().unwrap();
         call_node(from, &["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", &slot, &slot, "NODE", target]).await;
         let [key, set] = ["key", "set"].map(|name| format!("{{{}}}{name}", tag_for(SLOT)));
         loop {
-            let state = state(from).await;
-            if ["success", "failed", "cancelled"].contains(&state.as_str()) {
-                self.at = if state == "success" { 1 - self.at } else { self.at };
-                return state;
+            let job_state = migration_state(from).await;
+            if ["success", "failed", "cancelled"].contains(&job_state.as_str()) {
+                self.owner = if job_state == "success" { 1 - self.owner } else { self.owner };
+                return job_state;
             }
             // Other tests check whether the writes are accepted or redirected.
             let mut client = Connection::open(&Login::default(), from, REPLY).await.unwrap();
             let publish: &[&str] = &["PUBLISH", "news", "x"];
             // `PFCOUNT` writes its result to the key if elements were added since the last count.
-            let count: [&[&str]; 2] = [&["PFADD", &set, &unique_value()], &["PFCOUNT", &set]];
-            let written: [&[&str]; 5] = [&["MULTI"], &["INCR", &key], publish, &["EXEC"], publish];
-            let _ = client.pipeline(&[&count[..], &written[..]].concat(), LIMIT).await;
+            let pfcount_commands: [&[&str]; 2] = [&["PFADD", &set, &unique_value()], &["PFCOUNT", &set]];
+            let transaction_commands: [&[&str]; 5] = [&["MULTI"], &["INCR", &key], publish, &["EXEC"], publish];
+            let _ = client.pipeline(&[&pfcount_commands[..], &transaction_commands[..]].concat(), COMMAND_TIMEOUT).await;
         }
     }
 
     /// Returns the replication user's ACL denials on both servers.
-    async fn refused(&self) -> Vec<String> {
-        let [first_node, second_node] = [0, 1].map(|at| refused(self.servers.addr(at), REPLICATION_USER));
+    async fn acl_denials(&self) -> Vec<String> {
+        let [first_node, second_node] = [0, 1].map(|node| acl_denials(self.servers.addr(node), REPLICATION_USER));
         [first_node.await, second_node.await].concat()
     }
 }
@@ -298,8 +298,8 @@ fn unique_value() -> String {
 }
 
 /// Returns the state of the newest slot migration.
-async fn state(at: SocketAddr) -> String {
-    let jobs = call_node(at, &["CLUSTER", "GETSLOTMIGRATIONS"]).await;
+async fn migration_state(addr: SocketAddr) -> String {
+    let jobs = call_node(addr, &["CLUSTER", "GETSLOTMIGRATIONS"]).await;
     let newest = jobs.items().unwrap().first().unwrap().items().unwrap();
     let field = |name: &str| newest.chunks(2).find(|f| f[0].text() == Some(name)).unwrap()[1].text();
     field("state").unwrap().to_owned()
@@ -311,24 +311,24 @@ async fn slot_migration_needs_every_permission() {
     for root in all_versions().iter().filter(|root| !root.version.starts_with('8')) {
         let mut pair = MigrationPair::new(root).await;
         for omitted in IMPORT_PERMISSIONS {
-            pair.grant(omitted).await;
-            let is_expected = |found: &String| match omitted {
-                "~*" => found.starts_with("key "),
+            pair.grant_all_except(omitted).await;
+            let is_expected = |denied: &String| match omitted {
+                "~*" => denied.starts_with("key "),
                 // The target writes the value of a key with SET.
-                "+@write" => found == "command set",
-                command => *found == format!("command {}", command.trim_start_matches('+')),
+                "+@write" => denied == "command set",
+                command => *denied == format!("command {}", command.trim_start_matches('+')),
             };
             wait_until(&format!("Valkey {} to refuse {omitted}", root.version), async || {
                 pair.migrate().await;
-                pair.refused().await.iter().any(is_expected)
+                pair.acl_denials().await.iter().any(is_expected)
             })
             .await;
         }
-        pair.grant("").await;
+        pair.grant_all_except("").await;
         for _ in 0..5 {
             assert_eq!(pair.migrate().await, "success", "Valkey {}", root.version);
         }
-        let found = pair.refused().await;
-        assert!(found.is_empty(), "Valkey {}: {found:?}", root.version);
+        let denied = pair.acl_denials().await;
+        assert!(denied.is_empty(), "Valkey {}: {denied:?}", root.version);
     }
 }

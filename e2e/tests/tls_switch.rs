@@ -31,28 +31,28 @@ use valkey_cluster_operator::valkey::{
 use common::processes::Processes;
 use common::{THREE, all_versions, run_alone, wait_until};
 
-const LIMIT: Duration = Duration::from_secs(2);
+const PLAINTEXT_TIMEOUT: Duration = Duration::from_secs(2);
 /// An upper bound on how long another operator takes to resume an interrupted switch.
-const INTERRUPTION: Duration = Duration::from_secs(8);
+const MAX_INTERRUPTION: Duration = Duration::from_secs(8);
 
 /// Writes a CA and a certificate to `dir`. Returns the matching server settings and operator TLS
 /// configuration.
 fn certificates(dir: &Path) -> (String, Tls) {
     let ca = Ca::new("ca").unwrap();
     let leaf = ca.issue(&request("valkey", &["valkey".to_owned()]).unwrap()).unwrap();
-    let mut lines = "tls-auth-clients optional\ncluster-announce-bus-port 17000\n".to_owned();
+    let mut config_lines = "tls-auth-clients optional\ncluster-announce-bus-port 17000\n".to_owned();
     for (setting, file, text) in [
         ("tls-ca-cert-file", "ca.crt", &ca.pem),
         ("tls-cert-file", "tls.crt", &leaf.pem),
         ("tls-key-file", "tls.key", &leaf.key),
     ] {
         std::fs::write(dir.join(file), text).unwrap();
-        let _ = writeln!(lines, "{setting} {}", dir.join(file).display());
+        let _ = writeln!(config_lines, "{setting} {}", dir.join(file).display());
     }
     let der = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
     let (authorities, leaves) = ([der(&ca.pem)], [der(&leaf.pem)]);
-    let private = PrivateKeyDer::from_pem_slice(leaf.key.as_bytes()).unwrap();
-    (lines, Tls::new(&authorities, &leaves, &["valkey".to_owned()], (&leaves, &private)).unwrap())
+    let private_key = PrivateKeyDer::from_pem_slice(leaf.key.as_bytes()).unwrap();
+    (config_lines, Tls::new(&authorities, &leaves, &["valkey".to_owned()], (&leaves, &private_key)).unwrap())
 }
 
 struct TestCluster {
@@ -61,14 +61,14 @@ struct TestCluster {
 }
 
 impl TestCluster {
-    fn at(&self, i: usize) -> SocketAddr {
+    fn address(&self, i: usize) -> SocketAddr {
         SocketAddr::new(self.ips[i], CLIENT_PORT)
     }
 
     /// Connects to a TLS-capable member the way the operator does, whichever transport it currently
     /// uses.
     async fn node(&self, i: usize) -> Box<dyn Node> {
-        FredConnector.connect(self.at(i), &self.access).await.unwrap()
+        FredConnector.connect(self.address(i), &self.access).await.unwrap()
     }
 
     async fn switch(&self, indexes: &[usize], to: TlsMode) {
@@ -91,8 +91,8 @@ impl TestCluster {
         for i in 0..self.ips.len() {
             let node = self.node(i).await;
             let lines = commands::cluster_nodes(node.as_ref()).await.unwrap();
-            let owns = lines.iter().filter(|n| n.primary.is_none() && !n.slots.is_empty());
-            owners.push(owns.map(|n| n.id.to_string()).collect());
+            let slot_owners = lines.iter().filter(|n| n.primary.is_none() && !n.slots.is_empty());
+            owners.push(slot_owners.map(|n| n.id.to_string()).collect());
             let info = commands::info(node.as_ref(), &["stats"]).await.unwrap();
             full_syncs += info.number::<usize>("sync_full").unwrap();
         }
@@ -115,8 +115,8 @@ impl TestCluster {
             let node = self.node(i).await;
             let lines = commands::cluster_nodes(node.as_ref()).await.unwrap();
             let info = node.call(&["INFO", "replication"]).await.unwrap();
-            let linked = !info.text().unwrap().contains("master_link_status:down");
-            if !linked || !lines.iter().all(|n| n.connected) {
+            let is_link_up = !info.text().unwrap().contains("master_link_status:down");
+            if !is_link_up || !lines.iter().all(|n| n.connected) {
                 return false;
             }
         }
@@ -124,10 +124,10 @@ impl TestCluster {
     }
 }
 
-async fn connect_plaintext(at: SocketAddr) -> Option<Connection> {
-    let mut open = Connection::open(&Client::default(), at, LIMIT).await.ok()?;
-    let answer = open.call(&["PING"], LIMIT).await.ok()?;
-    answer.error().is_none().then_some(open)
+async fn connect_plaintext(addr: SocketAddr) -> Option<Connection> {
+    let mut connection = Connection::open(&Client::default(), addr, PLAINTEXT_TIMEOUT).await.ok()?;
+    let reply = connection.call(&["PING"], PLAINTEXT_TIMEOUT).await.ok()?;
+    reply.error().is_none().then_some(connection)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -151,19 +151,19 @@ async fn switches_to_tls_and_back() {
             ..ConnectOptions::default()
         };
         let cluster = TestCluster { ips, access };
-        let all: Vec<usize> = (0..cluster.ips.len()).collect();
+        let all_nodes: Vec<usize> = (0..cluster.ips.len()).collect();
         wait_until("the cluster to be healthy in plaintext", async || cluster.is_healthy().await).await;
         let before = cluster.snapshot().await;
 
-        let mut client = connect_plaintext(cluster.at(0)).await.expect("plaintext should be accepted");
-        cluster.switch(&all[..3], TlsMode::Tls).await;
+        let mut client = connect_plaintext(cluster.address(0)).await.expect("plaintext should be accepted");
+        cluster.switch(&all_nodes[..3], TlsMode::Tls).await;
         assert!(
-            client.call(&["PING"], LIMIT).await.is_err(),
+            client.call(&["PING"], PLAINTEXT_TIMEOUT).await.is_err(),
             "{}: a plaintext client survived",
             root.version
         );
         let began = Instant::now();
-        while began.elapsed() < INTERRUPTION {
+        while began.elapsed() < MAX_INTERRUPTION {
             assert!(
                 cluster.state_is_ok().await,
                 "{}: a node reported the cluster down halfway through the switch",
@@ -178,12 +178,12 @@ async fn switches_to_tls_and_back() {
             root.version
         );
         let began = Instant::now();
-        cluster.switch(&all, TlsMode::Tls).await;
+        cluster.switch(&all_nodes, TlsMode::Tls).await;
         wait_until("the cluster to be healthy with TLS", async || cluster.is_healthy().await).await;
         println!("Valkey {}: healthy with TLS after {:?}", root.version, began.elapsed());
-        for i in &all {
+        for i in &all_nodes {
             assert!(
-                connect_plaintext(cluster.at(*i)).await.is_none(),
+                connect_plaintext(cluster.address(*i)).await.is_none(),
                 "{}: plaintext is still accepted",
                 root.version
             );
@@ -196,10 +196,10 @@ async fn switches_to_tls_and_back() {
         }
         assert_eq!(cluster.snapshot().await, before, "{}: unexpected failover or full sync", root.version);
 
-        cluster.switch(&all, TlsMode::Plain).await;
+        cluster.switch(&all_nodes, TlsMode::Plain).await;
         wait_until("the cluster to be healthy in plaintext again", async || cluster.is_healthy().await).await;
         assert!(
-            connect_plaintext(cluster.at(0)).await.is_some(),
+            connect_plaintext(cluster.address(0)).await.is_some(),
             "{}: plaintext should be accepted again",
             root.version
         );

@@ -29,7 +29,7 @@ use testkit::suite::time_slack;
 use tokio::time::sleep;
 
 /// Upper bound on the write gaps caused by machine noise alone.
-const NOISE: Duration = Duration::from_millis(100);
+const MAX_NOISE_GAP: Duration = Duration::from_millis(100);
 
 async fn start_write_checker(processes: &Processes) -> WriteCheckerHandle {
     start(Options::new(vec![processes.addr(0).to_string()])).await
@@ -63,15 +63,15 @@ async fn sum_counters(addr: SocketAddr, lanes: &[LaneCounters]) -> u64 {
     sum
 }
 
-fn longest(lanes: &[&LaneReport]) -> Duration {
-    let longest = lanes.iter().map(|lane| lane.longest_gap_ms).fold(0.0, f64::max);
-    Duration::from_secs_f64(longest / 1000.0)
+fn longest_lane_gap(lanes: &[&LaneReport]) -> Duration {
+    let longest_ms = lanes.iter().map(|lane| lane.longest_gap_ms).fold(0.0, f64::max);
+    Duration::from_secs_f64(longest_ms / 1000.0)
 }
 
 fn assert_gap(report: &WriteReport, lanes: &[&LaneReport], target: Duration) {
     // Allow for time during which the write checker itself was starved of CPU.
     let limit = target * time_slack() + Duration::from_secs_f64(report.control.longest_stall_ms / 1000.0);
-    assert!(longest(lanes) <= limit, "longest gap {:?} > {limit:?}\n{}", longest(lanes), report.summary());
+    assert!(longest_lane_gap(lanes) <= limit, "longest gap {:?} > {limit:?}\n{}", longest_lane_gap(lanes), report.summary());
 }
 
 /// Checks that the lanes of the other shards are not affected.
@@ -79,7 +79,7 @@ fn assert_others_untouched(report: &WriteReport, shape: Shape, affected: usize) 
     let others: Vec<_> = report.plain().filter(|lane| !in_shard(lane.slot, shape, affected)).collect();
     assert!(!others.is_empty());
     assert_eq!(others.iter().map(|lane| lane.lost).sum::<u64>(), 0, "{}", report.summary());
-    assert_gap(report, &others, NOISE);
+    assert_gap(report, &others, MAX_NOISE_GAP);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -107,7 +107,7 @@ async fn clean_run_loses_nothing_and_removes_keys() {
     // A busy machine must still manage half of the scheduled writes.
     assert!(report.judged.acked > 12 * 250 * 5 / 2, "{summary}");
     let all: Vec<_> = report.plain().collect();
-    assert_gap(&report, &all, NOISE);
+    assert_gap(&report, &all, MAX_NOISE_GAP);
     let client = report.client.as_ref().unwrap();
     assert_eq!((client.lanes, client.lost, client.errors.failures()), (3, 0, 0), "{summary}");
     assert!(client.acked > 3 * 250 * 5 / 2, "{summary}");
@@ -136,17 +136,17 @@ async fn flush_reports_exact_loss() {
     let stored = call_node(processes.addr(1), &["EVAL", script, "0"]).await.number().unwrap();
     handle.wait_flowing().await.unwrap();
     sleep(Duration::from_millis(500)).await;
-    let seen_live = handle.counters(LaneKind::Plain).regressed;
+    let live_regressions = handle.counters(LaneKind::Plain).regressed;
     let report = handle.stop().await.unwrap();
     assert!(stored > 100, "only {stored} writes were stored before the flush");
     let client = report.client.as_ref().unwrap();
     assert_eq!(report.lost(), u64::try_from(stored).unwrap(), "{}", report.summary());
     assert_eq!((report.judged.lost_at_most, client.lost_at_most), (report.judged.lost, client.lost));
     assert!(client.lost > 0, "client lane losses must be counted too: {}", report.summary());
-    assert_eq!(seen_live, 4, "the loss should be detected while the write checker runs");
+    assert_eq!(live_regressions, 4, "the loss should be detected while the write checker runs");
     let flushed = shard_reports(&report, THREE, 1);
-    let at = report.mark_ms("flush").unwrap();
-    assert!(flushed.iter().all(|lane| lane.regressions.len() == 1 && lane.regressions[0].at_ms >= at));
+    let flushed_at_ms = report.mark_ms("flush").unwrap();
+    assert!(flushed.iter().all(|lane| lane.regressions.len() == 1 && lane.regressions[0].at_ms >= flushed_at_ms));
     assert_others_untouched(&report, THREE, 1);
     assert!(!report.verdict(&Limits { max_lost: Some(0), ..Limits::default() }).is_empty());
 }
@@ -158,9 +158,9 @@ async fn pause_reports_gap_without_loss() {
     let handle = start_write_checker(&processes).await;
     sleep(Duration::from_millis(500)).await;
     processes.server(0).signal("STOP");
-    let begun = Instant::now();
+    let began = Instant::now();
     sleep(Duration::from_millis(700)).await;
-    let paused = begun.elapsed();
+    let pause_duration = began.elapsed();
     processes.server(0).signal("CONT");
     handle.wait_flowing().await.unwrap();
     let report = handle.stop().await.unwrap();
@@ -171,13 +171,13 @@ async fn pause_reports_gap_without_loss() {
         let gap = Duration::from_secs_f64(lane.longest_gap_ms / 1000.0);
         // Up to one 4 ms write interval of the pause is scheduled idle time and does not count as a
         // gap.
-        assert!(gap + Duration::from_millis(5) > paused, "gap {gap:?} in a pause of {paused:?}\n{summary}");
+        assert!(gap + Duration::from_millis(5) > pause_duration, "gap {gap:?} in a pause of {pause_duration:?}\n{summary}");
         // A 700 ms pause causes two or three 250 ms timeouts.
         assert!(lane.errors.of(ErrorKind::Timeout) >= 2, "{summary}");
     }
     assert!(
-        longest(&affected) < paused + Duration::from_millis(50) * time_slack(),
-        "paused {paused:?}\n{summary}"
+        longest_lane_gap(&affected) < pause_duration + Duration::from_millis(50) * time_slack(),
+        "paused {pause_duration:?}\n{summary}"
     );
     // Writes that were sent during the pause were executed after it: applied, unacknowledged, and
     // not lost.
@@ -194,11 +194,11 @@ async fn takeover_ends_gap_of_hung_primary() {
     let handle = start_write_checker(&processes).await;
     sleep(Duration::from_millis(500)).await;
     processes.server(0).signal("STOP");
-    let begun = Instant::now();
+    let began = Instant::now();
     // Long enough for a first timeout, and shorter than Valkey's own failover.
     sleep(Duration::from_millis(600)).await;
     call_node(replica, &["CLUSTER", "FAILOVER", "TAKEOVER"]).await;
-    let without_primary = begun.elapsed();
+    let outage = began.elapsed();
     handle.wait_flowing().await.unwrap();
     // The suspended primary must not resume while the counters are read back.
     processes.server(0).kill();
@@ -209,11 +209,11 @@ async fn takeover_ends_gap_of_hung_primary() {
         affected.iter().all(|lane| lane.errors.of(ErrorKind::Timeout) > 0 && lane.unread.is_none()),
         "{summary}"
     );
-    let gap = longest(&affected);
-    assert!(gap + Duration::from_millis(25) > without_primary, "{gap:?}\n{summary}");
+    let gap = longest_lane_gap(&affected);
+    assert!(gap + Duration::from_millis(25) > outage, "{gap:?}\n{summary}");
     assert!(
-        gap < without_primary + Duration::from_millis(50) * time_slack(),
-        "gap {gap:?} for an outage of {without_primary:?}\n{summary}"
+        gap < outage + Duration::from_millis(50) * time_slack(),
+        "gap {gap:?} for an outage of {outage:?}\n{summary}"
     );
     assert_others_untouched(&report, THREE, 0);
 }
@@ -241,7 +241,7 @@ async fn planned_failover_loses_nothing() {
     let affected = shard_reports(&report, THREE, 2);
     assert!(affected.iter().all(|lane| lane.errors.of(ErrorKind::Moved) >= 1), "{summary}");
     assert_eq!(report.judged.errors.failures(), 0, "{summary}");
-    assert_gap(&report, &affected, NOISE);
+    assert_gap(&report, &affected, MAX_NOISE_GAP);
     assert_others_untouched(&report, THREE, 2);
 }
 

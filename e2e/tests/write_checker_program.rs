@@ -63,23 +63,23 @@ async fn stops_on_duration_signal_or_command() {
     let _alone = run_alone().await;
     let processes = formed_cluster(THREE).await;
     let seeds = format!("127.0.0.1:1,{}", processes.addr(3));
-    let base = ["--seeds", &seeds, "--json", "-", "--lanes", "6"];
+    let base_args = ["--seeds", &seeds, "--json", "-", "--lanes", "6"];
 
-    let timed = program(&[&base[..], &["--duration", "1s", "--client-lanes", "1"]].concat()).spawn().unwrap();
+    let timed = program(&[&base_args[..], &["--duration", "1s", "--client-lanes", "1"]].concat()).spawn().unwrap();
     let timed = output(timed).await;
     assert_eq!(timed.status.code(), Some(0), "{}", String::from_utf8_lossy(&timed.stderr));
-    let found = report(&timed);
-    assert_eq!((found.lanes.len(), found.lost()), (7, 0));
-    assert!(found.judged.acked > 0 && (1000.0..3000.0).contains(&found.duration_ms), "{}", found.summary());
+    let timed_report = report(&timed);
+    assert_eq!((timed_report.lanes.len(), timed_report.lost()), (7, 0));
+    assert!(timed_report.judged.acked > 0 && (1000.0..3000.0).contains(&timed_report.duration_ms), "{}", timed_report.summary());
 
-    let mut by_signal = program(&base).spawn().unwrap();
+    let mut by_signal = program(&base_args).spawn().unwrap();
     wait_for_stderr(&mut by_signal, "flowing: ").await;
     let pid = Pid::from_raw(i32::try_from(by_signal.id().unwrap()).unwrap());
     kill(pid, Signal::SIGTERM).unwrap();
     assert_eq!(output(by_signal).await.status.code(), Some(0));
 
-    let strict = [&base[..], &["--stdin", "--max-gap-ms", "0", "--gap-floor-ms", "0"]].concat();
-    let mut by_command = program(&strict).spawn().unwrap();
+    let strict_args = [&base_args[..], &["--stdin", "--max-gap-ms", "0", "--gap-floor-ms", "0"]].concat();
+    let mut by_command = program(&strict_args).spawn().unwrap();
     by_command.stdin.as_mut().unwrap().write_all(b"flowing at last\n").await.unwrap();
     wait_for_stderr(&mut by_command, "flowing at last").await;
     by_command.stdin.as_mut().unwrap().write_all(b"mark here\nstop\n").await.unwrap();

@@ -19,7 +19,7 @@ const FORMATION_TIMEOUT: Duration = Duration::from_secs(30);
 /// A low node timeout lets new primaries start serving sooner. Valkey always waits at least 500 ms.
 const INITIAL_NODE_TIMEOUT_MS: &str = "500";
 /// The setting that keeps a replica from starting an election.
-const NO_FAILOVER: &str = "cluster-replica-no-failover";
+const NO_FAILOVER_SETTING: &str = "cluster-replica-no-failover";
 
 /// Forms the nodes into a cluster of this shape, and restores `cluster-node-timeout`.
 pub(crate) async fn form_cluster(nodes: &[SocketAddr], shape: Shape) -> Result<()> {
@@ -30,7 +30,7 @@ pub(crate) async fn form_cluster(nodes: &[SocketAddr], shape: Shape) -> Result<(
         // Disable failover, since with such a short timeout a brief stall would demote a primary.
         call_node(
             node,
-            &["CONFIG", "SET", NO_FAILOVER, "yes", "cluster-node-timeout", INITIAL_NODE_TIMEOUT_MS],
+            &["CONFIG", "SET", NO_FAILOVER_SETTING, "yes", "cluster-node-timeout", INITIAL_NODE_TIMEOUT_MS],
         )
         .await;
     }
@@ -40,7 +40,7 @@ pub(crate) async fn form_cluster(nodes: &[SocketAddr], shape: Shape) -> Result<(
         Expected { shards: Some(shape.shards), replicas: Some(shape.replicas), node_timeout_ms: None };
     ClusterCheck::wait(&Access::default(), nodes, &expected, FORMATION_TIMEOUT).await?;
     for (&node, timeout) in nodes.iter().zip(&timeouts) {
-        call_node(node, &["CONFIG", "SET", "cluster-node-timeout", timeout, NO_FAILOVER, "no"]).await;
+        call_node(node, &["CONFIG", "SET", "cluster-node-timeout", timeout, NO_FAILOVER_SETTING, "no"]).await;
     }
     Ok(())
 }

@@ -35,10 +35,10 @@ pub(crate) const REPLY: Duration = Duration::from_secs(30);
 
 /// Serializes tests. Tests in one binary run in parallel by default, but timings are only valid on an
 /// idle machine.
-static ALONE: Mutex<()> = Mutex::const_new(());
+static TEST_LOCK: Mutex<()> = Mutex::const_new(());
 
 pub(crate) async fn run_alone() -> MutexGuard<'static, ()> {
-    ALONE.lock().await
+    TEST_LOCK.lock().await
 }
 
 /// Returns every Valkey version, downloading any that are not cached.

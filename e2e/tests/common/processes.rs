@@ -32,8 +32,8 @@ impl Processes {
     }
 
     /// Starts and forms a cluster of this shape, with these lines in `valkey.conf`.
-    pub(crate) async fn cluster(root: &ValkeyRoot, shape: Shape, lines: &str) -> Self {
-        let this = Self::start(root, shape.nodes(), node_config().with_lines(lines));
+    pub(crate) async fn cluster(root: &ValkeyRoot, shape: Shape, config_lines: &str) -> Self {
+        let this = Self::start(root, shape.nodes(), node_config().with_lines(config_lines));
         form_cluster(&this.addrs(), shape).await.unwrap();
         this
     }

@@ -23,7 +23,7 @@ impl Shape {
     /// Returns the first and the last slot of a shard.
     pub(crate) fn slots(self, shard: usize) -> (u16, u16) {
         let start = |shard: usize| shard * usize::from(ledger::resp::SLOTS) / self.shards;
-        let narrow = |slot: usize| u16::try_from(slot).unwrap_or(u16::MAX);
-        (narrow(start(shard)), narrow(start(shard + 1) - 1))
+        let to_u16 = |slot: usize| u16::try_from(slot).unwrap_or(u16::MAX);
+        (to_u16(start(shard)), to_u16(start(shard + 1) - 1))
     }
 }
