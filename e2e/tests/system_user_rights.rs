@@ -1,5 +1,5 @@
 //! Verifies least privilege for the operator's system users, on real servers of every version. Removing
-//! any single permission must make the server deny something that the code does.
+//! any single permission must make the server deny a command that the user needs.
 
 #![allow(
     clippy::unwrap_used,
@@ -247,7 +247,7 @@ impl MigrationPair {
         Self { servers: Processes::cluster(root, shape, &lines).await, owner: 0 }
     }
 
-    /// Gives the replication user all its permissions except one.
+    /// Gives the replication user all its permissions except `omitted`, and clears the ACL log.
     async fn grant_all_except(&self, omitted: &str) {
         let password = format!(">{PASSWORD}");
         let user = ["ACL", "SETUSER", REPLICATION_USER, "reset", "on", password.as_str()];

@@ -46,7 +46,7 @@ fn in_shard(slot: u16, shape: Shape, shard: usize) -> bool {
     (first..=last).contains(&slot)
 }
 
-/// Returns the plain lanes of a shard.
+/// Returns the reports of a shard's plain lanes.
 fn shard_reports(report: &WriteReport, shape: Shape, shard: usize) -> Vec<&LaneReport> {
     report.plain().filter(|lane| in_shard(lane.slot, shape, shard)).collect()
 }

@@ -83,7 +83,7 @@ pub struct PasswordSpec {
     pub secret: Option<PasswordSecretSpec>,
 }
 
-/// Which passwords are valid.
+/// Which passwords a user can authenticate with.
 #[derive(Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum PasswordKind {
     /// The passwords stored in a Secret.

@@ -14,8 +14,8 @@ use crate::model::{Desired, SpecSource};
 /// Maximum size of the stored spec, in bytes. `kubectl apply` has the same limit.
 const MAX_STORED_BYTES: usize = 256 << 10;
 
-/// Returns the spec to reconcile. `stored` is `status.lastWorkingSpec`, and `needs_previous_template` says that a
-/// repair is waiting for Pods that do not start.
+/// Returns the spec to reconcile. `stored` is `status.lastWorkingSpec`, and `needs_previous_template` is true
+/// while a repair is waiting for Pods that do not start.
 ///
 /// # Errors
 /// Returns a user-facing message if the spec is invalid and there is no fallback.

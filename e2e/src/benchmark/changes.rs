@@ -45,7 +45,7 @@ enum Change {
     Crash,
 }
 
-/// Each compared change, with its description and the highest acceptable ratio.
+/// The changes to measure, as (change, description, highest acceptable ratio to the baseline).
 const COMPARISONS: [(Change, &str, f64); 4] = [
     (Change::Update, "rolling update", 1.0),
     (Change::UpdateWithinQuota, "rolling update with quota for one extra Pod", 1.2),

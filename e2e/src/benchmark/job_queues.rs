@@ -22,7 +22,7 @@ async fn run(context: &TestContext, table: &Table) -> Result<()> {
     for change in [Change::Failover, Change::Restart, Change::Drain] {
         planned_gaps.push((change, queues.measure_change(context, change).await?));
     }
-    // This comes last, because a crash may lose jobs.
+    // Measure the crash last, because it may lose jobs.
     let crash_gaps = queues.measure_change(context, Change::Crash).await?;
     for (change, gaps) in planned_gaps {
         for ((library, gap), baseline) in FRAMEWORKS.iter().zip(gaps).zip(&crash_gaps) {

@@ -57,7 +57,7 @@ const MEASUREMENTS: &[Measurement] = &[
     idle::MEASUREMENT,
 ];
 
-/// A generous timeout for one measurement.
+/// Timeout for one whole measurement.
 const LIMIT: Duration = Duration::from_mins(30);
 
 /// The command line of the benchmark.

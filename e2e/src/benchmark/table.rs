@@ -49,7 +49,7 @@ pub(crate) enum Goal {
     AtLeast(f64),
 }
 
-/// One line of the table.
+/// One table row: a measured figure, with an optional baseline and goal.
 #[derive(Clone, Debug)]
 pub(crate) struct Row {
     description: String,

@@ -38,7 +38,7 @@ const DATA_BYTES: usize = 1_000_000_000;
 const VALUE_BYTES: usize = 10_000;
 /// Number of keys per `MSET` when filling an unmanaged server.
 const KEYS_PER_BATCH: usize = 50;
-/// Starts an unmanaged server with the same full sync settings as cluster members.
+/// Shell command for an unmanaged server with the same full sync settings as cluster members.
 const UNMANAGED_SERVER_COMMAND: &str = "exec valkey-server --protected-mode no --save '' --rdbcompression no \
                            --repl-diskless-sync-delay 0 --repl-diskless-load swapdb";
 
@@ -79,7 +79,7 @@ async fn upgrade_with_data(context: &TestContext, table: &Table) -> Result<()> {
     Ok(())
 }
 
-/// Changes the image of this spec, and returns the time until the cluster is Ready with new Pods.
+/// Applies `spec` with [`NEW_IMAGE`], and returns the time until the cluster is Ready with new Pods.
 async fn upgrade(cluster: &Cluster, mut spec: Value) -> Result<Duration> {
     spec.as_object_mut()
         .context("the spec should be an object")?

@@ -12,7 +12,7 @@ use crate::scenarios::clients::changes::settled;
 /// Writes per second on each connection, which gives a resolution of 5 ms.
 const WRITES_PER_SECOND: f64 = 200.0;
 
-/// Returns the longest gap during a change, once the cluster has settled again.
+/// Runs `change`, waits for the cluster to settle, and returns the longest write gap during the change.
 pub(super) async fn gap_during(
     cluster: &Cluster,
     change: impl Future<Output = Result<()>>,

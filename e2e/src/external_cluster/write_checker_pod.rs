@@ -139,12 +139,13 @@ impl WriteCheckerPod {
         Ok(())
     }
 
-    /// Records a named mark in the report.
+    /// Records the current time in the report, under `name`.
     pub fn mark(&self, name: &str) {
         self.send(format!("mark {name}"));
     }
 
-    /// Waits until every plain lane has an acknowledged write that was sent after this call.
+    /// Waits until every plain lane (one that uses no client library) has an acknowledged write that was
+    /// sent after this call.
     ///
     /// # Errors
     /// If any lanes are stalled (the error lists them), or the write checker is unresponsive.
@@ -226,7 +227,7 @@ impl WriteCheckerPod {
     }
 
     fn send(&self, command: String) {
-        // If the input is closed, the next wait for a reply reports it.
+        // Ignore a closed standard input here. The next wait for a reply reports the error.
         let _ = self.commands.send(command);
     }
 

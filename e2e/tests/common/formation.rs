@@ -21,7 +21,7 @@ const INITIAL_NODE_TIMEOUT_MS: &str = "500";
 /// The setting that keeps a replica from starting an election.
 const NO_FAILOVER_SETTING: &str = "cluster-replica-no-failover";
 
-/// Forms the nodes into a cluster of this shape, and restores `cluster-node-timeout`.
+/// Forms the nodes into a cluster with the given topology, and restores `cluster-node-timeout`.
 pub(crate) async fn form_cluster(nodes: &[SocketAddr], shape: Shape) -> Result<()> {
     let mut timeouts = Vec::new();
     for &node in nodes {

@@ -22,7 +22,7 @@ pub(crate) struct Processes {
 }
 
 impl Processes {
-    /// Starts `count` servers that do not know each other.
+    /// Starts `count` servers without joining them into a cluster.
     pub(crate) fn start(root: &ValkeyRoot, count: usize, config: Config) -> Self {
         let mut this = Self { root: root.clone(), config, servers: Vec::new(), subnet: Subnet::claim(PORT) };
         for _ in 0..count {
@@ -31,7 +31,7 @@ impl Processes {
         this
     }
 
-    /// Starts and forms a cluster of this shape, with these lines in `valkey.conf`.
+    /// Starts and forms a cluster with the given topology, adding `config_lines` to `valkey.conf`.
     pub(crate) async fn cluster(root: &ValkeyRoot, shape: Shape, config_lines: &str) -> Self {
         let this = Self::start(root, shape.nodes(), node_config().with_lines(config_lines));
         form_cluster(&this.addrs(), shape).await.unwrap();

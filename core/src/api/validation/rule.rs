@@ -22,7 +22,7 @@ pub struct Placed {
     pub id: String,
     /// Property path of the schema that the rule is attached to. Empty for the root.
     pub path: &'static [&'static str],
-    /// The rule itself.
+    /// The CEL expression and its error message.
     pub rule: ValidationRule,
 }
 

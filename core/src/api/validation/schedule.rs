@@ -3,7 +3,7 @@
 
 use super::rule::{Placed, rule_at};
 
-/// Regular expressions for out-of-range minutes, hours, days, months and weekdays.
+/// Regular expressions for out-of-range values, in cron field order: minute, hour, day, month, weekday.
 const OUT_OF_RANGE: [&str; 5] = [
     "[6-9][0-9]|[1-9][0-9]{2,}",
     "2[4-9]|[3-9][0-9]|[1-9][0-9]{2,}",

@@ -51,7 +51,7 @@ pub const STRICTER_THAN_RELEASED: [&str; 37] = [
     "user-secret-names",
 ];
 
-/// Returns the CRD rules that enforce `placed`, exempting unchanged values if necessary.
+/// Returns the CRD rules that enforce `placed`. Rules in [`STRICTER_THAN_RELEASED`] exempt unchanged values.
 ///
 /// A stricter rule becomes two root-level rules, one for creates and one for updates. Only the root can
 /// tell these apart: the API server drops a new object's status, whereas a stored object has at least

@@ -268,7 +268,7 @@ fn simple_client_auth_serializes_as_string() {
     assert_eq!(round_trip(object.clone()), object);
 }
 
-/// Downstream crates match on this enum, so it must stay an enum.
+/// Downstream crates match on `ClientAuthSpec`, so it must stay an enum.
 #[test]
 fn client_auth_mode_stays_enum() {
     let tls = json!({"certificates": {"server": {"secretName": "a"}}, "clientAuth": {"mode": "Required", "certificateUser": "URI"}});

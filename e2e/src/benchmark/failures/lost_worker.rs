@@ -36,7 +36,7 @@ pub(in crate::benchmark) const NODE_TIMEOUT: Measurement = Measurement {
 
 /// Number of samples per median. Each sample uses new clusters.
 const ROUNDS: usize = 3;
-/// The cluster that the others are compared with.
+/// The baseline: a paused cluster with a short node timeout, which relies on Valkey's own election.
 const BASELINE: ClusterVariant = ClusterVariant { node_timeout_ms: Some(SHORT_TIMEOUT_MS), is_paused: true };
 /// Reply timeout for a node on the same worker.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -132,9 +132,9 @@ struct Victim<'a> {
     cluster: Cluster,
     is_paused: bool,
     worker: &'a str,
-    /// A connection to that primary from the same worker.
+    /// A connection to the primary on `worker`, opened from the same worker.
     local_client: Connection,
-    /// A key owned by that primary.
+    /// A key in one of that primary's slots.
     key: String,
 }
 

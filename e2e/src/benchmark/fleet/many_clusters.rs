@@ -44,9 +44,9 @@ const VICTIM_NAMESPACE: &str = "victim";
 const CLUSTER_NAME: &str = "c";
 /// Number of primary crashes per median.
 const CRASHES: usize = 7;
-/// The time from startup to the first periodic passes. Measuring earlier would understate the idle CPU.
+/// Time from startup to the first periodic reconciliations. Measuring earlier would understate idle CPU usage.
 const WARM_UP: Duration = Duration::from_secs(40);
-/// How long the CPU time is measured. It covers at least one periodic pass of every cluster.
+/// How long idle CPU usage is measured. Covers at least one periodic reconciliation of every cluster.
 const IDLE_WINDOW: Duration = Duration::from_mins(1);
 /// Timeout for each wait.
 const WAIT_TIMEOUT: Duration = Duration::from_mins(1);
@@ -90,7 +90,7 @@ struct Results {
     busy_failover: Figure,
 }
 
-/// Starts a new operator with this many clusters, lets it idle, and then kills primaries.
+/// Starts a new operator that manages `clusters` clusters, lets it idle, and then kills primaries.
 async fn measure(
     program: &Path,
     api: &ApiServer,
@@ -147,8 +147,8 @@ async fn create_cluster(api: &ApiServer, namespace: &str, kubelet: &mut Kubelet)
     wait_for_ready_shard(api, namespace, kubelet, 0, None).await.map(drop)
 }
 
-/// Runs the Pods until the cluster is Ready and `dead_primary` is no longer a primary. Returns the names of the
-/// shard's primary and replica Pods.
+/// Runs the Pods until the cluster is Ready and `dead_primary` is no longer a primary. Returns the
+/// names of the shard's primary and replica Pods.
 async fn wait_for_ready_shard(
     api: &ApiServer,
     namespace: &str,
@@ -195,7 +195,7 @@ async fn median_failover(api: &ApiServer, kubelet: &mut Kubelet, relabel_count: 
         let second_half = relabel(api, relabel_count / 2..relabel_count);
         let killed_at = Timestamp::now();
         kubelet.kill(&primary);
-        // The time comes from the log, because frequent polling would compete with the operator for CPU.
+        // Read the time from the replica's log, because frequent polling would compete with the operator for CPU.
         let failover_at = eventually("the failover command", WAIT_TIMEOUT, async || {
             forced_failover_time(&kubelet.log_tail(&replica)?)
         })

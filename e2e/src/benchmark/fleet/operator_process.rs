@@ -62,7 +62,7 @@ impl OperatorProcess {
         Ok(user_and_system.sum::<Result<f64, _>>()? / 100.0)
     }
 
-    /// Returns the namespaces of the clusters for which a pass has found nothing to do.
+    /// Returns the namespaces of the clusters for which a reconciliation has found nothing to do.
     pub(super) fn idle_namespaces(&self) -> BTreeSet<String> {
         self.log()
             .lines()
