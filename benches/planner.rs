@@ -49,9 +49,9 @@ fn unbalanced(shards: u16, lines: &[&str]) -> Snapshot {
         |slot: u16| (500 + u64::from(slot) * 7919 % 1000) * if slot < SLOTS / 10 { 3000 } else { 1000 };
     let weights: Vec<String> = (0..SLOTS).map(|slot| format!("{slot}={}", weight(slot))).collect();
     let weights = format!("load weights {}", weights.join(" "));
-    let usual = ["balance by=Traffic", "all nodes data=32000", &weights, "load bytes 0-16383=1000"];
+    let base_lines = ["balance by=Traffic", "all nodes data=32000", &weights, "load bytes 0-16383=1000"];
     let mut snapshot = large_cluster::settled(shards, REPLICAS);
-    assert_eq!(change_world(&mut snapshot, &[&usual, lines].concat()), Ok(()));
+    assert_eq!(change_world(&mut snapshot, &[&base_lines, lines].concat()), Ok(()));
     snapshot
 }
 

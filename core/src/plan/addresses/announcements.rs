@@ -21,7 +21,7 @@ use crate::view::{ClusterView, Member};
 
 /// How long a node keeps announcing an address that it no longer holds, in milliseconds. This is long
 /// enough for a deleted Service to be recreated.
-const ORPHANED_MS: i64 = 3_000;
+const ORPHAN_GRACE_MS: i64 = 3_000;
 
 pub(crate) fn update_announcements(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
@@ -73,13 +73,13 @@ fn address_step(
                 && addresses::route_verdict(v, address.ip, node) == Verdict::Works
                 && !awaits_name
         }
-        None => !addresses::are_enabled(v) || reach::unsettled_ms(v, node) >= ORPHANED_MS,
+        None => !addresses::are_enabled(v) || reach::unsettled_ms(v, node) >= ORPHAN_GRACE_MS,
     };
     let target = desired.map(|address| address.target()).or_else(|| external::target_of(v, member));
     let endpoint = endpoints.with_service(v, member, node, target).into_iter().flat_map(Endpoint::settings);
-    let why = if ip.is_some() { "it has a stable address" } else { "it has no stable address" };
+    let note = if ip.is_some() { "it has a stable address" } else { "it has no stable address" };
     let step =
-        configure_step(v, member, node, endpoint.chain(address_settings(ip)), why).filter(|_| is_due)?;
+        configure_step(v, member, node, endpoint.chain(address_settings(ip)), note).filter(|_| is_due)?;
     let is_routine = member.pod.gate != Some(true) || (ip.is_some() && node.announced_ip().is_some());
     Some(if is_routine { Proposal { why: Reason::Capacity, ..step } } else { step })
 }
@@ -101,13 +101,13 @@ fn switch_endpoint_type(v: &ClusterView<'_>, endpoints: &DesiredEndpoints<'_>, p
             if !use_host_names
                 || node.config.get(HOST_NAME).cloned() == endpoints.of(v, member, node).map(|own| own.host)
             {
-                let why = format!("clients should connect to {noun}");
+                let note = format!("clients should connect to {noun}");
                 plan.steps.extend(configure_step(
                     v,
                     member,
                     node,
                     [(ENDPOINT_TYPE, endpoint_type.to_owned())],
-                    &why,
+                    &note,
                 ));
             }
         }
@@ -123,7 +123,7 @@ fn configure_step<'k>(
     member: &Member<'_>,
     node: &NodeReport,
     desired: impl IntoIterator<Item = (&'k str, String)>,
-    why: &str,
+    note: &str,
 ) -> Option<Proposal> {
     let differs =
         |(key, value): &(&str, String)| node.config.get(*key).is_some_and(|reported| reported != value);
@@ -131,5 +131,5 @@ fn configure_step<'k>(
         desired.into_iter().filter(differs).map(|(key, value)| (key.to_owned(), value)).collect();
     let on = member.target().filter(|_| !settings.is_empty())?;
     let category = if v.snapshot.recorded.formation_complete { Reason::Settings } else { Reason::Form };
-    Some(Proposal::new(NodeStep::Configure { on, settings, only_empty: false }, category, why))
+    Some(Proposal::new(NodeStep::Configure { on, settings, only_empty: false }, category, note))
 }

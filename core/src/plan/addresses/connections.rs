@@ -24,10 +24,10 @@ pub(crate) fn close_misrouted_connections(v: &ClusterView<'_>) -> Plan {
     for (member, node) in v.responding().filter(|(m, node)| !node.is_released(&m.pod.uid)) {
         let Some(on) = member.target() else { continue };
         let mut is_due = has_just_handed_over(v, member, node);
-        for (target, visit) in visits(v, &node.id) {
-            let other = primary_behind(v, target).filter(|primary| primary.pod.uid != member.pod.uid);
-            let Some(primary) = other else { continue };
-            if let RouteUse::Ended(at) = visit {
+        for (target, route_use) in visits(v, &node.id) {
+            let other_primary = primary_behind(v, target).filter(|primary| primary.pod.uid != member.pod.uid);
+            let Some(primary) = other_primary else { continue };
+            if let RouteUse::Ended(at) = route_use {
                 let deadline = propagation_deadline(v, at);
                 if has_disconnected_clients_since(v, &node.id, deadline) {
                     continue;
@@ -73,8 +73,8 @@ fn stuck_clients(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) ->
 }
 
 fn has_just_handed_over(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> bool {
-    let former = v.snapshot.history.clients.primaries.get(&node.id);
+    let former_primary = v.snapshot.history.clients.primaries.get(&node.id);
     v.snapshot.recorded.formation_complete
         && member.link().is_some()
-        && former.is_some_and(|former| !has_disconnected_clients_since(v, &node.id, former.until))
+        && former_primary.is_some_and(|former_primary| !has_disconnected_clients_since(v, &node.id, former_primary.until))
 }

@@ -92,9 +92,9 @@ fn report_unsettled_members(v: &ClusterView<'_>, plan: &mut Plan) {
         }
     }
     if let Some(first) = switching.first() {
-        let is_switch = !addresses::are_enabled(v)
+        let is_mode_switch = !addresses::are_enabled(v)
             || (first.is_in_service() && first.node().is_some_and(|node| node.announced_ip().is_none()));
-        let stage = if is_switch { Stage::SwitchingEndpoints } else { Stage::Agreeing };
+        let stage = if is_mode_switch { Stage::SwitchingEndpoints } else { Stage::Agreeing };
         let kind = if addresses::are_enabled(v) { "stable addresses" } else { "Pod addresses" };
         plan.wait(None, stage, format!("Switching clients to {kind}: {} nodes left", switching.len()));
     }

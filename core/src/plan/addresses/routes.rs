@@ -61,11 +61,11 @@ fn route_step(
     v: &ClusterView<'_>,
     target: ServiceTarget,
     route: Option<Route>,
-    why: Reason,
+    reason: Reason,
     note: &str,
 ) -> Proposal {
     let name = service_name(&v.snapshot.desired.key.name, target);
-    Proposal::new(ApiStep::RouteService { name, target, route }, why, note)
+    Proposal::new(ApiStep::RouteService { name, target, route }, reason, note)
 }
 
 fn as_holder(member: &Member<'_>) -> Option<Holder> {
@@ -118,12 +118,12 @@ fn route_shard(v: &ClusterView<'_>, shard: Shard, listed: &BTreeSet<IpAddr>, pla
         if address.route == Some(&route) {
             continue;
         }
-        let (why, note) = if claimed.contains(&address.index) || address.route.is_none() {
+        let (reason, note) = if claimed.contains(&address.index) || address.route.is_none() {
             (Reason::Settings, "a member needs an address")
         } else {
             (Reason::Repair, "it must point to a serving node")
         };
-        plan.steps.push(route_step(v, address.target(), Some(route), why, note));
+        plan.steps.push(route_step(v, address.target(), Some(route), reason, note));
     }
 }
 
@@ -147,8 +147,8 @@ fn claimants<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> Vec<&'v Member<'a>
         return Vec::new();
     }
     let may_claim = |m: &&Member<'_>| {
-        let is_due = m.node().is_some_and(|node| node.replication_enabled) && !is_retired(m);
-        is_due && m.takes_part() && (addresses::are_enabled(v) || addresses::best_held(v, m).is_some())
+        let is_active = m.node().is_some_and(|node| node.replication_enabled) && !is_retired(m);
+        is_active && m.takes_part() && (addresses::are_enabled(v) || addresses::best_held(v, m).is_some())
     };
     let mut eligible: Vec<_> = v.members(shard).iter().filter(may_claim).collect();
     eligible.sort_by_key(|m| (addresses::best_held(v, m).is_none(), m.pod.index));
@@ -193,9 +193,9 @@ fn can_serve(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
         Observed::Reported(_) => !is_departing(member),
         Observed::Unreachable(ProbeFailure::Refused) => false,
         Observed::Unreachable(_) | Observed::NotProbed => {
-            let is_brief =
+            let is_brief_outage =
                 v.snapshot.history.unreachable_for_ms(&member.pod.uid, v.snapshot.now) < UNRESPONSIVE_MS;
-            member.pod.phase == Phase::Running && (is_brief || v.is_alive(member))
+            member.pod.phase == Phase::Running && (is_brief_outage || v.is_alive(member))
         }
     }
 }
@@ -240,9 +240,9 @@ fn member_of_other_shard<'v, 'a>(
     if !v.snapshot.recorded.formation_complete || has_slots(v, shard) {
         return None;
     }
-    let stays = |m: &&Member<'_>| m.pod.place() == current && current.0 != shard && can_serve(v, m);
+    let is_usable_current = |m: &&Member<'_>| m.pod.place() == current && current.0 != shard && can_serve(v, m);
     let with_primary = (0..v.snapshot.desired.shards).map(Shard).filter(|other| v.primary(*other).is_some());
-    v.members(current.0).iter().find(stays).or_else(|| {
+    v.members(current.0).iter().find(is_usable_current).or_else(|| {
         let other = with_primary.cycle().nth(shard.0.into())?;
         v.synced_replicas(other).first().or(v.primary(other).map(|(primary, _)| primary))
     })

@@ -84,22 +84,22 @@ fn write_service(
     let (note, known, route) = match v.snapshot.kubernetes.services.get(&target) {
         Some(ServiceState::Absent) if may_write => {
             let history = &v.snapshot.history.clients;
-            let last = history.services.get(&target);
-            let route = last.map(|(_, route)| route.clone()).or_else(|| first_route(v, target));
+            let last_known = history.services.get(&target);
+            let route = last_known.map(|(_, route)| route.clone()).or_else(|| initial_route(v, target));
             let node_port =
                 announced_port(v, target, route.as_ref()).filter(|_| kind == ServiceKind::NodePort);
             let missing_ms =
                 history.missing_since.get(&target).map_or(0, |since| v.snapshot.now.since(*since));
             let is_awaited = missing_ms < IP_RELEASE_TIMEOUT_MS;
-            let known = KnownAddress { ip: last.map(|(ip, _)| *ip), node_port, is_awaited };
+            let known = KnownAddress { ip: last_known.map(|(ip, _)| *ip), node_port, is_awaited };
             ("the Service is missing", known, route)
         }
-        Some(ServiceState::Present(service)) if may_write && differs(service, kind) => {
-            let route = service.route.clone().or_else(|| first_route(v, target));
+        Some(ServiceState::Present(service)) if may_write && needs_update(service, kind) => {
+            let route = service.route.clone().or_else(|| initial_route(v, target));
             ("the Service differs from the spec", KnownAddress::default(), route)
         }
         Some(ServiceState::Foreign(conflict)) => {
-            let is_optional = !kind.is_external() && first_route(v, target).is_some();
+            let is_optional = !kind.is_external() && initial_route(v, target).is_some();
             let reason =
                 if is_optional { BlockReason::AddressUnusable } else { BlockReason::ForeignOperator };
             return plan.block(reason, None, conflict.clone());
@@ -111,12 +111,12 @@ fn write_service(
     plan.steps.push(Proposal::new(step, Reason::Settings, note));
 }
 
-fn differs(service: &ExistingService, kind: ServiceKind) -> bool {
+fn needs_update(service: &ExistingService, kind: ServiceKind) -> bool {
     (service.kind != kind || !service.is_current) && !service.terminating
 }
 
 /// Returns a Service's initial route, or `None` if the operator does not route it.
-fn first_route(v: &ClusterView<'_>, target: ServiceTarget) -> Option<Route> {
+fn initial_route(v: &ClusterView<'_>, target: ServiceTarget) -> Option<Route> {
     let to = match target {
         ServiceTarget::AnyMember => None,
         ServiceTarget::Primary => Some(v.primary(Shard(0)).map_or((Shard(0), 0), |(m, _)| m.pod.place())),
@@ -148,15 +148,15 @@ fn wait_for_addresses(v: &ClusterView<'_>, desired: &DesiredServices, plan: &mut
         desired.targets.iter().filter(|t| !services::has_address(v, **t) && !is_foreign(*t));
     let Some(first) = without_address.next() else { return };
     let name = service_name(&v.snapshot.desired.key.name, *first);
-    let more = match without_address.count() {
+    let others_suffix = match without_address.count() {
         0 => String::new(),
         count => format!(" and {count} more"),
     };
     // A member joining an exposed cluster counts as being added until its Service has an address.
-    let is_awaited =
+    let awaits_external_address =
         |(m, node)| external::external_endpoint(v, node).is_none() && !external::is_reached(v, m);
-    let stage = if v.responding().any(is_awaited) { Stage::AddingPods } else { Stage::SwitchingEndpoints };
-    plan.wait(None, stage, format!("Waiting for an address to be assigned to Service {name}{more}"));
+    let stage = if v.responding().any(awaits_external_address) { Stage::AddingPods } else { Stage::SwitchingEndpoints };
+    plan.wait(None, stage, format!("Waiting for an address to be assigned to Service {name}{others_suffix}"));
 }
 
 /// Deletes Services that are no longer needed. A stable address is kept, since it may be the only

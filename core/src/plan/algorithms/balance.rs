@@ -55,12 +55,12 @@ pub fn remedy_with_clear_gain(facts: &LoadFacts) -> BalanceRemedy {
 }
 
 fn remedy(facts: &LoadFacts, max_percent: u64) -> BalanceRemedy {
-    let layout_with_room =
+    let layout_within =
         |room| improve_layout(facts, &Draft { layout: facts.owners.clone(), room }, max_percent);
     let unlimited_room: BTreeMap<Shard, u64> = facts.owners.keys().map(|shard| (*shard, u64::MAX)).collect();
-    match layout_with_room(facts.room.clone()) {
+    match layout_within(facts.room.clone()) {
         Some(layout) => BalanceRemedy::Round(layout),
-        None if unlimited_room != facts.room && layout_with_room(unlimited_room).is_some() => {
+        None if unlimited_room != facts.room && layout_within(unlimited_room).is_some() => {
             BalanceRemedy::NoRoom
         }
         None => BalanceRemedy::HotSlot,
@@ -94,8 +94,8 @@ pub fn round_layout(facts: &LoadFacts) -> Option<Layout> {
 /// Returns the layout for this shard count. It evens out slot counts as far as memory allows, and then the
 /// load, if the load is significant.
 pub fn scaled_layout(facts: &LoadFacts, shards: u16) -> Layout {
-    let room_of = |shard| (shard, facts.room.get(&shard).copied().unwrap_or(facts.room_of_new_shard));
-    let mut room: BTreeMap<Shard, u64> = (0..shards).map(Shard).map(room_of).collect();
+    let headroom_of = |shard| (shard, facts.room.get(&shard).copied().unwrap_or(facts.room_of_new_shard));
+    let mut room: BTreeMap<Shard, u64> = (0..shards).map(Shard).map(headroom_of).collect();
     let mut moves = balancing_moves(&facts.owners, shards);
     // Moves that drain a removed shard or fill a new shard are mandatory. Other moves must fit in
     // memory.

@@ -111,17 +111,17 @@ impl<'c, 'a> Flow<'c, 'a> {
         let sink = self.vertex_count() - 1;
         let (worker, zone) =
             (i64::from(self.scope.workers) * WORKER_WEIGHT, i64::from(self.scope.zones) * ZONE_WEIGHT);
-        for (name, node) in &self.workers {
+        for (name, vertex) in &self.workers {
             let zone_vertex = self.zone_of.get(name).copied().flatten().and_then(|z| self.zones.get(z));
             add_edge_pair(
-                *node,
+                *vertex,
                 zone_vertex.copied().unwrap_or(sink),
                 worker_loads.get(name).copied().unwrap_or(0),
                 worker,
             );
         }
-        for (name, node) in &self.zones {
-            add_edge_pair(*node, sink, zone_loads.get(name).copied().unwrap_or(0), zone);
+        for (name, vertex) in &self.zones {
+            add_edge_pair(*vertex, sink, zone_loads.get(name).copied().unwrap_or(0), zone);
         }
     }
 
@@ -160,21 +160,21 @@ impl<'c, 'a> Flow<'c, 'a> {
     fn negative_cycle(&self) -> Option<Vec<Move>> {
         let edges = self.edges();
         let mut cost = vec![0_i64; self.vertex_count()];
-        let mut previous: Vec<Option<usize>> = vec![None; self.vertex_count()];
+        let mut predecessors: Vec<Option<usize>> = vec![None; self.vertex_count()];
         for _ in 0..=self.vertex_count() {
             let mut changed = false;
-            for (number, edge) in edges.iter().enumerate() {
+            for (edge_index, edge) in edges.iter().enumerate() {
                 let path_cost = cost.get(edge.from)?.saturating_add(edge.cost);
                 if path_cost < *cost.get(edge.to)? {
                     *cost.get_mut(edge.to)? = path_cost;
-                    *previous.get_mut(edge.to)? = Some(number);
+                    *predecessors.get_mut(edge.to)? = Some(edge_index);
                     changed = true;
                 }
             }
             if !changed {
                 return None;
             }
-            if let Some(cycle) = predecessor_cycle(&previous, &edges) {
+            if let Some(cycle) = predecessor_cycle(&predecessors, &edges) {
                 return Some(cycle);
             }
         }
@@ -183,22 +183,22 @@ impl<'c, 'a> Flow<'c, 'a> {
 }
 
 /// Returns the moves along a cycle in the predecessor graph, if there is one.
-fn predecessor_cycle(previous: &[Option<usize>], edges: &[Edge]) -> Option<Vec<Move>> {
-    let incoming_edge = |node: usize| previous.get(node).copied().flatten().and_then(|e| edges.get(e));
-    let mut visited: Vec<Option<usize>> = vec![None; previous.len()];
-    for start in 0..previous.len() {
-        let mut node = start;
-        while visited.get(node).copied().flatten().is_none() {
-            *visited.get_mut(node)? = Some(start);
-            let Some(edge) = incoming_edge(node) else { break };
-            node = edge.from;
+fn predecessor_cycle(predecessors: &[Option<usize>], edges: &[Edge]) -> Option<Vec<Move>> {
+    let incoming_edge = |vertex: usize| predecessors.get(vertex).copied().flatten().and_then(|e| edges.get(e));
+    let mut visited: Vec<Option<usize>> = vec![None; predecessors.len()];
+    for start in 0..predecessors.len() {
+        let mut vertex = start;
+        while visited.get(vertex).copied().flatten().is_none() {
+            *visited.get_mut(vertex)? = Some(start);
+            let Some(edge) = incoming_edge(vertex) else { break };
+            vertex = edge.from;
         }
-        if visited.get(node).copied().flatten() == Some(start) && incoming_edge(node).is_some() {
-            let (mut moves, end) = (Vec::new(), node);
-            while let Some(edge) = incoming_edge(node) {
+        if visited.get(vertex).copied().flatten() == Some(start) && incoming_edge(vertex).is_some() {
+            let (mut moves, end) = (Vec::new(), vertex);
+            while let Some(edge) = incoming_edge(vertex) {
                 moves.extend(edge.moved);
-                node = edge.from;
-                if node == end {
+                vertex = edge.from;
+                if vertex == end {
                     return Some(moves);
                 }
             }

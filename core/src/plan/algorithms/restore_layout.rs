@@ -14,14 +14,14 @@ use crate::model::{Shard, Slots};
 
 /// How full a shard may be, in percent, before a better layout justifies running a second Pod. It
 /// leaves headroom because sizes are estimates. Suggested remedies target the same level.
-const COMFORTABLE_PERCENT: u64 = 75;
+const TARGET_FILL_PERCENT: u64 = 75;
 
 /// A layout counts as equally good if its fullest shard is at most this percentage of the other layout's.
-const AS_GOOD_PERCENT: u64 = 105;
+const EQUIVALENT_PERCENT: u64 = 105;
 
 /// How many large slots to place individually. The counts are tried in order until the layout can be
 /// encoded as a [`EncodedLayout`], which always works with the last count.
-const HEAVY_SLOTS: [usize; 3] = [256, 64, 0];
+const HEAVY_SLOT_COUNTS: [usize; 3] = [256, 64, 0];
 
 /// The maximum value of `spec.shards`.
 const MAX_SHARDS: usize = 1000;
@@ -74,15 +74,15 @@ pub struct TooLarge {
 pub fn choose_layout(task: &Task, current: &[Slots], maxmemory: u64, data: &SourceData) -> LayoutChoice {
     let check = CapacityCheck { slots: &task.slots, memory: task.memory, maxmemory, data };
     let can_keep_layout = task.reshard_to.is_none() && check.fits(current, 100);
-    if can_keep_layout && check.fits(current, COMFORTABLE_PERCENT) {
+    if can_keep_layout && check.fits(current, TARGET_FILL_PERCENT) {
         return LayoutChoice::Keep;
     }
     let best = check.best_layout(task.reshard_to.map_or(current.len(), usize::from));
     if can_keep_layout && check.is_as_good(current, &best) {
         return LayoutChoice::Keep;
     }
-    let division = EncodedLayout::of(&best).filter(|_| check.fits(&best, 100));
-    division.map_or_else(|| LayoutChoice::TooLarge(check.remedies(&best)), LayoutChoice::Change)
+    let encoded_layout = EncodedLayout::of(&best).filter(|_| check.fits(&best, 100));
+    encoded_layout.map_or_else(|| LayoutChoice::TooLarge(check.remedies(&best)), LayoutChoice::Change)
 }
 
 /// The source data and the per-shard memory that it must fit into.
@@ -100,7 +100,7 @@ impl CapacityCheck<'_> {
             .map(|memory| memory.data)
             .into_iter()
             .chain([self.maxmemory])
-            .filter(|room| *room > 0)
+            .filter(|bytes| *bytes > 0)
             .min()
     }
 
@@ -115,50 +115,50 @@ impl CapacityCheck<'_> {
     }
 
     /// Whether every shard stays within this percentage of its capacity.
-    fn fits(&self, parts: &[Slots], percent: u64) -> bool {
-        let layout: Layout = (0..).map(Shard).zip(parts.iter().cloned()).collect();
+    fn fits(&self, layout: &[Slots], percent: u64) -> bool {
+        let by_shard: Layout = (0..).map(Shard).zip(layout.iter().cloned()).collect();
         let capacity = self.capacity().map(|capacity| percent_of(capacity, percent));
-        first_shortage(&layout, |slots| self.data.bytes.sum(slots), |_| capacity).is_none()
+        first_shortage(&by_shard, |slots| self.data.bytes.sum(slots), |_| capacity).is_none()
     }
 
-    fn largest_part(&self, parts: &[Slots]) -> u64 {
-        parts.iter().map(|slots| self.data.bytes.sum(slots)).max().unwrap_or(0)
+    fn fullest_shard_bytes(&self, layout: &[Slots]) -> u64 {
+        layout.iter().map(|slots| self.data.bytes.sum(slots)).max().unwrap_or(0)
     }
 
-    fn is_as_good(&self, parts: &[Slots], other: &[Slots]) -> bool {
-        self.largest_part(parts) <= percent_of(self.largest_part(other), AS_GOOD_PERCENT)
+    fn is_as_good(&self, layout: &[Slots], other: &[Slots]) -> bool {
+        self.fullest_shard_bytes(layout) <= percent_of(self.fullest_shard_bytes(other), EQUIVALENT_PERCENT)
     }
 
     /// Returns a layout for this shard count. Equal slot counts are preferred, because no slots have to move
     /// afterwards. The second choice is the source's layout, whose sizes were measured.
-    fn best_layout(&self, count: usize) -> Vec<Slots> {
-        let even = spread_by_count(self.slots, count);
-        if self.fits(&even, COMFORTABLE_PERCENT) {
+    fn best_layout(&self, shard_count: usize) -> Vec<Slots> {
+        let even = spread_by_count(self.slots, shard_count);
+        if self.fits(&even, TARGET_FILL_PERCENT) {
             return even;
         }
-        let can_report = |parts: &Vec<Slots>| parts.len() == count && EncodedLayout::of(parts).is_some();
-        let spreads =
-            HEAVY_SLOTS.map(|heavy| move || spread_by_size(&self.data.bytes, self.slots, count, heavy));
-        let spread = spreads.into_iter().map(|spread| spread()).find(can_report).unwrap_or_default();
+        let is_encodable = |layout: &Vec<Slots>| layout.len() == shard_count && EncodedLayout::of(layout).is_some();
+        let size_layouts =
+            HEAVY_SLOT_COUNTS.map(|heavy| move || spread_by_size(&self.data.bytes, self.slots, shard_count, heavy));
+        let spread = size_layouts.into_iter().map(|spread| spread()).find(is_encodable).unwrap_or_default();
         let source_layout = self.data.shards.iter().map(|slots| slots.and(self.slots));
         let source_layout: Vec<Slots> = source_layout.filter(|slots| !slots.is_empty()).collect();
-        let is_acceptable = |parts: &Vec<Slots>| self.fits(parts, 100) && self.is_as_good(parts, &spread);
-        [even, source_layout].into_iter().filter(can_report).find(is_acceptable).unwrap_or(spread)
+        let is_acceptable = |layout: &Vec<Slots>| self.fits(layout, 100) && self.is_as_good(layout, &spread);
+        [even, source_layout].into_iter().filter(is_encodable).find(is_acceptable).unwrap_or(spread)
     }
 
     fn remedies(&self, best: &[Slots]) -> TooLarge {
-        let (needed, room) = (self.largest_part(best), self.room().unwrap_or(0));
-        let target = needed.saturating_mul(100) / COMFORTABLE_PERCENT;
-        let limit = MemoryBudget::limit_for(target).max(target.saturating_add(self.loading_bytes()));
+        let (needed, effective_maxmemory) = (self.fullest_shard_bytes(best), self.room().unwrap_or(0));
+        let needed_maxmemory = needed.saturating_mul(100) / TARGET_FILL_PERCENT;
+        let limit = MemoryBudget::limit_for(needed_maxmemory).max(needed_maxmemory.saturating_add(self.loading_bytes()));
         // The operator raises a closed member's `maxmemory` above the default, unless the spec sets it.
         let is_from_spec =
             self.maxmemory > 0 && self.memory.is_none_or(|memory| self.maxmemory <= memory.data);
         TooLarge {
             needed,
-            room,
-            large_value: (needed <= room).then_some(self.data.largest_value),
+            room: effective_maxmemory,
+            large_value: (needed <= effective_maxmemory).then_some(self.data.largest_value),
             limit: self.memory.filter(|memory| memory.limit < limit).map(|_| limit.next_multiple_of(MIB)),
-            maxmemory: (is_from_spec && room < target).then(|| target.next_multiple_of(MIB)),
+            maxmemory: (is_from_spec && effective_maxmemory < needed_maxmemory).then(|| needed_maxmemory.next_multiple_of(MIB)),
             more_shards: self.enough_shards(best.len()).map(|enough| enough - best.len()),
         }
     }
@@ -168,8 +168,8 @@ impl CapacityCheck<'_> {
         let (capacity, bytes) = (self.capacity()?, &self.data.bytes);
         let largest_slot =
             self.slots.iter().map(|slot| bytes.of(slot)).max().filter(|size| *size <= capacity)?;
-        let level = percent_of(capacity, COMFORTABLE_PERCENT).max(largest_slot).max(1);
-        let min_count = usize::try_from(bytes.sum(self.slots).div_ceil(level)).ok()?.max(current + 1);
+        let bytes_per_shard = percent_of(capacity, TARGET_FILL_PERCENT).max(largest_slot).max(1);
+        let min_count = usize::try_from(bytes.sum(self.slots).div_ceil(bytes_per_shard)).ok()?.max(current + 1);
         let counts = std::iter::successors(Some(min_count), |count| Some(count + count.div_ceil(8)));
         let max_count = MAX_SHARDS.min(self.slots.len().into());
         counts.take_while(|count| *count <= max_count).find(|count| self.fits(&self.best_layout(*count), 100))

@@ -11,7 +11,7 @@ use crate::model::{Memory, Shard, Slots};
 /// The free memory required for incoming data, as a percentage of its size, during a scale-in, a balancing
 /// round or after balancing is disabled. Sizes are estimates, and clients keep writing. A scale-out requires
 /// no margin, because adding shards is the fix for full ones.
-const ROOM_PERCENT: u64 = 150;
+const HEADROOM_PERCENT: u64 = 150;
 
 /// The percentage of all shards' combined `maxmemory` at which a cache counts as full.
 const FULL_PERCENT: u64 = 95;
@@ -59,17 +59,17 @@ pub struct Room {
 }
 
 impl Room {
-    /// Returns the first shard that cannot hold its incoming slots. `bytes` returns the size of a move.
+    /// Returns the first shard that cannot hold its incoming slots. `move_bytes` returns the size of a move.
     /// Outgoing slots do not count as free memory, so the moves fit in any order.
-    pub fn shortage(&self, moves: &[SlotMove], bytes: impl Fn(&SlotMove) -> u64) -> Option<Shortage> {
+    pub fn shortage(&self, moves: &[SlotMove], move_bytes: impl Fn(&SlotMove) -> u64) -> Option<Shortage> {
         let may_evict = self.may_evict();
         let mut incoming = Layout::new();
         // The bytes needed by each move, keyed by its first slot.
         let mut bytes_by_move: BTreeMap<u16, u64> = BTreeMap::new();
         for m in moves {
             let memory_pair = self.memory.get(&m.from).zip(self.memory.get(&m.to));
-            let Some(((source, target), first)) = memory_pair.zip(m.slots.iter().next()) else { continue };
-            let moved_bytes = bytes(m);
+            let Some(((source, target), first_slot)) = memory_pair.zip(m.slots.iter().next()) else { continue };
+            let moved_bytes = move_bytes(m);
             let unevictable = unevictable_bytes(moved_bytes, source, target);
             let retained_bytes = if may_evict { unevictable } else { moved_bytes };
             let bytes_needing_margin = match (self.is_disabling_balance, self.is_scale_in) {
@@ -78,15 +78,15 @@ impl Room {
                 (false, false) => 0,
             };
             bytes_by_move.insert(
-                first,
-                retained_bytes.saturating_add(percent_of(bytes_needing_margin, ROOM_PERCENT - 100)),
+                first_slot,
+                retained_bytes.saturating_add(percent_of(bytes_needing_margin, HEADROOM_PERCENT - 100)),
             );
             let slots = incoming.entry(m.to).or_default();
             *slots = slots.or(&m.slots);
         }
         let size = |slots: &Slots| {
-            let parts = slots.ranges().iter().flat_map(|range| bytes_by_move.range(range.first..=range.last));
-            parts.map(|(_, bytes)| *bytes).fold(0, u64::saturating_add)
+            let move_sizes = slots.ranges().iter().flat_map(|range| bytes_by_move.range(range.first..=range.last));
+            move_sizes.map(|(_, move_bytes)| *move_bytes).fold(0, u64::saturating_add)
         };
         first_shortage(&incoming, size, |shard| free_bytes(self.memory.get(&shard)?, may_evict))
     }
@@ -95,10 +95,10 @@ impl Room {
     pub fn bytes_that_fit(&self, shard: Shard) -> u64 {
         // A shard that has no node yet is assumed to be empty and to have the cluster's lowest
         // `maxmemory`.
-        let limit = || self.memory.values().map(|memory| memory.limit).filter(|limit| *limit > 0).min();
-        let unknown = || Memory { limit: limit().unwrap_or(0), ..Memory::default() };
-        let memory = self.memory.get(&shard).copied().unwrap_or_else(unknown);
-        free_bytes(&memory, self.may_evict()).map_or(u64::MAX, |free| free / ROOM_PERCENT * 100)
+        let lowest_limit = || self.memory.values().map(|memory| memory.limit).filter(|lowest_limit| *lowest_limit > 0).min();
+        let assumed_memory = || Memory { limit: lowest_limit().unwrap_or(0), ..Memory::default() };
+        let memory = self.memory.get(&shard).copied().unwrap_or_else(assumed_memory);
+        free_bytes(&memory, self.may_evict()).map_or(u64::MAX, |free| free / HEADROOM_PERCENT * 100)
     }
 
     /// Whether keys may be evicted to reach the new layout: the cluster is a cache whose data would fill
@@ -130,7 +130,7 @@ pub fn can_take(target: &Memory, bytes: u64, source: &Memory) -> bool {
 /// Whether the target may have to evict keys to receive this many bytes.
 pub fn may_evict_for(target: &Memory, bytes: u64) -> bool {
     is_cache(target)
-        && target.used.saturating_add(percent_of(bytes, ROOM_PERCENT)) > percent_of(target.limit, 90)
+        && target.used.saturating_add(percent_of(bytes, HEADROOM_PERCENT)) > percent_of(target.limit, 90)
 }
 
 /// Returns how many of the incoming bytes the target's policy does not allow it to evict.

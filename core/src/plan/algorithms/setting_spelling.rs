@@ -11,10 +11,10 @@ pub fn corrected_spelling(value: &str, reported: &str, error: &str, limit: Optio
     let corrected = if ["yes", "no"].contains(&reported) {
         yes_or_no(value)?.to_owned()
     } else if error.contains("memory") {
-        let share = |percent: &str| {
+        let percent_of_limit = |percent: &str| {
             Some(u64::try_from(quantity::parse_thousandths(percent)? / 1000).ok()? * (limit? / 100))
         };
-        format_size(value.strip_suffix('%').map_or_else(|| parse_size(value), share)?)
+        format_size(value.strip_suffix('%').map_or_else(|| parse_size(value), percent_of_limit)?)
     } else if error.contains("integer") {
         quantity::parse_thousandths(value).filter(|m| m % 1000 == 0).map(|m| (m / 1000).to_string())?
     } else {

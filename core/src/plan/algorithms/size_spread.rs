@@ -8,10 +8,10 @@ use crate::model::balance::PerSlot;
 use crate::model::{SlotRange, Slots};
 
 /// A slot may be placed individually once it reaches the mean part size divided by this number.
-const HEAVY_SHARE: u64 = 200;
+const HEAVY_SLOT_DIVISOR: u64 = 200;
 
 /// The shortest run of empty slots that is used to even out slot counts.
-const MIN_GAP: u16 = 32;
+const MIN_EMPTY_RUN: u16 = 32;
 
 /// The slots of one shard, and their size in bytes.
 #[derive(Clone, Default)]
@@ -32,20 +32,20 @@ pub(super) fn spread_by_count(slots: &Slots, count: usize) -> Vec<Slots> {
 /// Up to `max_heavy` large slots are placed individually, which fragments the ranges. With 0, each
 /// part is contiguous.
 pub(super) fn spread_by_size(bytes: &PerSlot, slots: &Slots, count: usize, max_heavy: usize) -> Vec<Slots> {
-    let threshold = bytes.sum(slots) / HEAVY_SHARE / count.max(1) as u64;
+    let threshold = bytes.sum(slots) / HEAVY_SLOT_DIVISOR / count.max(1) as u64;
     let heavy = bytes.ranked(slots).into_iter().take(max_heavy).filter(|(_, size)| *size > threshold);
     let heavy: Vec<u16> = heavy.map(|(slot, _)| slot).collect();
-    let gaps = if heavy.is_empty() { Slots::none() } else { long_gaps(bytes, slots) };
-    let light: Vec<u16> = slots.minus(&heavy.iter().copied().collect()).minus(&gaps).iter().collect();
+    let empty_slots = if heavy.is_empty() { Slots::none() } else { long_empty_runs(bytes, slots) };
+    let light: Vec<u16> = slots.minus(&heavy.iter().copied().collect()).minus(&empty_slots).iter().collect();
     let mut parts = place_heavy_slots(bytes, &heavy, count);
     place_light_slots(bytes, &light, &mut parts);
-    even_out_counts(&gaps, &mut parts);
+    even_out_counts(&empty_slots, &mut parts);
     parts.into_iter().map(|part| part.slots.into_iter().collect()).collect()
 }
 
-fn long_gaps(bytes: &PerSlot, slots: &Slots) -> Slots {
+fn long_empty_runs(bytes: &PerSlot, slots: &Slots) -> Slots {
     let empty: Slots = slots.iter().filter(|slot| bytes.of(*slot) == 0).collect();
-    Slots::from_ranges(empty.ranges().iter().copied().filter(|gap: &SlotRange| gap.len() >= MIN_GAP))
+    Slots::from_ranges(empty.ranges().iter().copied().filter(|gap: &SlotRange| gap.len() >= MIN_EMPTY_RUN))
 }
 
 /// Assigns each slot to the smallest part, largest slot first, then swaps slots as long as that shrinks
@@ -71,22 +71,22 @@ fn place_heavy_slots(bytes: &PerSlot, heavy: &[u16], count: usize) -> Vec<Part> 
 /// the two. Returns `None` if no swap helps.
 fn shrink_first_part(bytes: &PerSlot, parts: &mut [Part]) -> Option<()> {
     let (first, others) = parts.split_first_mut()?;
-    let (mut best, mut lowest) = (None, first.bytes);
+    let (mut best_swap, mut lowest_peak) = (None, first.bytes);
     for (index, other) in others.iter().enumerate() {
         for (outgoing, incoming) in first.slots.iter().flat_map(|a| other.slots.iter().map(move |b| (*a, *b)))
         {
-            let shift = bytes.of(outgoing).saturating_sub(bytes.of(incoming));
-            let larger = (first.bytes - shift).max(other.bytes.saturating_add(shift));
-            if larger < lowest {
-                (best, lowest) = (Some((index, outgoing, incoming, shift)), larger);
+            let moved_bytes = bytes.of(outgoing).saturating_sub(bytes.of(incoming));
+            let peak = (first.bytes - moved_bytes).max(other.bytes.saturating_add(moved_bytes));
+            if peak < lowest_peak {
+                (best_swap, lowest_peak) = (Some((index, outgoing, incoming, moved_bytes)), peak);
             }
         }
     }
-    let (index, outgoing, incoming, shift) = best?;
+    let (index, outgoing, incoming, moved_bytes) = best_swap?;
     let other = others.get_mut(index)?;
     *first.slots.iter_mut().find(|slot| **slot == outgoing)? = incoming;
     *other.slots.iter_mut().find(|slot| **slot == incoming)? = outgoing;
-    (first.bytes, other.bytes) = (first.bytes - shift, other.bytes + shift);
+    (first.bytes, other.bytes) = (first.bytes - moved_bytes, other.bytes + moved_bytes);
     Some(())
 }
 
@@ -115,8 +115,8 @@ fn run_lengths(sizes: &[u64], parts: &[Part], level: u64) -> Option<Vec<usize>> 
     let (mut remaining, mut lengths) = (sizes, Vec::with_capacity(parts.len()));
     for part in parts {
         without_slots -= usize::from(part.slots.is_empty());
-        let mut room = level.saturating_sub(part.bytes);
-        let fits = |size: &&u64| room.checked_sub(**size).inspect(|rest| room = *rest).is_some();
+        let mut free_bytes = level.saturating_sub(part.bytes);
+        let fits = |size: &&u64| free_bytes.checked_sub(**size).inspect(|rest| free_bytes = *rest).is_some();
         let length =
             remaining.iter().take(remaining.len().saturating_sub(without_slots)).take_while(fits).count();
         if length == 0 && part.slots.is_empty() && remaining.len() > without_slots {
@@ -129,14 +129,14 @@ fn run_lengths(sizes: &[u64], parts: &[Part], level: u64) -> Option<Vec<usize>> 
 }
 
 /// Gives the empty slots to the parts with the fewest slots.
-fn even_out_counts(gaps: &Slots, parts: &mut [Part]) {
+fn even_out_counts(empty_slots: &Slots, parts: &mut [Part]) {
     let mut counts: BinaryHeap<_> = parts.iter().map(|part| part.slots.len()).zip(0..).map(Reverse).collect();
-    for _ in gaps.iter() {
+    for _ in empty_slots.iter() {
         if let Some(mut fewest) = counts.peek_mut() {
             fewest.0.0 += 1;
         }
     }
-    let mut remaining = gaps.iter();
+    let mut remaining = empty_slots.iter();
     for Reverse((count, index)) in counts.into_sorted_vec() {
         if let Some(part) = parts.get_mut::<usize>(index) {
             part.slots.extend(remaining.by_ref().take(count - part.slots.len()));

@@ -20,14 +20,14 @@ pub struct SlotMove {
     pub slots: Slots,
 }
 
-/// Returns the moves that spread all slots evenly across the first `desired` shards.
+/// Returns the moves that spread all slots evenly across the first `shard_count` shards.
 ///
-/// Shards that are not listed own nothing. The result is empty if `desired` is 0.
-pub fn balancing_moves(owners: &BTreeMap<Shard, Slots>, desired: u16) -> Vec<SlotMove> {
-    if desired == 0 {
+/// Shards that are not listed own nothing. The result is empty if `shard_count` is 0.
+pub fn balancing_moves(owners: &BTreeMap<Shard, Slots>, shard_count: u16) -> Vec<SlotMove> {
+    if shard_count == 0 {
         return Vec::new();
     }
-    let sizes = final_sizes(owners, desired);
+    let sizes = final_sizes(owners, shard_count);
     if owners.iter().all(|(shard, slots)| slots.len() <= sizes.get(shard).copied().unwrap_or(0)) {
         return Vec::new();
     }
@@ -42,11 +42,11 @@ pub fn moves_between(owners: &Layout, layout: &Layout) -> Vec<SlotMove> {
     let mut moves = Vec::new();
     for (from, slots) in owners {
         let leaving = layout.get(from).map_or_else(|| slots.clone(), |kept| slots.minus(kept));
-        let receivers = layout.iter().filter(|(_, desired)| leaving.overlaps(desired));
-        moves.extend(receivers.map(|(to, desired)| SlotMove {
+        let receivers = layout.iter().filter(|(_, final_slots)| leaving.overlaps(final_slots));
+        moves.extend(receivers.map(|(to, final_slots)| SlotMove {
             from: *from,
             to: *to,
-            slots: leaving.and(desired),
+            slots: leaving.and(final_slots),
         }));
     }
     moves
@@ -64,13 +64,13 @@ pub fn layout_after(owners: &Layout, moves: &[SlotMove]) -> Layout {
 }
 
 /// Returns the final slot count of each desired shard.
-fn final_sizes(owners: &BTreeMap<Shard, Slots>, desired: u16) -> BTreeMap<Shard, u16> {
+fn final_sizes(owners: &BTreeMap<Shard, Slots>, shard_count: u16) -> BTreeMap<Shard, u16> {
     let total: u16 = owners.values().map(Slots::len).sum();
     let current_size = |shard: &Shard| owners.get(shard).map_or(0, Slots::len);
-    let mut order: Vec<Shard> = (0..desired).map(Shard).collect();
+    let mut order: Vec<Shard> = (0..shard_count).map(Shard).collect();
     order.sort_by_cached_key(|s| (std::cmp::Reverse(current_size(s)), *s));
-    let remainder = usize::from(total % desired);
-    order.into_iter().enumerate().map(|(i, s)| (s, total / desired + u16::from(i < remainder))).collect()
+    let remainder = usize::from(total % shard_count);
+    order.into_iter().enumerate().map(|(i, s)| (s, total / shard_count + u16::from(i < remainder))).collect()
 }
 
 /// The owner of each slot, the moves so far, and each shard's remaining surplus or deficit.

@@ -20,11 +20,11 @@ const HEAVY_PERCENT: u64 = 1;
 
 /// The maximum weight of an individually moved slot, as a percentage of the load gap between source and
 /// target.
-const GAP_PERCENT: u64 = 75;
+const MAX_LOAD_GAP_PERCENT: u64 = 75;
 
 /// The minimum weight of a run, as a percentage of the weight of the same number of average slots. A lighter
 /// run would move a lot of data for no benefit.
-const RUN_PERCENT: u64 = 10;
+const MIN_RUN_WEIGHT_PERCENT: u64 = 10;
 
 /// A layout, and the bytes that may still move to each of its shards.
 #[derive(Clone)]
@@ -35,22 +35,22 @@ pub(super) struct Draft {
 
 /// Returns the draft after moving as much excess load as possible off its busy shards.
 pub(super) fn even_out_load(facts: &LoadFacts, draft: &Draft) -> Draft {
-    let mut shards = Shards::new(facts, draft);
-    shards.close_gaps();
+    let mut shifter = LoadShifter::new(facts, draft);
+    shifter.return_isolated_slots();
     let heaviest = (0..SLOTS).map(|slot| facts.load.weights.of(slot)).max().unwrap_or(0);
-    let goal = percent_of(shards.mean.max(heaviest), GOAL_PERCENT);
+    let goal = percent_of(shifter.mean.max(heaviest), GOAL_PERCENT);
     let mut exhausted = BTreeSet::new();
-    while let Some((load, from)) = shards.busiest_except(&exhausted).filter(|(load, _)| *load > goal) {
+    while let Some((load, from)) = shifter.busiest_except(&exhausted).filter(|(load, _)| *load > goal) {
         // Prefer a run that keeps the target within the goal, or the target would have to shed slots in
         // turn.
         let within_goal =
-            shards.next_move(from, load, |target_load| (load - goal).min(goal.saturating_sub(target_load)));
-        match within_goal.or_else(|| shards.next_move(from, load, |_| load - goal)) {
-            Some((to, slots)) => shards.move_slots(&slots, from, to),
+            shifter.next_move(from, load, |target_load| (load - goal).min(goal.saturating_sub(target_load)));
+        match within_goal.or_else(|| shifter.next_move(from, load, |_| load - goal)) {
+            Some((to, slots)) => shifter.move_slots(&slots, from, to),
             None => drop(exhausted.insert(from)),
         }
     }
-    shards.into_draft()
+    shifter.into_draft()
 }
 
 #[derive(Default)]
@@ -64,7 +64,7 @@ struct ShardState {
     light: Vec<u16>,
 }
 
-struct Shards<'f> {
+struct LoadShifter<'f> {
     facts: &'f LoadFacts,
     mean: u64,
     /// The weight of all slots.
@@ -76,7 +76,7 @@ struct Shards<'f> {
     by_load: BTreeMap<(u64, Shard), u64>,
 }
 
-impl<'f> Shards<'f> {
+impl<'f> LoadShifter<'f> {
     fn new(facts: &'f LoadFacts, draft: &Draft) -> Self {
         let load = &facts.load;
         let mean = load.mean(draft.layout.len());
@@ -106,7 +106,7 @@ impl<'f> Shards<'f> {
 
     /// Moves each isolated light slot back to the shard that owns both its neighbours. These slots used
     /// to be hot, and leaving them would fragment the ranges further with each round.
-    fn close_gaps(&mut self) {
+    fn return_isolated_slots(&mut self) {
         for slot in 1..SLOTS - 1 {
             let owner = |slot: u16| self.owners.get(usize::from(slot)).copied().flatten();
             let (Some(from), Some(to)) = (owner(slot), owner(slot - 1)) else { continue };
@@ -134,44 +134,44 @@ impl<'f> Shards<'f> {
         max_run_weight: impl Fn(u64) -> u64,
     ) -> Option<(Shard, Vec<u16>)> {
         let source = self.states.get(&from).filter(|source| source.slots > 1)?;
-        let mut max_room = None;
+        let mut max_free_bytes = None;
         self.by_load.iter().take_while(|((target_load, _), _)| *target_load < load).find_map(
-            |((target_load, to), room)| {
-                let (gap, room) = (load - target_load, *room);
+            |((target_load, to), free_bytes)| {
+                let (load_gap, free_bytes) = (load - target_load, *free_bytes);
                 // The less busy shards could not take any slots, so only try a shard that has more free
                 // memory.
-                if max_room >= Some(room) {
+                if max_free_bytes >= Some(free_bytes) {
                     return None;
                 }
-                max_room = Some(room);
-                let heavy = self.heaviest_slot(source, percent_of(gap, GAP_PERCENT), room);
+                max_free_bytes = Some(free_bytes);
+                let heavy = self.heaviest_slot(source, percent_of(load_gap, MAX_LOAD_GAP_PERCENT), free_bytes);
                 Some((
                     *to,
                     heavy.map(|slot| vec![slot]).or_else(|| {
-                        self.light_run(source, max_run_weight(*target_load).min(gap / 2), room)
+                        self.light_run(source, max_run_weight(*target_load).min(load_gap / 2), free_bytes)
                     })?,
                 ))
             },
         )
     }
 
-    fn heaviest_slot(&self, source: &ShardState, max_weight: u64, room: u64) -> Option<u16> {
+    fn heaviest_slot(&self, source: &ShardState, max_weight: u64, free_bytes: u64) -> Option<u16> {
         let mut light_enough = source.heavy.range(..=(max_weight, SLOTS)).rev().map(|(_, slot)| *slot);
-        light_enough.find(|slot| self.facts.load.bytes.of(*slot) <= room)
+        light_enough.find(|slot| self.facts.load.bytes.of(*slot) <= free_bytes)
     }
 
     /// Returns the highest-numbered light slots whose total weight is within the limit.
-    fn light_run(&self, source: &ShardState, max_weight: u64, room: u64) -> Option<Vec<u16>> {
+    fn light_run(&self, source: &ShardState, max_weight: u64, free_bytes: u64) -> Option<Vec<u16>> {
         let load = &self.facts.load;
         let (mut run, mut weight, mut bytes, mut worthwhile_len) = (Vec::new(), 0_u64, 0_u64, 0);
         for (slot, count) in source.light.iter().rev().take(source.slots - 1).zip(1..) {
             weight = weight.saturating_add(load.weights.of(*slot));
             bytes = bytes.saturating_add(load.bytes.of(*slot));
-            if weight > max_weight || bytes > room {
+            if weight > max_weight || bytes > free_bytes {
                 break;
             }
             run.push(*slot);
-            let min_weight = percent_of(mul_div(self.total, count, SLOTS.into()), RUN_PERCENT);
+            let min_weight = percent_of(mul_div(self.total, count, SLOTS.into()), MIN_RUN_WEIGHT_PERCENT);
             if load.weights.of(*slot) > 0 && weight >= min_weight {
                 worthwhile_len = run.len();
             }
@@ -182,7 +182,7 @@ impl<'f> Shards<'f> {
 
     fn move_slots(&mut self, slots: &[u16], from: Shard, to: Shard) {
         let load = &self.facts.load;
-        let sum = |numbers: &PerSlot| slots.iter().map(|slot| numbers.of(*slot)).fold(0, u64::saturating_add);
+        let sum = |per_slot: &PerSlot| slots.iter().map(|slot| per_slot.of(*slot)).fold(0, u64::saturating_add);
         let (weight, bytes) = (sum(&load.weights), sum(&load.bytes));
         for slot in slots {
             if let Some(owner) = self.owners.get_mut(usize::from(*slot)) {

@@ -5,7 +5,7 @@ use crate::model::transfer::{BackupRecord, PodSettings, Storage, fingerprint_of,
 use crate::model::{Desired, Moment, Snapshot};
 
 /// The tolerated clock skew between two operator processes, in milliseconds.
-const SKEW_MS: i64 = 60_000;
+const MAX_CLOCK_SKEW_MS: i64 = 60_000;
 
 /// The reason given for a backup that the journal requests.
 pub(crate) const FOR_JOURNAL: &str = "the journal needs it";
@@ -35,7 +35,7 @@ pub fn next_backup(s: &Snapshot) -> Option<(Moment, &'static str)> {
     let for_journal = next_for_journal(s, last).filter(|_| planned.is_none_or(|(at, _)| at > s.now));
     let planned = for_journal.into_iter().chain(planned).min()?;
     // Otherwise a timestamp from a wrong clock would suspend the schedule until that time.
-    Some(if last.started.since(s.now) > SKEW_MS {
+    Some(if last.started.since(s.now) > MAX_CLOCK_SKEW_MS {
         (s.now, "the last backup has a timestamp in the future")
     } else {
         planned

@@ -58,20 +58,20 @@ impl ClosedLayout {
         if parts.len() != self.receivers.len() {
             return layout;
         }
-        let mut pairs = Vec::new();
+        let mut overlaps = Vec::new();
         for (shard, owned) in self.owners.iter().filter(|(shard, _)| self.receivers.contains(shard)) {
-            let shared = parts.iter().filter(|part| part.overlaps(owned));
-            pairs.extend(shared.map(|part| (Reverse(part.and(owned).len()), *shard, part)));
+            let overlapping = parts.iter().filter(|part| part.overlaps(owned));
+            overlaps.extend(overlapping.map(|part| (Reverse(part.and(owned).len()), *shard, part)));
         }
-        pairs.sort();
+        overlaps.sort();
         let mut unassigned: BTreeSet<&Slots> = parts.iter().collect();
-        for (_, shard, part) in pairs {
+        for (_, shard, part) in overlaps {
             if !layout.contains_key(&shard) && unassigned.remove(part) {
                 layout.insert(shard, part.clone());
             }
         }
-        let others: Vec<Shard> = self.receivers.iter().copied().filter(|s| !layout.contains_key(s)).collect();
-        layout.extend(others.into_iter().zip(unassigned.into_iter().cloned()));
+        let unassigned_shards: Vec<Shard> = self.receivers.iter().copied().filter(|s| !layout.contains_key(s)).collect();
+        layout.extend(unassigned_shards.into_iter().zip(unassigned.into_iter().cloned()));
         layout
     }
 }
@@ -85,12 +85,12 @@ pub(crate) fn all_slots(layout: &Layout) -> Slots {
 /// memory. Their members need not exist yet.
 pub(crate) fn shards_joining_refill(v: &ClusterView<'_>) -> BTreeSet<Shard> {
     let s = v.snapshot;
-    let failed = s.recorded.restore.as_ref().filter(|record| {
+    let failed_refill = s.recorded.restore.as_ref().filter(|record| {
         record.reason == RestoreReason::ShardLost
             && record.error.is_some()
             && s.kubernetes.transfers.restore.is_none()
     });
-    let Some(record) = failed else { return BTreeSet::new() };
+    let Some(record) = failed_refill else { return BTreeSet::new() };
     let is_idle =
         |shard: Shard| !v.members(shard).iter().any(|m| m.node().is_some_and(NodeReport::is_moving_slots));
     let is_new = |shard: &Shard| !has_slots(v, *shard) && is_unused_shard(v, *shard) && is_idle(*shard);

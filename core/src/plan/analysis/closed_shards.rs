@@ -27,7 +27,7 @@ use crate::view::{ClusterView, Member};
 /// Returns whether the restore user is enabled on the node, or `None` if the node does not report that
 /// user.
 pub(crate) fn admits_restore(node: &NodeReport) -> Option<bool> {
-    node.users.as_ref()?.get(RESTORE_USER).map(|line| is_on(line))
+    node.users.as_ref()?.get(RESTORE_USER).map(|acl| is_on(acl))
 }
 
 /// Returns the shards that are closed now.

@@ -29,7 +29,7 @@ pub fn death_confirmations<'a>(v: &ClusterView<'a>) -> impl Iterator<Item = (&'a
             return (id, DeathConfirmation::Unknown);
         }
         match evidence_of_life(v, id) {
-            Some(why) => (id, DeathConfirmation::Refused(why)),
+            Some(evidence) => (id, DeathConfirmation::Refused(evidence)),
             None => (id, DeathConfirmation::Believed),
         }
     })

@@ -27,11 +27,11 @@ fn is_impaired(v: &ClusterView<'_>, shard: Shard) -> bool {
 /// hold up a worker drain for other shards.
 pub(crate) fn shards_waiting_for_worker(v: &ClusterView<'_>) -> BTreeSet<Shard> {
     let desired = &v.snapshot.desired;
-    let waits = |shard: Shard| {
+    let is_waiting = |shard: Shard| {
         v.primary(shard).is_some()
             && v.synced_replicas(shard).len() >= usize::from(desired.replicas)
             && v.staying(shard).count() == desired.copies() + 1
             && v.staying(shard).any(|m| m.pod.is_unschedulable())
     };
-    v.shards().map(|(shard, _)| shard).filter(|s| waits(*s)).collect()
+    v.shards().map(|(shard, _)| shard).filter(|s| is_waiting(*s)).collect()
 }

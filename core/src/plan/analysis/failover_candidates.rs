@@ -34,9 +34,9 @@ use crate::view::{ClusterView, Member};
 /// Returns the shard's replicas that would win an election and can serve clients, best first (see
 /// [`CandidateRank`]).
 pub(crate) fn failover_candidates<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> Vec<&'v Member<'a>> {
-    let mut found = last_resort_candidates(v, shard);
-    found.retain(|m| reach::can_take_clients(v, m) && !is_indexing(m));
-    found
+    let mut candidates = last_resort_candidates(v, shard);
+    candidates.retain(|m| reach::can_take_clients(v, m) && !is_indexing(m));
+    candidates
 }
 
 /// Returns the [`failover_candidates`], followed by replicas that clients cannot reach yet or whose
@@ -56,8 +56,8 @@ pub(crate) fn electable_replicas<'v, 'a>(
     replicas: impl IntoIterator<Item = &'v Member<'a>>,
     primary: &NodeReport,
 ) -> Vec<&'v Member<'a>> {
-    let mut found: Vec<_> = replicas.into_iter().filter(|m| can_take_over(v, m, primary)).collect();
-    found.sort_by_key(|m| CandidateRank {
+    let mut candidates: Vec<_> = replicas.into_iter().filter(|m| can_take_over(v, m, primary)).collect();
+    candidates.sort_by_key(|m| CandidateRank {
         is_unreachable_for_clients: !reach::can_take_clients(v, m),
         is_indexing: is_indexing(m),
         needs_replacement: v.replacement_reason(m).is_some(),
@@ -65,7 +65,7 @@ pub(crate) fn electable_replicas<'v, 'a>(
         primaries_on_worker: m.pod.worker.as_ref().map_or(0, |worker| v.primaries_on(worker)),
         index: m.pod.index,
     });
-    found
+    candidates
 }
 
 /// A candidate's drawbacks, worst first. Fields are compared in order, and the lowest rank wins.
@@ -113,27 +113,27 @@ fn can_win_election(v: &ClusterView<'_>, candidate: &NodeReport, primary: &NodeR
     }
     let (lists, id) = (v.peer_lists(), &candidate.id);
     // `None` if a responsive slot owner does not list it as a replica of this primary.
-    let Some(listed_by) = lists.count_if_all_owners(id, |line| is_replica_of(line, primary)) else {
+    let Some(listed_by) = lists.count_if_all_owners(id, |entry| is_replica_of(entry, primary)) else {
         return false;
     };
     let voters = 1 + lists.listed_owners(primary);
     let majority = voters / 2 + 1;
     // A podless primary votes like any other.
     let podless_vote = usize::from(v.by_id(&primary.id).is_none());
-    let requests_arriving = lists.reached_owners(candidate);
-    let votes_returning = lists.count_owners_if(id, |line| is_reached_replica_of(line, primary));
+    let reachable_voters = lists.reached_owners(candidate);
+    let deliverable_votes = lists.count_owners_if(id, |entry| is_reached_replica_of(entry, primary));
     listed_by + podless_vote >= majority
-        && requests_arriving >= majority
-        && votes_returning + podless_vote >= majority
+        && reachable_voters >= majority
+        && deliverable_votes + podless_vote >= majority
 }
 
 /// Whether the peer entry is a replica of this primary and is not marked as failed.
-fn is_replica_of(line: Option<&Peer>, primary: &NodeReport) -> bool {
-    line.is_some_and(|peer| !peer.failed && peer.replica_of.as_ref() == Some(&primary.id))
+fn is_replica_of(entry: Option<&Peer>, primary: &NodeReport) -> bool {
+    entry.is_some_and(|peer| !peer.failed && peer.replica_of.as_ref() == Some(&primary.id))
 }
 
-fn is_reached_replica_of(line: Option<&Peer>, primary: &NodeReport) -> bool {
-    is_replica_of(line, primary) && line.is_some_and(Peer::is_reached)
+fn is_reached_replica_of(entry: Option<&Peer>, primary: &NodeReport) -> bool {
+    is_replica_of(entry, primary) && entry.is_some_and(Peer::is_reached)
 }
 
 /// Whether the candidate and all other replicas of this primary in the shard list each other.

@@ -99,15 +99,15 @@ impl<'v, 'a> FailureDomains<'v, 'a> {
 
     /// Whether the node is connected to a majority of the primaries that spans two domains or more.
     pub(crate) fn reaches_multi_domain_majority(&self, node: &NodeReport) -> bool {
-        let mut reached = 0;
+        let mut reached_primaries = 0;
         let mut domains = BTreeSet::new();
         for (member, owner) in self.responsive_primaries() {
             if owner.id == node.id || node.peers.get(&owner.id).is_some_and(Peer::is_reached) {
-                reached += 1;
+                reached_primaries += 1;
                 domains.insert(self.of(member));
             }
         }
-        reached >= election_quorum(self.view) && domains.len() >= 2
+        reached_primaries >= election_quorum(self.view) && domains.len() >= 2
     }
 
     /// Returns the missing primaries that may still be running.

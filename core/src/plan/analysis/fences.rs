@@ -114,9 +114,9 @@ pub fn has_tripped_fence(s: &Snapshot) -> bool {
 }
 
 fn shows_tripped_fence(s: &Snapshot, node: &NodeReport) -> bool {
-    let Some(current) = WriteCondition::in_settings(&node.config) else { return false };
+    let Some(write_condition) = WriteCondition::in_settings(&node.config) else { return false };
     let baseline = WriteCondition::from_spec(&s.desired);
-    current != baseline && current == baseline.tripped(current.replicas.max(1))
+    write_condition != baseline && write_condition == baseline.tripped(write_condition.replicas.max(1))
 }
 
 /// Whether a lost primary's fence will reject writes within
@@ -173,7 +173,7 @@ fn was_linked(v: &ClusterView<'_>, replica: &NodeId, primary: &NodeId) -> bool {
 /// few replicas while a replica joins.
 pub(crate) fn is_lost_majority_fenced<'a>(v: &ClusterView<'a>, domains: &FailureDomains<'_, 'a>) -> bool {
     for primary in domains.missing() {
-        let has_successor = primary.replicas.iter().any(|replica| may_succeed(v, replica, primary));
+        let has_successor = primary.replicas.iter().any(|replica| may_replace_primary(v, replica, primary));
         if has_successor && !has_effective_fence(v, domains, primary) {
             return false;
         }
@@ -187,7 +187,7 @@ pub(crate) fn is_lost_majority_fenced<'a>(v: &ClusterView<'a>, domains: &Failure
 }
 
 /// Whether Valkey or the operator could promote this replica of a lost primary.
-fn may_succeed(v: &ClusterView<'_>, replica: &Member<'_>, primary: &MissingPrimary<'_, '_>) -> bool {
+fn may_replace_primary(v: &ClusterView<'_>, replica: &Member<'_>, primary: &MissingPrimary<'_, '_>) -> bool {
     let was_in_sync =
         replica.node().is_some_and(|node| v.snapshot.history.synced_with(&node.id, primary.id).is_some());
     (replica.is_in_service() || was_in_sync) && !replica.is_stale()

@@ -37,8 +37,8 @@ pub(crate) fn cannot_sync_while_holding_keys(
 ) -> bool {
     let used = |node: &NodeReport| node.memory.map_or(0, |memory| memory.used);
     let replica_node = replica.node().unwrap_or(primary);
-    let room = member_budget(replica, desired).map(|budget| budget.data.min(budget.limit / 3 * 2));
-    let fits = room.is_none_or(|room| used(replica_node) + used(primary) <= room);
+    let capacity = member_budget(replica, desired).map(|budget| budget.data.min(budget.limit / 3 * 2));
+    let fits = capacity.is_none_or(|capacity| used(replica_node) + used(primary) <= capacity);
     replica_node.keys > 0 && !(fits && replica_node.modules.support_async_load())
 }
 

@@ -20,7 +20,7 @@ pub(crate) fn all_nodes_respond(v: &ClusterView<'_>) -> bool {
     if v.snapshot.recorded.formation_complete {
         return false;
     }
-    let started = |m: &Member<'_>| {
+    let has_started_or_is_stuck = |m: &Member<'_>| {
         let cannot_start = m.pod.phase == Phase::Pending
             && (m.pod.problem.is_some() || v.snapshot.now.since(m.pod.created) > START_TIMEOUT_MS);
         // A replica that is loading a full sync is already past this stage.
@@ -37,7 +37,7 @@ pub(crate) fn all_nodes_respond(v: &ClusterView<'_>) -> bool {
     v.snapshot.desired.shards().all(|shard| {
         let members: Vec<_> = v.staying(shard).collect();
         members.len() >= v.snapshot.desired.copies()
-            && members.iter().all(|m| started(m))
+            && members.iter().all(|m| has_started_or_is_stuck(m))
             && members.iter().any(|m| m.node().is_some())
     })
 }

@@ -48,12 +48,12 @@ pub(crate) fn has_only_excluded_replicas(v: &ClusterView<'_>, primary: &MissingP
 /// a partition, the old primary still believes that it owns the slots, and only the operator knows
 /// otherwise.
 pub(crate) fn unseen_successor<'a>(v: &ClusterView<'a>, shard: Shard) -> Option<&'a NodeId> {
-    let (set, (_, responding)) = (recorded_set(v.snapshot, shard)?, v.primary(shard)?);
+    let (set, (_, primary)) = (recorded_set(v.snapshot, shard)?, v.primary(shard)?);
     let mut successors = set.successor.iter().chain(v.snapshot.history.unrecorded_successors.get(&shard));
     if let Some(successor) = successors.find(|id| is_unaccounted_for(v, set, id)) {
         return Some(successor);
     }
-    let is_older = responding.id != set.primary && responding.epoch <= set.epoch;
+    let is_older = primary.id != set.primary && primary.epoch <= set.epoch;
     if is_older && is_unaccounted_for(v, set, &set.primary) { Some(&set.primary) } else { None }
 }
 

@@ -67,7 +67,7 @@ pub(crate) fn has_outdated_journal(s: &Snapshot) -> bool {
 
 /// Whether the journal user is enabled on the node.
 pub(crate) fn admits_journal(node: &NodeReport) -> bool {
-    node.users.as_ref().and_then(|users| users.get(JOURNAL_USER)).is_some_and(|line| is_on(line))
+    node.users.as_ref().and_then(|users| users.get(JOURNAL_USER)).is_some_and(|acl| is_on(acl))
 }
 
 /// Returns the version of a node that is too old to replay a journal, if there is one.

@@ -33,19 +33,19 @@ pub(crate) fn room_for(v: &ClusterView<'_>, shards: u16) -> Room {
 }
 
 /// Returns the first shard that cannot hold its incoming slots.
-pub(crate) fn shortage(v: &ClusterView<'_>, room: &Room, moves: &[SlotMove]) -> Option<Shortage> {
-    room.shortage(moves, |m| v.primary(m.from).map_or(0, |(_, node)| max_bytes_in(v, node, &m.slots)))
+pub(crate) fn shortage(v: &ClusterView<'_>, headroom: &Room, moves: &[SlotMove]) -> Option<Shortage> {
+    headroom.shortage(moves, |m| v.primary(m.from).map_or(0, |(_, node)| max_bytes_in(v, node, &m.slots)))
 }
 
-/// Returns a layout for the shards of `room` that ignores load: equal slot counts if they fit, and otherwise
+/// Returns a layout for the shards of `headroom` that ignores load: equal slot counts if they fit, and otherwise
 /// as close to equal as the sizes allow.
-pub(crate) fn layout_by_sizes(v: &ClusterView<'_>, room: &Room, owners: &Layout) -> Layout {
-    let even = balancing_moves(owners, room.shards);
-    if shortage(v, room, &even).is_none() {
+pub(crate) fn layout_by_sizes(v: &ClusterView<'_>, headroom: &Room, owners: &Layout) -> Layout {
+    let even = balancing_moves(owners, headroom.shards);
+    if shortage(v, headroom, &even).is_none() {
         return layout_after(owners, &even);
     }
     let bytes = estimated_slot_sizes(v);
-    fitted_layout(owners, room, |slot| bytes.of(slot))
+    fitted_layout(owners, headroom, |slot| bytes.of(slot))
 }
 
 /// Returns the target shard count: `spec.shards`, or the current count while the data would not fit in
@@ -64,22 +64,22 @@ pub(crate) fn scale_in_shortage(v: &ClusterView<'_>) -> Option<Shortage> {
     if v.snapshot.desired.purge || count_shards_with_slots(v) <= desired {
         return None;
     }
-    let (room, owners) = (room_for(v, desired), current_owners(v));
+    let (headroom, owners) = (room_for(v, desired), current_owners(v));
     let moves = if awaits_layout_for(v, desired) {
-        moves_between(&owners, &layout_by_sizes(v, &room, &owners))
+        moves_between(&owners, &layout_by_sizes(v, &headroom, &owners))
     } else {
         moves_for_shards(v, &owners, desired)
     };
-    shortage(v, &room, &moves)
+    shortage(v, &headroom, &moves)
 }
 
 /// Returns the slots of each responsive primary.
 fn current_owners(v: &ClusterView<'_>) -> Layout {
-    let (mut owners, mut taken) = (Layout::new(), Slots::none());
+    let (mut owners, mut assigned) = (Layout::new(), Slots::none());
     for (shard, (_, node)) in v.shards().filter_map(|(shard, _)| Some((shard, v.primary(shard)?))) {
         // Right after a migration, both source and target may report its slots.
-        owners.insert(shard, node.slots().minus(&taken));
-        taken = taken.or(node.slots());
+        owners.insert(shard, node.slots().minus(&assigned));
+        assigned = assigned.or(node.slots());
     }
     owners
 }
@@ -124,14 +124,14 @@ fn refusal(
     remedy: &str,
 ) -> Blocked {
     let sizes = &v.snapshot.valkey.sizes;
-    let unmeasured = match sizes.incomplete_since {
+    let estimate_note = match sizes.incomplete_since {
         Some(_) => " (worst case, because measuring the slots failed; see the operator's log)",
         None if v.responding().all(|(_, node)| sizes.latest.covers(node)) => "",
         None => " (worst case, because the slots have not been measured)",
     };
     let message = format!(
         "{subject}: shard {shard} needs {needed} bytes of free memory for the keys that would move to \
-         it{unmeasured}, but has {free} bytes under maxmemory; {remedy}"
+         it{estimate_note}, but has {free} bytes under maxmemory; {remedy}"
     );
     Blocked::new(BlockReason::WouldNotFit, None, message).with_remedies([Remedy::RaiseMemoryLimit])
 }

@@ -113,7 +113,7 @@ pub(crate) fn holds_obsolete_data(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     if !v.snapshot.recorded.formation_complete || node.keys == 0 || node.loading || node.is_isolated() {
         return false;
     }
-    let is_left_over = match &node.role {
+    let is_leftover = match &node.role {
         Role::Primary { .. } => is_left_over_primary(v, m.pod.shard, node),
         // In a shard that has an owner, the replica is attached to that owner instead.
         Role::Replica { .. } => {
@@ -122,7 +122,7 @@ pub(crate) fn holds_obsolete_data(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
                 && !has_migrating_slots(v, m)
         }
     };
-    is_left_over && v.owned_slots().is_all()
+    is_leftover && v.owned_slots().is_all()
 }
 
 /// Whether a primary has no slots, and its shard has another owner or was removed. Otherwise it may

@@ -95,8 +95,8 @@ fn reachability_of(
 ) -> Reachability {
     let failure = match (pod, v.snapshot.valkey.podless_nodes.get(id)) {
         (Some(m), _) if matches!(m.pod.phase, Phase::Finished { .. }) => return Reachability::Refused,
-        (Some(Member { observed: Observed::Unreachable(why), .. }), _)
-        | (None, Some(Observed::Unreachable(why))) => *why,
+        (Some(Member { observed: Observed::Unreachable(cause), .. }), _)
+        | (None, Some(Observed::Unreachable(cause))) => *cause,
         (_, Some(Observed::Reported(_))) => return Reachability::Responding,
         // Peers clear a node's address when a different node responds there.
         (None, None) if address.is_none() => return Reachability::Refused,
@@ -214,10 +214,10 @@ impl<'a> MissingPrimary<'_, 'a> {
         if let Some(proof) = proof_for_worker(v, worker) {
             return Some(proof);
         }
-        let known = v.snapshot.kubernetes.workers.get(worker);
+        let worker_state = v.snapshot.kubernetes.workers.get(worker);
         let is_given_up = self.reachability == Reachability::TimedOut
             && self.replicas.iter().all(|m| has_no_data(m) || m.is_stale())
-            && known.is_some_and(|worker| given_up::is_given_up_with_worker(v.snapshot, worker));
+            && worker_state.is_some_and(|worker| given_up::is_given_up_with_worker(v.snapshot, worker));
         if is_given_up { Some(DeathEvidence::GivenUp) } else { None }
     }
 
@@ -275,8 +275,8 @@ pub(crate) fn count_votes(v: &ClusterView<'_>, replica: &NodeId, primary: &NodeI
 /// Newer versions of Valkey correct the epoch when they refuse the vote. Older ones, 8.0.1 among
 /// them, never do, and there is no other way to correct it (valkey-io/valkey#2178).
 pub(crate) fn has_stale_epoch(v: &ClusterView<'_>, replica: &NodeReport, primary: &NodeId) -> bool {
-    let Some(claim) = replica.peers.get(primary).map(|p| p.epoch) else { return false };
-    count_votes_if(v, &replica.id, primary, |p| p.epoch <= claim) < election_quorum(v)
+    let Some(known_epoch) = replica.peers.get(primary).map(|p| p.epoch) else { return false };
+    count_votes_if(v, &replica.id, primary, |p| p.epoch <= known_epoch) < election_quorum(v)
 }
 
 fn count_votes_if(

@@ -14,7 +14,7 @@ use crate::view::{ClusterView, Member};
 
 /// How long a stale primary may serve before discarding its writes requires the user's consent, in
 /// milliseconds.
-const LONG_SERVICE_MS: i64 = 30_000;
+const MAX_STALE_SERVING_MS: i64 = 30_000;
 
 /// Truncates a time to whole seconds, the precision of the status.
 pub(crate) fn whole_seconds(now: Moment) -> Moment {
@@ -39,7 +39,7 @@ pub(crate) fn missing_writes_on_primary<'a>(
         match requested_recovery(s, primary) {
             Some(requested) => requested,
             None if can_refill(s)
-                && branch.is_some_and(|branch| served_ms(s, shard, branch) < LONG_SERVICE_MS) =>
+                && branch.is_some_and(|branch| served_ms(s, shard, branch) < MAX_STALE_SERVING_MS) =>
             {
                 Recovery::Closing
             }
@@ -137,7 +137,7 @@ fn has_all_confirmed_writes(s: &Snapshot, set: &InSyncSet, replica: &NodeReport)
 fn was_elected_out_of_sync(v: &ClusterView<'_>, set: &InSyncSet, primary: &NodeReport) -> bool {
     let podless = v.snapshot.valkey.podless_nodes.get(&set.primary);
     let can_be_compared =
-        v.by_id(&set.primary).is_some() || podless.is_some_and(|seen| seen.reported().is_some());
+        v.by_id(&set.primary).is_some() || podless.is_some_and(|observed| observed.reported().is_some());
     let is_replica_with_data = primary.write_history.branch.is_some() && primary.keys > 0;
     !set.members.contains_key(&primary.id)
         && is_replica_with_data

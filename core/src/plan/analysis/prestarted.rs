@@ -14,24 +14,24 @@ use crate::view::{ClusterView, Member};
 pub(crate) const MAX_WAIT_MS: i64 = 60_000;
 
 /// How long prestarting is suspended after a prestarted Pod is rejected or discarded, in milliseconds.
-const PAUSE_MS: i64 = 300_000;
+const PRESTART_COOLDOWN_MS: i64 = 300_000;
 
 /// Whether a prestarted Pod was recently rejected or discarded, so that replacements start one at a time.
 pub(crate) fn lacks_capacity(v: &ClusterView<'_>) -> bool {
-    v.snapshot.history.prestart_given_up.is_some_and(|at| v.snapshot.now.since(at) < PAUSE_MS)
+    v.snapshot.history.prestart_given_up.is_some_and(|at| v.snapshot.now.since(at) < PRESTART_COOLDOWN_MS)
 }
 
 /// Returns a shard's prestarted Pods in the order in which they will join.
 pub(crate) fn prestarted_in<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> Vec<&'v Member<'a>> {
-    let mut found: Vec<_> = v.members(shard).iter().filter(|m| m.is_prestarted()).collect();
-    found.sort_by_key(|m| (m.pod.created, m.pod.index));
-    found
+    let mut prestarted: Vec<_> = v.members(shard).iter().filter(|m| m.is_prestarted()).collect();
+    prestarted.sort_by_key(|m| (m.pod.created, m.pod.index));
+    prestarted
 }
 
 /// Returns how many more replacements the shard needs to be fully up to date.
 pub(crate) fn replacements_left(v: &ClusterView<'_>, shard: Shard) -> usize {
-    let current = v.staying(shard).filter(|m| v.replacement_reason(m).is_none()).count();
-    if v.snapshot.desired.wants(shard) { v.snapshot.desired.copies().saturating_sub(current) } else { 0 }
+    let up_to_date = v.staying(shard).filter(|m| v.replacement_reason(m).is_none()).count();
+    if v.snapshot.desired.wants(shard) { v.snapshot.desired.copies().saturating_sub(up_to_date) } else { 0 }
 }
 
 /// Returns the reason to discard all prestarted Pods, if any.

@@ -9,7 +9,7 @@ use crate::view::{ClusterView, Member};
 /// replaces no Pods.
 pub fn is_purge_pending(v: &ClusterView<'_>) -> bool {
     let desired = &v.snapshot.desired;
-    let differs = v.snapshot.recorded.shape.as_ref().is_some_and(|recorded| {
+    let has_layout_changed = v.snapshot.recorded.shape.as_ref().is_some_and(|recorded| {
         recorded.shards != desired.shards
             || (recorded.revision != v.snapshot.revision && v.all_members().any(|m| needs_purge(v, m)))
     });
@@ -18,7 +18,7 @@ pub fn is_purge_pending(v: &ClusterView<'_>) -> bool {
         && !desired.deleting
         // A restore needs no purge: it waits for the desired layout and starts with empty shards.
         && v.snapshot.recorded.restore.is_none()
-        && differs
+        && has_layout_changed
         && !has_desired_layout(v)
 }
 

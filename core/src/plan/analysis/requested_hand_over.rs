@@ -99,6 +99,6 @@ pub(crate) fn requested_target<'v, 'a>(
             Err(format!("there is no shard {number}: {help}"))
         };
     }
-    let found = v.all_members().find(|m| m.pod.name.as_str() == requested && m.is_staying());
-    found.map(|m| (m.pod.shard, Some(m))).ok_or_else(|| format!("there is no pod {requested}: {help}"))
+    let member = v.all_members().find(|m| m.pod.name.as_str() == requested && m.is_staying());
+    member.map(|m| (m.pod.shard, Some(m))).ok_or_else(|| format!("there is no pod {requested}: {help}"))
 }

@@ -94,8 +94,8 @@ pub(crate) fn closed_offsets(v: &ClusterView<'_>) -> Option<BTreeMap<String, u64
     if !v.responding().all(|(_, node)| users.has_only_desired_users(node)) {
         return None;
     }
-    let ends = v.responding_owners().map(|node| &node.write_history.end);
-    Some(ends.map(|end| (end.id.clone(), end.offset)).collect())
+    let positions = v.responding_owners().map(|node| &node.write_history.end);
+    Some(positions.map(|position| (position.id.clone(), position.offset)).collect())
 }
 
 /// Returns a restore time that includes every write up to these offsets.
@@ -111,7 +111,7 @@ pub(crate) fn is_journal_locked_out(v: &ClusterView<'_>) -> bool {
     v.responding().all(|(_, node)| has_closed_acl(&users, node))
         && v.responding_owners()
             .filter_map(|node| ConfirmationPolicy::in_settings(&node.config))
-            .all(|terms| terms.storage == storage)
+            .all(|policy| policy.storage == storage)
 }
 
 /// Whether this is a replica that may have missed the load, and would serve the discarded data.

@@ -41,8 +41,8 @@ pub(crate) fn setting_change(
     value: &str,
 ) -> SettingChange {
     let value = setting_values::without_quotes(value);
-    if let Some(why) = harmful_settings::refusal(&v.snapshot.desired, key, value) {
-        return SettingChange::Refused(why);
+    if let Some(message) = harmful_settings::refusal(&v.snapshot.desired, key, value) {
+        return SettingChange::Refused(message);
     }
     let is_set_at_startup = is_in_file(v, key);
     let Some(reported) = node.config.get(key) else {
@@ -62,18 +62,18 @@ pub(crate) fn setting_change(
             SettingChange::Refused(format!("{key} {value:?} is not valid: {error}"))
         });
     }
-    if let Some(why) = maxmemory_refusal(v, member, key, value) {
-        return SettingChange::Refused(why);
+    if let Some(message) = maxmemory_refusal(v, member, key, value) {
+        return SettingChange::Refused(message);
     }
     if is_in_effect(node, key, value, &v.snapshot.valkey.applied) {
         return SettingChange::InEffect;
     }
-    let Some(why) = stored_refusal(node, key, value, &v.snapshot.valkey.applied) else {
+    let Some(message) = stored_refusal(node, key, value, &v.snapshot.valkey.applied) else {
         return SettingChange::Set(value.to_owned());
     };
     let error_text: String =
-        why.chars().take(REPORTED_CHARACTERS).map(|c| if c.is_control() { ' ' } else { c }).collect();
-    let advice = match corrected_spelling(value, reported, why, lower_memory_limit(v, member)) {
+        message.chars().take(REPORTED_CHARACTERS).map(|c| if c.is_control() { ' ' } else { c }).collect();
+    let advice = match corrected_spelling(value, reported, message, lower_memory_limit(v, member)) {
         _ if is_module_setting(key) && is_reported_immutable(node, key, &v.snapshot.valkey.applied) => {
             "pass it to the module through args in spec.modules".to_owned()
         }
@@ -265,14 +265,14 @@ fn waits_for_smaller_member(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
 /// Returns why the cluster keeps more databases than the spec asks for.
 pub(crate) fn databases_in_use(v: &ClusterView<'_>) -> Option<String> {
     let desired_count = start_settings::desired_databases(&v.snapshot.desired);
-    let retained = v.snapshot.desired.template.at_start.as_ref()?.get(CLUSTER_DATABASES)?;
+    let retained_count = v.snapshot.desired.template.at_start.as_ref()?.get(CLUSTER_DATABASES)?;
     let in_use = || v.responding().filter_map(|(m, n)| Some((n.memory?.databases, m.pod.shard)));
     let (databases, shard) =
         in_use().max_by_key(|(databases, shard)| (*databases, std::cmp::Reverse(*shard)))?;
-    (databases > desired_count && retained.parse::<u32>().is_ok_and(|n| n > desired_count)).then(|| {
+    (databases > desired_count && retained_count.parse::<u32>().is_ok_and(|n| n > desired_count)).then(|| {
         format!(
             "{CLUSTER_DATABASES} {desired_count} would lose keys: shard {shard} has keys in database {}; the value \
-             stays at {retained} until you delete them or set it to {databases} or more",
+             stays at {retained_count} until you delete them or set it to {databases} or more",
             databases - 1
         )
     })

@@ -39,21 +39,21 @@ pub(crate) fn default_maxmemory(v: &ClusterView<'_>, member: &Member<'_>, limit:
     // Lowering `maxmemory` below the data size would evict keys or block writes.
     let mut cap = match overfull_member(v, shard).and_then(current_maxmemory) {
         Some(current) => current,
-        None => data_share(smallest_limit(v, shard).unwrap_or(limit)),
+        None => maxmemory_for_limit(smallest_limit(v, shard).unwrap_or(limit)),
     };
     // The limit of a missing replica is unknown until its Pod exists.
     if v.staying(shard).filter(|member| !is_leaving(member)).count() < v.snapshot.desired.copies() {
         cap = current_maxmemory(member).map_or(cap, |current| current.min(cap));
     }
-    cap.min(data_share(limit))
+    cap.min(maxmemory_for_limit(limit))
 }
 
 /// Returns a member that already holds more data than the shard's smallest member is sized for.
 pub(crate) fn overfull_member<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> Option<&'v Member<'a>> {
-    let room = data_share(smallest_limit(v, shard)?);
+    let capacity = maxmemory_for_limit(smallest_limit(v, shard)?);
     let overfull = v.members(shard).iter().filter(|member| {
         let used = member.node().and_then(|node| node.memory).map_or(0, |memory| memory.used);
-        used > room && current_maxmemory(member) > Some(room)
+        used > capacity && current_maxmemory(member) > Some(capacity)
     });
     overfull.max_by_key(|member| current_maxmemory(member))
 }
@@ -78,6 +78,6 @@ fn current_maxmemory(member: &Member<'_>) -> Option<u64> {
     Some(if bytes == 0 { u64::MAX } else { bytes })
 }
 
-fn data_share(limit: u64) -> u64 {
+fn maxmemory_for_limit(limit: u64) -> u64 {
     MemoryBudget::new(limit, &BTreeMap::new()).data
 }

@@ -20,8 +20,8 @@ use crate::view::{ClusterView, Member};
 /// slots.
 pub fn is_migrating_slots(v: &ClusterView<'_>, shard: Shard) -> bool {
     let has_stalled = v.snapshot.history.stalls.involve(shard);
-    let advances = |node: &NodeReport| node.runs_slot_migration() || (node.is_moving_slots() && !has_stalled);
-    v.members(shard).iter().filter_map(Member::node).any(advances)
+    let is_progressing = |node: &NodeReport| node.runs_slot_migration() || (node.is_moving_slots() && !has_stalled);
+    v.members(shard).iter().filter_map(Member::node).any(is_progressing)
 }
 
 /// Returns the slots of each shard when all running migrations have ended.
@@ -31,18 +31,18 @@ pub fn is_migrating_slots(v: &ClusterView<'_>, shard: Shard) -> bool {
 /// changing, because the nodes are queried at different times and their reports are then inconsistent.
 pub(crate) fn owners_after_migration(v: &ClusterView<'_>) -> Option<BTreeMap<Shard, Slots>> {
     let mut owners: BTreeMap<Shard, Slots> = BTreeMap::new();
-    let mut claims: u32 = 0;
+    let mut claimed_count: u32 = 0;
     for (m, n) in v.responding().filter(|(_, n)| !n.slots().is_empty()) {
         let owned = owners.entry(m.pod.shard).or_default();
         *owned = owned.or(n.slots());
-        claims += u32::from(n.slots().len());
+        claimed_count += u32::from(n.slots().len());
     }
-    let mut unknown = Slots::all().minus(v.owned_slots());
+    let mut unowned = Slots::all().minus(v.owned_slots());
     let unreachable: Vec<Shard> = (0..count_shards_with_slots(v))
         .map(Shard)
         .filter(|s| v.primary(*s).is_none() && has_slots(v, *s))
         .collect();
-    if claims != u32::from(v.owned_slots().len()) || (unreachable.is_empty() && !unknown.is_empty()) {
+    if claimed_count != u32::from(v.owned_slots().len()) || (unreachable.is_empty() && !unowned.is_empty()) {
         return None;
     }
     for (from, to, slots) in running_migrations(v) {
@@ -56,14 +56,14 @@ pub(crate) fn owners_after_migration(v: &ClusterView<'_>) -> Option<BTreeMap<Sha
     for shard in &unreachable {
         if let Some(listed) = v.snapshot.recorded.slots.get(shard) {
             let assigned = owners.entry(*shard).or_default();
-            *assigned = assigned.or(&listed.and(&unknown));
-            unknown = unknown.minus(listed);
+            *assigned = assigned.or(&listed.and(&unowned));
+            unowned = unowned.minus(listed);
         }
     }
     for (i, shard) in unreachable.iter().enumerate() {
         let remaining = unreachable.len() - i;
-        let part = first_slots(&unknown, unknown.len() / u16::try_from(remaining).unwrap_or(1).max(1));
-        unknown = unknown.minus(&part);
+        let part = first_slots(&unowned, unowned.len() / u16::try_from(remaining).unwrap_or(1).max(1));
+        unowned = unowned.minus(&part);
         let assigned = owners.entry(*shard).or_default();
         *assigned = assigned.or(&part);
     }
@@ -160,19 +160,19 @@ pub(crate) fn checked_moves(v: &ClusterView<'_>) -> Result<Vec<SlotMove>, Shorta
     }
     let Some(owners) = owners_after_migration(v) else { return Ok(Vec::new()) };
     let has_duplicate_owners = |shard| shards::duplicate_owners(v, shard).next().is_some();
-    let desired = target_shard_count(v);
-    let mut moves = shards::moves_for_shards(v, &owners, desired);
+    let shard_count = target_shard_count(v);
+    let mut moves = shards::moves_for_shards(v, &owners, shard_count);
     moves.retain(|m| !has_duplicate_owners(m.from) && !has_duplicate_owners(m.to));
-    if !moves.is_empty() && !awaits_sizes(v) && !shards::awaits_layout_for(v, desired) {
-        let (room, is_recorded) = (room_for(v, desired), shards::recorded_layout(v, desired).is_some());
-        let is_optional = |m: &SlotMove| is_recorded && m.from.0 < desired && owners.contains_key(&m.to);
-        while let Some(deficit) = shortage(v, &room, &moves) {
+    if !moves.is_empty() && !awaits_sizes(v) && !shards::awaits_layout_for(v, shard_count) {
+        let (headroom, is_recorded) = (room_for(v, shard_count), shards::recorded_layout(v, shard_count).is_some());
+        let is_optional = |m: &SlotMove| is_recorded && m.from.0 < shard_count && owners.contains_key(&m.to);
+        while let Some(deficit) = shortage(v, &headroom, &moves) {
             let dropped =
                 moves.iter().rposition(|m| m.to == deficit.shard && is_optional(m)).ok_or(deficit)?;
             moves.remove(dropped);
         }
     }
-    keep_last_slot(&mut moves, &owners, desired);
+    keep_last_slot(&mut moves, &owners, shard_count);
     Ok(moves)
 }
 
@@ -184,12 +184,12 @@ pub(crate) fn has_even_slot_counts(v: &ClusterView<'_>) -> bool {
         && owners_after_migration(v).is_some_and(is_even)
 }
 
-/// Trims the moves so that each of the first `desired` shards keeps one slot until it has received
+/// Trims the moves so that each of the first `shard_count` shards keeps one slot until it has received
 /// others. A primary without slots would lose its vote.
-fn keep_last_slot(moves: &mut Vec<SlotMove>, owners: &Layout, desired: u16) {
+fn keep_last_slot(moves: &mut Vec<SlotMove>, owners: &Layout, shard_count: u16) {
     let mut remaining: BTreeMap<Shard, u16> =
         owners.iter().map(|(shard, slots)| (*shard, slots.len())).collect();
-    for m in moves.iter_mut().filter(|m| m.from.0 < desired) {
+    for m in moves.iter_mut().filter(|m| m.from.0 < shard_count) {
         let remaining = remaining.entry(m.from).or_default();
         m.slots = first_slots(&m.slots, remaining.saturating_sub(1));
         *remaining -= m.slots.len();

@@ -50,7 +50,7 @@ pub(crate) fn migration_bytes<'m, 'a: 'm>(
     participants: impl IntoIterator<Item = &'m Member<'a>>,
     data: u64,
 ) -> u64 {
-    let budgets = participants.into_iter().filter_map(|end| member_budget(end, &v.snapshot.desired));
+    let budgets = participants.into_iter().filter_map(|member| member_budget(member, &v.snapshot.desired));
     let without_limit = (data / DATA_SIZE_DIVISOR).max(BYTES_PER_MIGRATION / MIGRATIONS_IN_BUFFER);
     budgets.map(|budget| budget.migration).min().unwrap_or(without_limit).min(bytes_worth_a_fork(data))
 }
@@ -109,12 +109,12 @@ pub(crate) fn first_slots_within(v: &ClusterView<'_>, node: &NodeReport, slots: 
     let count_within = |limit: u64, amount: u64, measured: &PerSlot| {
         let (share, total) = shares_of(measured, node);
         let allowed = if amount == 0 { u64::MAX } else { mul_div(total, limit, amount) };
-        let take = |left: &mut u64, slot| left.checked_sub(share(slot)).map(|rest| *left = rest);
-        slots.iter().scan(allowed, take).count()
+        let deduct_share = |budget: &mut u64, slot| budget.checked_sub(share(slot)).map(|rest| *budget = rest);
+        slots.iter().scan(allowed, deduct_share).count()
     };
-    let keys = KEY_LIMIT * (bytes / KEY_LIMIT_UNIT_BYTES).max(1);
+    let max_keys = KEY_LIMIT * (bytes / KEY_LIMIT_UNIT_BYTES).max(1);
     let count =
-        count_within(bytes, data_size(node), &sizes.bytes).min(count_within(keys, node.keys, &sizes.keys));
+        count_within(bytes, data_size(node), &sizes.bytes).min(count_within(max_keys, node.keys, &sizes.keys));
     slots.iter().take(count.max(1)).collect()
 }
 

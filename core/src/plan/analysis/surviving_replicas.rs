@@ -38,7 +38,7 @@ pub(crate) fn surviving_replicas<'v, 'a>(
     v: &ClusterView<'_>,
     primary: &MissingPrimary<'v, 'a>,
 ) -> Vec<Candidate<'v, 'a>> {
-    let mut found = Vec::new();
+    let mut candidates = Vec::new();
     for member in primary.replicas.iter().copied() {
         let (Some(node), Some((_, link))) = (member.node(), member.link()) else { continue };
         if link.syncing || node.loading || !may_promote(v, primary, node) {
@@ -48,9 +48,9 @@ pub(crate) fn surviving_replicas<'v, 'a>(
             Some(synced) if link.offset >= synced && !member.is_stale() => Some(synced),
             _ => None,
         };
-        found.push(Candidate { member, node, is_link_up: link.up, offset: link.offset, last_synced_offset });
+        candidates.push(Candidate { member, node, is_link_up: link.up, offset: link.offset, last_synced_offset });
     }
-    found
+    candidates
 }
 
 /// Ranks candidates for promotion. Fields are compared in order, and the highest rank wins.

@@ -21,7 +21,7 @@ pub(crate) fn has_only_stale_copies(primary: &MissingPrimary<'_, '_>) -> bool {
 pub(crate) fn explain_unconfirmed_failures(
     v: &ClusterView<'_>,
     primary: &MissingPrimary<'_, '_>,
-    why: &str,
+    cause: &str,
 ) -> Option<String> {
     let mut ids = Vec::new();
     if primary.proof_of_death(v).is_none() {
@@ -37,7 +37,7 @@ pub(crate) fn explain_unconfirmed_failures(
     let names: Vec<&str> = unproven.iter().map(|a| short_id(a.id)).collect();
     let (nodes, are) = if names.len() == 1 { ("node", "is") } else { ("nodes", "are") };
     Some(format!(
-        "Slots {} are unavailable: {nodes} {} {are} not responding but may still be running, and {why}; {}",
+        "Slots {} are unavailable: {nodes} {} {are} not responding but may still be running, and {cause}; {}",
         primary.slots,
         names.join(", "),
         manual_remedy(v, &unproven, data_loss_clause(primary))

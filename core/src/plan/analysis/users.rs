@@ -54,8 +54,8 @@ impl<'v, 'a> UserRules<'v, 'a> {
             v.snapshot.desired.users.keys().map(String::as_str).chain([DEFAULT_USER]).chain(kept_users(v));
         let rules: BTreeMap<_, _> =
             users.map(|user| (user, desired_rules(v, user).map(AclRules::new))).collect();
-        let denied = |rules: &AclRules| with_more_rules(rules, &FILE_COMMANDS);
-        let without_files = rules.iter().map(|(user, rules)| (*user, rules.as_ref().map(denied))).collect();
+        let deny_file_commands = |rules: &AclRules| with_more_rules(rules, &FILE_COMMANDS);
+        let without_files = rules.iter().map(|(user, rules)| (*user, rules.as_ref().map(deny_file_commands))).collect();
         Self { v, rules, without_files, closed: closed_shards(v) }
     }
 
@@ -69,7 +69,7 @@ impl<'v, 'a> UserRules<'v, 'a> {
             || (!self.closed.is_empty() && is_in_closed_shard())
     }
 
-    fn on_node<'r>(&self, node: &NodeReport, rules: &'r AclRules) -> Cow<'r, AclRules> {
+    fn rules_on_node<'r>(&self, node: &NodeReport, rules: &'r AclRules) -> Cow<'r, AclRules> {
         if self.v.snapshot.is_closed_for_rewind() {
             Cow::Owned(with_more_rules(rules, &[&DENY_KEY_ACCESS[..], &LISTING_COMMANDS].concat()))
         } else if self.is_closed(node) {
@@ -103,21 +103,21 @@ impl<'v, 'a> UserRules<'v, 'a> {
         if node.refuses_clients() && !self.is_closed(node) {
             return UserChange::InEffect;
         }
-        let line = node_users.get(user);
+        let acl_line = node_users.get(user);
         let rules_by_user = if node.can_write_files() { &self.without_files } else { &self.rules };
         let Some(Some(rules)) = rules_by_user.get(user) else {
-            return self.copy_from_established(node, line, user);
+            return self.copy_from_existing_member(node, acl_line, user);
         };
         let extra_rules = database_rules(&self.v.snapshot.desired, node, user);
         let limited = (!extra_rules.is_empty()).then(|| with_more_rules(rules, &extra_rules));
-        let rules = &*self.on_node(node, limited.as_ref().unwrap_or(rules));
+        let rules = &*self.rules_on_node(node, limited.as_ref().unwrap_or(rules));
         let applied = &self.v.snapshot.valkey.applied;
-        if is_in_effect(&node.id, user, line, rules, applied) {
+        if is_in_effect(&node.id, user, acl_line, rules, applied) {
             return UserChange::InEffect;
         }
         match stored_refusal(&node.id, user, rules, applied) {
             None => UserChange::Set(rules.words.clone()),
-            Some(why) => match self.copy_from_established(node, line, user) {
+            Some(why) => match self.copy_from_existing_member(node, acl_line, user) {
                 UserChange::Set(rules) => UserChange::Set(rules),
                 UserChange::InEffect | UserChange::Refused(_) => UserChange::Refused(format!(
                     "spec.users: Valkey {} rejects {user}: {why}; correct it (the user stays unchanged)",
@@ -129,8 +129,8 @@ impl<'v, 'a> UserRules<'v, 'a> {
 
     /// Falls back to the existing members' rules for a user that cannot be applied. In-service members
     /// keep their current rules, and new members get a copy.
-    fn copy_from_established(&self, node: &NodeReport, line: Option<&String>, user: &str) -> UserChange {
-        if line.is_some() && self.v.by_id(&node.id).is_some_and(Member::is_in_service) {
+    fn copy_from_existing_member(&self, node: &NodeReport, current_acl: Option<&String>, user: &str) -> UserChange {
+        if current_acl.is_some() && self.v.by_id(&node.id).is_some_and(Member::is_in_service) {
             return UserChange::InEffect;
         }
         let holders = self.v.responding().filter_map(|(m, n)| Some((m, n, n.users.as_ref()?.get(user)?)));
@@ -139,8 +139,8 @@ impl<'v, 'a> UserRules<'v, 'a> {
             .filter(|(.., acl_line)| !must_stay_closed || !is_open(acl_line))
             .filter(|(_, n, _)| !self.is_closed(n) && !n.refuses_clients())
             .min_by_key(|(m, n, _)| (!m.is_in_service(), n.keys == 0, m.pod.created, &m.pod.name));
-        match established.map(|(.., acl_line)| self.on_node(node, &rules_from_line(acl_line)).into_owned()) {
-            Some(rules) if !is_in_effect(&node.id, user, line, &rules, &self.v.snapshot.valkey.applied) => {
+        match established.map(|(.., acl_line)| self.rules_on_node(node, &rules_from_line(acl_line)).into_owned()) {
+            Some(rules) if !is_in_effect(&node.id, user, current_acl, &rules, &self.v.snapshot.valkey.applied) => {
                 UserChange::Set(rules.words)
             }
             Some(_) | None => UserChange::InEffect,
@@ -158,7 +158,7 @@ fn kept_users<'a>(v: &ClusterView<'a>) -> BTreeSet<&'a str> {
     let node_users =
         v.responding().filter(|(m, _)| m.is_in_service()).flat_map(|(_, n)| n.users.iter().flatten());
     node_users
-        .filter(|(user, line)| !user.starts_with('_') && !is_open(line))
+        .filter(|(user, acl_line)| !user.starts_with('_') && !is_open(acl_line))
         .map(|(user, _)| user.as_str())
         .collect()
 }
@@ -200,9 +200,9 @@ pub(crate) fn desired_rules(v: &ClusterView<'_>, user: &str) -> Option<Vec<Strin
 /// if its Secret is gone.
 fn passwords_before_rewind(v: &ClusterView<'_>, user: &str) -> Option<Vec<Digest>> {
     v.snapshot.rewind()?;
-    let mut lines = v.responding().filter_map(|(_, node)| node.users.as_ref()?.get(user));
-    let closed = lines.find(|line| LISTING_COMMANDS.iter().all(|rule| line.contains(rule)))?;
-    Some(password_digests(closed).map(str::to_owned).collect())
+    let mut acl_lines = v.responding().filter_map(|(_, node)| node.users.as_ref()?.get(user));
+    let closed_acl = acl_lines.find(|acl_line| LISTING_COMMANDS.iter().all(|rule| acl_line.contains(rule)))?;
+    Some(password_digests(closed_acl).map(str::to_owned).collect())
 }
 
 /// Returns the rules for a user with these passwords.

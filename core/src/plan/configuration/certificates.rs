@@ -56,12 +56,12 @@ pub(crate) fn publish_certificates(v: &ClusterView<'_>) -> Plan {
     plan
 }
 
-fn certificate_refusal(why: &str, consequence: &str) -> Blocked {
-    Blocked::new(BlockReason::CertificateRefused, None, format!("{why}{consequence}"))
+fn certificate_refusal(problem: &str, consequence: &str) -> Blocked {
+    Blocked::new(BlockReason::CertificateRefused, None, format!("{problem}{consequence}"))
 }
 
-fn publish_step(published: PublishedCertificates, why: &str) -> Proposal {
-    Proposal::new(ApiStep::PublishCertificates(published), Reason::Settings, why)
+fn publish_step(published: PublishedCertificates, note: &str) -> Proposal {
+    Proposal::new(ApiStep::PublishCertificates(published), Reason::Settings, note)
 }
 
 fn waiting_for_load(v: &ClusterView<'_>, outdated_count: usize) -> Waiting {

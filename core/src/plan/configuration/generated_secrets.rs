@@ -34,8 +34,8 @@ pub(crate) fn write_generated_secrets(v: &ClusterView<'_>) -> Plan {
 fn is_accepted_everywhere(v: &ClusterView<'_>, user: &str, digest: &str) -> bool {
     v.all_members().all(|member| match member.node() {
         Some(node) => {
-            let line = node.users.as_ref().and_then(|users| users.get(user));
-            line.is_some_and(|line| password_digests(line).any(|accepted| accepted == digest))
+            let acl_line = node.users.as_ref().and_then(|users| users.get(user));
+            acl_line.is_some_and(|acl_line| password_digests(acl_line).any(|accepted| accepted == digest))
         }
         None => !may_hold_copy(v, member),
     })

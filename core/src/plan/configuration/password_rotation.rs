@@ -39,14 +39,14 @@ pub(super) fn rotate_passwords(v: &ClusterView<'_>, accounts: &SystemUserHashes,
         return;
     }
     let has_only_current = |n: &NodeReport| {
-        let line = n.users.as_ref().and_then(|u| u.get(OPERATOR_USER));
-        line.is_some_and(|line| password_digests(line).eq([accounts.operator.as_str()]))
+        let acl_line = n.users.as_ref().and_then(|u| u.get(OPERATOR_USER));
+        acl_line.is_some_and(|acl_line| password_digests(acl_line).eq([accounts.operator.as_str()]))
     };
     // The watch can lag, so a Pod that appears pending or missing may already have started with the
     // previous files.
     let starting = v.all_members().find(|m| m.pod.phase == Phase::Pending);
-    let running = |shard| v.members(shard).iter().filter(|m| m.pod.phase == Phase::Running).count();
-    let all_running = v.snapshot.desired.shards().all(|shard| running(shard) >= v.snapshot.desired.copies());
+    let running_count = |shard| v.members(shard).iter().filter(|m| m.pod.phase == Phase::Running).count();
+    let all_running = v.snapshot.desired.shards().all(|shard| running_count(shard) >= v.snapshot.desired.copies());
     if all_running
         && starting.is_none()
         && all_nodes_reply(v)
@@ -104,8 +104,8 @@ fn all_nodes_reply(v: &ClusterView<'_>) -> bool {
 }
 
 fn accepts_password(node: &NodeReport, user: &str, password: &Digest) -> bool {
-    let line = node.users.as_ref().and_then(|u| u.get(user));
-    line.is_some_and(|line| password_digests(line).any(|p| p == password))
+    let acl_line = node.users.as_ref().and_then(|u| u.get(user));
+    acl_line.is_some_and(|acl_line| password_digests(acl_line).any(|p| p == password))
 }
 
 /// Whether the node logs in to its primary with this password.

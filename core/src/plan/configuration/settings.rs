@@ -40,8 +40,8 @@ pub(crate) fn apply_live_settings(v: &ClusterView<'_>) -> Plan {
     let (mut cache, closed) = (ManagedSettingsCache::new(), closed_shards(v));
     let mut refused: BTreeSet<String> = settings::databases_in_use(v).into_iter().collect();
     for (member, node) in v.responding().filter(|(_, n)| !n.config.is_empty()) {
-        let empty = forming || (has_few_new_shards && is_new_shard_primary(v, member, node));
-        apply_managed_settings(v, member, node, empty, &mut cache, &mut plan);
+        let allows_low_timeout = forming || (has_few_new_shards && is_new_shard_primary(v, member, node));
+        apply_managed_settings(v, member, node, allows_low_timeout, &mut cache, &mut plan);
         apply_memory_settings(v, member, node, closed.contains(&member.pod.shard), &mut plan);
         plan.steps.extend(stale_data_step(v, member, node));
         load_certificates(v, member, node, &mut plan);
@@ -82,7 +82,7 @@ pub(crate) fn node_timeout(v: &ClusterView<'_>, node: &NodeReport, forming: bool
     if !forming || (node.state_ok && !peers_have_old_state(v, node)) {
         return final_timeout;
     }
-    let low = if v.snapshot.recorded.formation_complete {
+    let low_timeout = if v.snapshot.recorded.formation_complete {
         // All other nodes use the final node timeout, so the extra pings from a few nodes are
         // negligible.
         FORMING_TIMEOUT_MS
@@ -91,7 +91,7 @@ pub(crate) fn node_timeout(v: &ClusterView<'_>, node: &NodeReport, forming: bool
     } else {
         FORMING_TIMEOUT_LARGE_MS
     };
-    final_timeout.min(low)
+    final_timeout.min(low_timeout)
 }
 
 /// Whether this node's current state has yet to reach some peers in a new cluster. That takes up to 250
@@ -225,8 +225,8 @@ fn apply_spec_settings(
     for (key, value) in spec_settings(v, member, node).filter(|(key, _)| !is_managed(key)) {
         let value = match settings::setting_change(v, member, node, key, value) {
             SettingChange::InEffect => continue,
-            SettingChange::Refused(why) => {
-                refused.push(why);
+            SettingChange::Refused(message) => {
+                refused.push(message);
                 continue;
             }
             SettingChange::Set(value) => value,
@@ -238,10 +238,10 @@ fn apply_spec_settings(
         {
             save_original(plan, member, key, Some(original), "saved before spec.config sets it");
         }
-        let why = format!("{} sets {key}", source_field(v, key, &value));
+        let message = format!("{} sets {key}", source_field(v, key, &value));
         let settings = BTreeMap::from([(key.to_owned(), value)]);
         let step = NodeStep::Configure { on, settings, only_empty: false };
-        plan.steps.push(Proposal::new(step, Reason::Settings, why));
+        plan.steps.push(Proposal::new(step, Reason::Settings, message));
     }
     refused
 }
@@ -279,17 +279,17 @@ fn restore_removed_settings(v: &ClusterView<'_>, member: &Member<'_>, node: &Nod
 }
 
 /// Adds a key's original value to this Pod's `SaveOriginalSetting` step, creating the step if needed.
-fn save_original(plan: &mut Plan, member: &Member<'_>, key: &str, value: Option<&String>, why: &str) {
-    let (pod, note) = (member.pod.reference(), (key.to_owned(), value.cloned()));
+fn save_original(plan: &mut Plan, member: &Member<'_>, key: &str, value: Option<&String>, note: &str) {
+    let (pod, entry) = (member.pod.reference(), (key.to_owned(), value.cloned()));
     let targets_member = |p: &&mut Proposal| p.step.member().is_some_and(|(name, _)| *name == pod.name);
     for earlier in plan.steps.iter_mut().rev().take_while(targets_member) {
         if let Step::Api(ApiStep::SaveOriginalSetting { before, .. }) = &mut earlier.step {
-            before.extend([note]);
+            before.extend([entry]);
             return;
         }
     }
-    let step = ApiStep::SaveOriginalSetting { pod, before: [note].into() };
-    plan.steps.push(Proposal::new(step, Reason::Settings, why));
+    let step = ApiStep::SaveOriginalSetting { pod, before: [entry].into() };
+    plan.steps.push(Proposal::new(step, Reason::Settings, note));
 }
 
 /// Makes a node load the published certificates. The step fails and is retried until the kubelet has
@@ -312,9 +312,9 @@ pub(crate) fn load_certificates(
     let tls =
         v.snapshot.desired.template.tls.as_ref().filter(|_| v.snapshot.certificate_expired_at().is_none());
     let auth = tls.map(|tls| secret::auth_clients(tls.client_auth));
-    let mut why = "the client certificate policy in the spec changed";
+    let mut note = "the client certificate policy in the spec changed";
     if !certificate_settings_to_set(v, node, &published.current).is_empty() {
-        why = "new certificates were published";
+        note = "new certificates were published";
         let fingerprint = secret::short_fingerprint(&published.current);
         if member.pod.notified_certificates.as_ref() != Some(&fingerprint) {
             let step = ApiStep::NotifyKubelet { pod: member.pod.reference(), of: fingerprint };
@@ -334,7 +334,7 @@ pub(crate) fn load_certificates(
     plan.steps.push(Proposal::new(
         NodeStep::Configure { on, settings, only_empty: false },
         Reason::Settings,
-        why,
+        note,
     ));
 }
 

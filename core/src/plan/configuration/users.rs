@@ -91,24 +91,24 @@ fn apply_transfer_users(
     let pods = &v.snapshot.kubernetes.transfers;
     let has_journal = has_backups && journal_settings(v.snapshot).is_some();
     // After a rotation, the previous password stays valid until the Pods that use it have exited.
-    for (user, is_needed, keeps_former) in [
+    for (user, is_needed, keeps_old_password) in [
         (BACKUP_USER, has_backups, pods.backup.is_some()),
         (RESTORE_USER, is_closed, pods.restore.is_some()),
         (JOURNAL_USER, has_journal, has_outdated_journal(v.snapshot)),
     ] {
         if is_needed {
-            let former = node_users
+            let old_digests = node_users
                 .get(user)
-                .filter(|_| keeps_former)
+                .filter(|_| keeps_old_password)
                 .into_iter()
-                .flat_map(|line| password_digests(line));
-            let digests: BTreeSet<&str> = former.chain([accounts.transfer.as_str()]).collect();
+                .flat_map(|acl_line| password_digests(acl_line));
+            let digests: BTreeSet<&str> = old_digests.chain([accounts.transfer.as_str()]).collect();
             let permissions = transfer_permissions(user, !v.snapshot.desired.template.modules.is_empty());
             let rules = AclRules::new(login_rules(true, &Vec::from_iter(digests), permissions));
             if !is_in_effect(&node.id, user, node_users.get(user), &rules, &v.snapshot.valkey.applied) {
                 set_user(member, user, rules.words, "operator system user", plan);
             }
-        } else if !may_be_new && node_users.get(user).is_some_and(|line| is_on(line)) {
+        } else if !may_be_new && node_users.get(user).is_some_and(|acl_line| is_on(acl_line)) {
             set_user(member, user, vec!["reset".to_owned()], "it is no longer needed", plan);
         }
     }
@@ -177,30 +177,30 @@ fn desired_system_user<'a>(
     user: &'static str,
     rotated: bool,
 ) -> SystemUser<'a> {
-    let (line, current_digest) =
+    let (acl_line, current_digest) =
         (node_users.get(user).map(String::as_str).unwrap_or_default(), hash_of(accounts, user));
-    let mut digests: Vec<&str> = if rotated { Vec::new() } else { password_digests(line).collect() };
+    let mut digests: Vec<&str> = if rotated { Vec::new() } else { password_digests(acl_line).collect() };
     if !digests.contains(&current_digest.as_str()) {
         digests.push(current_digest);
     }
     // The `EnableReplication` step enables this user and grants the permissions for the node's version.
-    let on = user != REPLICATION_USER || is_on(line);
-    let imports = user == REPLICATION_USER && on && node.version >= SLOT_MIGRATION_SINCE;
-    SystemUser { user, on, imports, digests }
+    let is_enabled = user != REPLICATION_USER || is_on(acl_line);
+    let imports = user == REPLICATION_USER && is_enabled && node.version >= SLOT_MIGRATION_SINCE;
+    SystemUser { user, on: is_enabled, imports, digests }
 }
 
 /// Returns a system user's ACL rules.
-pub fn system_rules(user: &str, on: bool, imports: bool, digests: &[&str]) -> Vec<String> {
-    login_rules(on, digests, user_permissions(user).chain(IMPORT_PERMISSIONS.into_iter().filter(|_| imports)))
+pub fn system_rules(user: &str, is_enabled: bool, imports: bool, digests: &[&str]) -> Vec<String> {
+    login_rules(is_enabled, digests, user_permissions(user).chain(IMPORT_PERMISSIONS.into_iter().filter(|_| imports)))
 }
 
 /// Returns the rules of a user that has exactly these passwords and permissions.
 fn login_rules(
-    on: bool,
+    is_enabled: bool,
     digests: &[&str],
     permissions: impl IntoIterator<Item = &'static str>,
 ) -> Vec<String> {
-    let mut rules = vec!["reset".to_owned(), if on { "on" } else { "off" }.to_owned()];
+    let mut rules = vec!["reset".to_owned(), if is_enabled { "on" } else { "off" }.to_owned()];
     rules.extend(digests.iter().map(|d| format!("#{d}")));
     rules.extend(permissions.into_iter().map(str::to_owned));
     rules

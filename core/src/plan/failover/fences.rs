@@ -57,12 +57,12 @@ pub(crate) fn plan_fences(v: &ClusterView<'_>) -> Plan {
         }
         if needs_spec_settings(v, node) {
             let settings = WriteCondition::from_spec(&v.snapshot.desired).settings();
-            let (reason, why) = if is_tripped(v, node) {
+            let (reason, note) = if is_tripped(v, node) {
                 (Reason::Repair, "its fence has tripped")
             } else {
                 (Reason::Settings, "its settings differ from the spec")
             };
-            plan.steps.push(Proposal::new(NodeStep::KeepServing { on, settings }, reason, why));
+            plan.steps.push(Proposal::new(NodeStep::KeepServing { on, settings }, reason, note));
         }
     }
     plan
@@ -112,8 +112,8 @@ fn decide<'a>(
         return Decision::Remove;
     }
     let copies = OtherCopies::of(v, domains, member);
-    let Some(needed) = copies.needed_replicas() else { return Decision::Remove };
-    let lacks_replicas = copies.linked < needed;
+    let Some(needed_replicas) = copies.needed_replicas() else { return Decision::Remove };
+    let lacks_replicas = copies.linked < needed_replicas;
     if !may_renew_fences(s) {
         let would_block_writes = lacks_replicas || is_tripped(v, node);
         if would_block_writes && domains.reaches_multi_domain_majority(node) {
@@ -148,7 +148,7 @@ fn decide<'a>(
     };
     Decision::Hold(Fence {
         open: baseline,
-        tripped: baseline.tripped(needed + copies.joining),
+        tripped: baseline.tripped(needed_replicas + copies.joining),
         expires_after_ms,
         replicated_slot: if is_primary { None } else { primary.slots().iter().next() },
     })

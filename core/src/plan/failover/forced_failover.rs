@@ -40,7 +40,7 @@ use crate::view::ClusterView;
 
 /// The number of nodes, apart from the other replicas, that are queried again before a failover is
 /// forced.
-const WITNESSES: usize = 8;
+const MAX_WITNESSES: usize = 8;
 
 /// The minimum time allowed for elections, in milliseconds. On Valkey 8.0, a replica that loses one
 /// retries only after four node timeouts.
@@ -50,7 +50,7 @@ const MIN_ELECTION_TIMEOUT_MS: i64 = 10_000;
 const REPORT_AFTER_MS: i64 = 5_000;
 
 /// Why a shard is unavailable although its replicas respond.
-const ONLY_STALE: &str = "only a stale copy is responding, and it is missing writes";
+const ONLY_STALE_COPY_MESSAGE: &str = "only a stale copy is responding, and it is missing writes";
 
 pub(crate) fn force_failovers(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
@@ -63,7 +63,7 @@ pub(crate) fn force_failovers(v: &ClusterView<'_>) -> Plan {
         decisions.push((decide_failover(v, &domains, &primary), primary));
     }
     let is_electing = is_forced_election_running(v);
-    let next = next_in_turn(v, &decisions);
+    let next_primary = next_to_fail_over(v, &decisions);
     for (decision, primary) in decisions {
         match decision {
             Decision::Promote { on, by, offset } => {
@@ -75,8 +75,8 @@ pub(crate) fn force_failovers(v: &ClusterView<'_>) -> Plan {
                 }
                 // A lost worker's primaries are replaced concurrently, because these takeovers need no
                 // votes.
-                let has_turn = matches!(by, FailoverBasis::WithoutMajority(_)) || next == Some(primary.id);
-                if is_electing || !has_turn {
+                let may_start = matches!(by, FailoverBasis::WithoutMajority(_)) || next_primary == Some(primary.id);
+                if is_electing || !may_start {
                     plan.waiting.push(waiting_for_election(&primary, "waiting for another failover"));
                     continue;
                 }
@@ -101,7 +101,7 @@ fn is_forced_election_running(v: &ClusterView<'_>) -> bool {
 }
 
 /// Returns the primary to replace next: the one whose failover was attempted least recently.
-fn next_in_turn<'a>(
+fn next_to_fail_over<'a>(
     v: &ClusterView<'_>,
     decisions: &[(Decision, MissingPrimary<'_, 'a>)],
 ) -> Option<&'a NodeId> {
@@ -170,11 +170,11 @@ fn decide_failover<'a>(
     if may_have_rival_majority(v, domains) {
         return Decision::Wait("the nodes that are not responding may be a majority that is still serving");
     }
-    let majority = if timed_out { lost_by_majority(v, domains, primary) } else { None };
+    let majority_evidence = if timed_out { lost_by_majority(v, domains, primary) } else { None };
     let mut candidates = surviving_replicas(v, primary);
     // A replica whose link is up may still receive writes. Stronger evidence overrides this, because
     // the link to a worker that lost power stays open until it times out.
-    let ignore_links = majority.is_some() || proof.is_some_and(|proof| proof != DeathEvidence::Refused);
+    let ignore_links = majority_evidence.is_some() || proof.is_some_and(|proof| proof != DeathEvidence::Refused);
     if !ignore_links {
         candidates.retain(|candidate| !candidate.is_link_up);
     }
@@ -199,7 +199,7 @@ fn decide_failover<'a>(
         return decide_unproven(v, primary);
     }
     // From here on, the other primaries vote.
-    if let Some(basis) = majority {
+    if let Some(basis) = majority_evidence {
         return Decision::Promote { on, by: basis, offset };
     }
     if timed_out {
@@ -296,7 +296,7 @@ fn decide_without_synced_replica(
     }
     let only_stale = has_only_stale_copies(primary);
     if only_stale && possibly_alive_replicas(v, primary).next().is_some() {
-        return explain_unconfirmed_failures(v, primary, ONLY_STALE)
+        return explain_unconfirmed_failures(v, primary, ONLY_STALE_COPY_MESSAGE)
             .map_or(Decision::Nothing, Decision::Blocked);
     }
     let is_electable = !only_stale
@@ -400,7 +400,7 @@ fn failover_witnesses(
     });
     let (owning, rest): (Vec<_>, Vec<_>) = others.partition(|(_, n)| !n.slots().is_empty());
     let by_majority = matches!(basis, FailoverBasis::MajoritySuspects | FailoverBasis::HostUnreachable);
-    let limit = if by_majority { owning.len() } else { WITNESSES };
+    let limit = if by_majority { owning.len() } else { MAX_WITNESSES };
     let others = owning.into_iter().chain(rest).take(limit).filter_map(|(m, _)| m.target());
     siblings.chain(others).collect()
 }
@@ -420,7 +420,7 @@ fn decide_unproven(v: &ClusterView<'_>, primary: &MissingPrimary<'_, '_>) -> Dec
     let why = if primary.replicas.is_empty() {
         "none of their copies is responding"
     } else if has_only_stale_copies(primary) || has_only_excluded_replicas(v, primary) {
-        ONLY_STALE
+        ONLY_STALE_COPY_MESSAGE
     } else if v.responding_owners().count() < election_quorum(v) {
         "too few primaries are responding to elect a replica"
     } else {

@@ -11,7 +11,7 @@ use crate::plan::analysis::safe_fences::{lacks_replicas, remaining_in_minority_m
 use crate::view::ClusterView;
 
 /// A pause is renewed when it falls short of the required duration by more than this many milliseconds.
-const RENEWAL_MS: u64 = 500;
+const RENEWAL_MARGIN_MS: u64 = 500;
 
 pub(crate) fn pause_writes_on_candidates(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
@@ -19,7 +19,7 @@ pub(crate) fn pause_writes_on_candidates(v: &ClusterView<'_>) -> Plan {
         let Some(ms) = pause_ms(v, primary, *since) else { continue };
         for replica in v.replicas_of(primary) {
             let Some((node, on)) = replica.node().zip(replica.target()) else { continue };
-            if node.writes.paused_ms == 0 || node.writes.paused_ms + RENEWAL_MS < ms {
+            if node.writes.paused_ms == 0 || node.writes.paused_ms + RENEWAL_MARGIN_MS < ms {
                 let why = "its isolated primary may still accept writes";
                 plan.steps.push(Proposal::new(NodeStep::HoldWrites { on, ms }, Reason::Repair, why));
             }

@@ -26,7 +26,7 @@ use crate::view::{ClusterView, Member};
 
 /// How long replicas may take to connect to a new primary, in milliseconds. They normally need about
 /// 100 ms.
-const RECONNECT_MS: i64 = 3_000;
+const RECONNECT_GRACE_MS: i64 = 3_000;
 
 /// How long a replica stays in the set after it has stopped responding, in milliseconds.
 const UNRESPONSIVE_MS: i64 = 1_000;
@@ -89,7 +89,7 @@ fn set_with_primary<'a>(
         successor: None,
         loss,
     };
-    let is_new_primary = (0..RECONNECT_MS).contains(&s.now.since(since));
+    let is_new_primary = (0..RECONNECT_GRACE_MS).contains(&s.now.since(since));
     let mut members: Vec<(&NodeId, &Member<'a>)> = Vec::new();
     for member in v.members(shard) {
         let recorded_id = recorded.and_then(|set| set.id_of(member.pod));

@@ -30,8 +30,8 @@ pub(crate) fn restart_lost_shards(v: &ClusterView<'_>) -> Plan {
         return plan;
     }
     let missing = missing_primaries(v);
-    let receiving: Vec<_> = v.responding().filter(|(_, n)| !n.open_slots.incoming.is_empty()).collect();
-    plan.steps.extend(missing.iter().flat_map(|primary| forget_lost_primary(v, primary, &receiving)));
+    let importers: Vec<_> = v.responding().filter(|(_, n)| !n.open_slots.incoming.is_empty()).collect();
+    plan.steps.extend(missing.iter().flat_map(|primary| forget_lost_primary(v, primary, &importers)));
     reassign_lost_slots(v, &missing, &mut plan);
     plan
 }
@@ -41,7 +41,7 @@ pub(crate) fn restart_lost_shards(v: &ClusterView<'_>) -> Plan {
 fn forget_lost_primary(
     v: &ClusterView<'_>,
     primary: &MissingPrimary<'_, '_>,
-    receiving: &[(&Member<'_>, &NodeReport)],
+    importers: &[(&Member<'_>, &NodeReport)],
 ) -> Vec<Proposal> {
     if primary.proof_of_loss(v).is_none()
         || primary.reachability == Reachability::Responding
@@ -52,12 +52,12 @@ fn forget_lost_primary(
         return Vec::new();
     }
     let claims: Vec<Proposal> =
-        receiving.iter().filter_map(|(m, n)| claim_partly_migrated_slots(m, n, primary)).collect();
+        importers.iter().filter_map(|(m, n)| claim_partly_migrated_slots(m, n, primary)).collect();
     if !claims.is_empty() {
         return claims;
     }
-    let lists = v.responding().filter(|(_, n)| n.peers.contains_key(primary.id));
-    let on: Vec<Target> = lists.filter_map(|(m, _)| m.target()).collect();
+    let nodes_listing_it = v.responding().filter(|(_, n)| n.peers.contains_key(primary.id));
+    let on: Vec<Target> = nodes_listing_it.filter_map(|(m, _)| m.target()).collect();
     let note = format!("{} and all copies of slots {} are dead", short_id(primary.id), primary.slots);
     let step = NodeStep::ForgetLostPrimary { id: primary.id.clone(), at: primary.address, on };
     vec![Proposal::new(step, Reason::Repair, note)]

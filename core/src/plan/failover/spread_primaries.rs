@@ -22,16 +22,16 @@ pub(crate) fn spread_primaries(v: &ClusterView<'_>) -> Plan {
     if !v.snapshot.recorded.formation_complete {
         return plan;
     }
-    let Some(ready) = possible_primaries(v, |shard| failover_candidates(v, shard)) else { return plan };
+    let Some(choices) = possible_primaries(v, |shard| failover_candidates(v, shard)) else { return plan };
     // Wait until clients reach every replica: with fewer candidates, the same spread may take more
     // failovers.
     let awaits_clients = has_replica(v, |m| !reach::can_take_clients(v, m));
-    let is_held_up = awaits_clients || has_replica(v, has_stalled_link);
-    if !awaits_clients && let Some((from, to)) = next_hand_over(v, &ready) {
+    let is_delayed = awaits_clients || has_replica(v, has_stalled_link);
+    if !awaits_clients && let Some((from, to)) = next_hand_over(v, &choices) {
         let (source, target) = (location_of(v, from), location_of(v, to));
         let note = format!("balance primaries: from worker {} to {}", source.worker, target.worker);
         plan.steps.extend(hand_over_step(from, to, Reason::SpreadPrimaries, note));
-    } else if is_held_up && let Some((from, to)) = later_hand_over(v) {
+    } else if is_delayed && let Some((from, to)) = delayed_hand_over(v) {
         let (shard, from, to) = (from.pod.shard, &from.pod.name, &to.pod.name);
         let until = if awaits_clients {
             "clients can reach all replicas".to_owned()
@@ -78,20 +78,20 @@ fn next_hand_over<'v, 'a>(
     v: &ClusterView<'a>,
     choices: &Choices<'v, 'a>,
 ) -> Option<(&'v Member<'a>, &'v Member<'a>)> {
-    let places: BTreeMap<Shard, Vec<Location<'_>>> = choices
+    let locations: BTreeMap<Shard, Vec<Location<'_>>> = choices
         .iter()
         .map(|(shard, members)| (*shard, members.iter().map(|m| location_of(v, m)).collect()))
         .collect();
     let current: BTreeMap<Shard, usize> = choices.keys().map(|shard| (*shard, 0)).collect();
     let (shard, chosen) =
-        even_out(&places, &current, balance_scope(v)).into_iter().find(|(_, chosen)| *chosen > 0)?;
+        even_out(&locations, &current, balance_scope(v)).into_iter().find(|(_, chosen)| *chosen > 0)?;
     let members = choices.get(&shard)?;
     Some((members.first()?, members.get(chosen)?))
 }
 
 /// Returns the failover that will be possible once stalled replication links recover and clients can
 /// reach all replicas.
-fn later_hand_over<'v, 'a>(v: &'v ClusterView<'a>) -> Option<(&'v Member<'a>, &'v Member<'a>)> {
+fn delayed_hand_over<'v, 'a>(v: &'v ClusterView<'a>) -> Option<(&'v Member<'a>, &'v Member<'a>)> {
     next_hand_over(v, &possible_primaries(v, |shard| v.synced_replicas(shard).iter().collect())?)
 }
 
@@ -104,13 +104,13 @@ fn uneven_spread_problem(v: &ClusterView<'_>) -> Option<Blocked> {
     }
     let scheduling = &v.snapshot.desired.template.scheduling;
     if scheduling.node.primaries == SpreadMode::Required {
-        let per_worker = primaries_by_place(v, |location| Some(location.worker));
+        let per_worker = primaries_by_domain(v, |location| Some(location.worker));
         if let Some(problem) = imbalance_problem("worker", "node", &per_worker) {
             return Some(problem);
         }
     }
     if scheduling.zone.primaries == SpreadMode::Required {
-        return imbalance_problem("zone", "zone", &primaries_by_place(v, |location| location.zone));
+        return imbalance_problem("zone", "zone", &primaries_by_domain(v, |location| location.zone));
     }
     None
 }
@@ -133,7 +133,7 @@ fn imbalance_problem(domain_kind: &str, field: &str, loads: &BTreeMap<&str, usiz
 }
 
 /// Counts the primaries on each worker or in each zone that hosts a copy.
-fn primaries_by_place<'a>(
+fn primaries_by_domain<'a>(
     v: &ClusterView<'a>,
     place: impl Fn(&Location<'a>) -> Option<&'a str>,
 ) -> BTreeMap<&'a str, usize> {

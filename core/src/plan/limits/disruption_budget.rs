@@ -70,10 +70,10 @@ impl Budget {
         Verdict::Allow
     }
 
-    fn other_disrupted_shards(&self, shard: Shard, why: Reason) -> BTreeSet<Shard> {
+    fn other_disrupted_shards(&self, shard: Shard, reason: Reason) -> BTreeSet<Shard> {
         let mut others = self.disrupted.clone();
         others.remove(&shard);
-        if why == Reason::Evacuate {
+        if reason == Reason::Evacuate {
             // One unschedulable replacement must not stall a drain for all other shards.
             others.retain(|other| !self.waiting_for_worker.contains(other));
         }

@@ -10,9 +10,9 @@ use crate::view::ClusterView;
 pub(super) fn allow_only_failovers(v: &ClusterView<'_>, review: &mut Review<'_>) {
     let s = v.snapshot;
     // In a new cluster, any unreadable object may belong to another manager.
-    let essential =
+    let essential_failure =
         s.kubernetes.failed_reads.iter().find(|read| read.is_essential || !s.recorded.formation_started);
-    let (code, message) = match (&s.desired.source, essential) {
+    let (code, message) = match (&s.desired.source, essential_failure) {
         (SpecSource::Partial(_), _) => {
             (BlockReason::InvalidSpec, "No earlier spec is stored, so lost Pods are not replaced")
         }

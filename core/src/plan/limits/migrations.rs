@@ -33,10 +33,10 @@ pub(super) fn avoid_interrupted_migrations(_: &ClusterView<'_>, review: &mut Rev
 fn shards_about_to_migrate(review: &Review<'_>) -> BTreeSet<Shard> {
     let mut shards = BTreeSet::new();
     for proposal in review.all_proposals() {
-        if let Some(both) = source_and_target(&proposal.step)
+        if let Some(pair) = source_and_target(&proposal.step)
             && !review.is_backing_off(&proposal.step)
         {
-            shards.extend(both);
+            shards.extend(pair);
         }
     }
     shards

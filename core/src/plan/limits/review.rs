@@ -38,8 +38,8 @@ impl<'a> Review<'a> {
     pub(super) fn judge_steps(&mut self, mut verdict_on: impl FnMut(&Proposal) -> Verdict) {
         let mut allowed = Vec::with_capacity(self.plan.steps.len());
         for proposal in std::mem::take(&mut self.plan.steps) {
-            let is_awaited = proposal.step.keeps_serving() || proposal.step.kind() == StepKind::RecordInSync;
-            let is_exempt = is_awaited && !self.is_backing_off(&proposal.step);
+            let is_urgent = proposal.step.keeps_serving() || proposal.step.kind() == StepKind::RecordInSync;
+            let is_exempt = is_urgent && !self.is_backing_off(&proposal.step);
             let verdict = if is_exempt { Verdict::Allow } else { verdict_on(&proposal) };
             match verdict {
                 Verdict::Allow => {

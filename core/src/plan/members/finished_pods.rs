@@ -12,12 +12,12 @@ use crate::view::{ClusterView, Member};
 
 pub(crate) fn delete_finished_pods(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
-    let proofs = missing_primaries::pods_needed_as_evidence(v);
+    let evidence_pods = missing_primaries::pods_needed_as_evidence(v);
     for m in v.all_members().filter(|m| !m.pod.terminating) {
         match m.pod.phase {
             Phase::Finished { .. } if is_still_needed(v, m) => report_failure(v, m, &mut plan),
             // A Pod that proves a node's death is kept until that evidence has been used.
-            Phase::Finished { .. } if proofs.contains(&m.pod.uid) => {}
+            Phase::Finished { .. } if evidence_pods.contains(&m.pod.uid) => {}
             Phase::Finished { .. } => {
                 let suffix = problem_suffix(m);
                 let note = format!("its container has exited{suffix}");
@@ -86,8 +86,8 @@ fn is_isolated_from(v: &ClusterView<'_>, m: &Member<'_>, owner: &NodeId) -> bool
     if node.peers.contains_key(owner) {
         return false;
     }
-    let mut listing_dead = v.responding().filter(|(_, other)| other.peers.contains_key(dead));
-    listing_dead.all(|(other, _)| other.link().is_some_and(|(primary, _)| primary == dead))
+    let mut nodes_listing_primary = v.responding().filter(|(_, other)| other.peers.contains_key(dead));
+    nodes_listing_primary.all(|(other, _)| other.link().is_some_and(|(primary, _)| primary == dead))
 }
 
 /// Whether an exited Pod is kept: until its replacement exists, or while it explains a failure.

@@ -23,10 +23,10 @@ pub(crate) fn create_missing_members(v: &ClusterView<'_>) -> Plan {
             (0..shards_that_get_pods(v)).map(Shard).filter(|s| round < copies_to_fill(v, *s, target_shards))
         {
             let current_count =
-                members::expected_members(v, shard).count() + waiting_to_be_replaced(v, shard);
+                members::expected_members(v, shard).count() + count_in_backoff(v, shard);
             if current_count <= round {
-                let (why, note) = creation_reason(v, shard);
-                plan.steps.extend(create_step(v, shard, round - current_count, why, note));
+                let (reason, note) = creation_reason(v, shard);
+                plan.steps.extend(create_step(v, shard, round - current_count, reason, note));
             }
         }
     }
@@ -59,7 +59,7 @@ fn pending_member(m: &Member<'_>) -> Option<Waiting> {
 }
 
 /// Counts the exited Pods whose replacement is in backoff. They count as members until it expires.
-fn waiting_to_be_replaced(v: &ClusterView<'_>, shard: Shard) -> usize {
+fn count_in_backoff(v: &ClusterView<'_>, shard: Shard) -> usize {
     v.members(shard)
         .iter()
         .filter(|m| !m.pod.terminating && replacement_backoff::delays_next_pod(v, m))

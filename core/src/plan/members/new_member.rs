@@ -16,10 +16,10 @@ pub(crate) fn create_step(
     v: &ClusterView<'_>,
     shard: Shard,
     nth: usize,
-    why: Reason,
+    reason: Reason,
     note: String,
 ) -> Option<Proposal> {
-    let index = next_index(v, shard, nth, why)?;
+    let index = next_index(v, shard, nth, reason)?;
     let name = pod_name(&v.snapshot.desired.key.name, shard, index);
     let failures = replacement_backoff::failures_before_next_pod(v, shard);
     let step = ApiStep::CreatePod {
@@ -30,12 +30,12 @@ pub(crate) fn create_step(
         constraints: PlacementConstraints::default(),
         failures,
     };
-    Some(Proposal::new(step, why, note))
+    Some(Proposal::new(step, reason, note))
 }
 
 /// Returns the index of the `nth` new member, lowest first, or `None` if the member must wait.
-fn next_index(v: &ClusterView<'_>, shard: Shard, nth: usize, why: Reason) -> Option<u16> {
-    if why == Reason::Upgrade
+fn next_index(v: &ClusterView<'_>, shard: Shard, nth: usize, reason: Reason) -> Option<u16> {
+    if reason == Reason::Upgrade
         && let Some(version) = known_faults::parse_image_version(&v.snapshot.desired.template.image)
         && external::ignores_ports(v, version)
     {
@@ -45,7 +45,7 @@ fn next_index(v: &ClusterView<'_>, shard: Shard, nth: usize, why: Reason) -> Opt
     if indexes.wants_stable_addresses || !services::carry_external_traffic(v) {
         return indexes.unused().nth(nth);
     }
-    indexes.nth_behind_service(nth, why)
+    indexes.nth_behind_service(nth, reason)
 }
 
 /// The member indexes of a shard.
@@ -69,7 +69,7 @@ impl Indexes<'_, '_> {
 
     /// Chooses an index when clients connect through Services that select Pods by name. A planned
     /// replacement waits for an index whose Service has an address, but a missing copy never waits.
-    fn nth_behind_service(&self, nth: usize, why: Reason) -> Option<u16> {
+    fn nth_behind_service(&self, nth: usize, reason: Reason) -> Option<u16> {
         let v = self.view;
         let range = baseline_indexes(&v.snapshot.desired);
         let mut baseline: Vec<u16> = range.clone().filter(|&index| self.is_free(index)).collect();
@@ -77,7 +77,7 @@ impl Indexes<'_, '_> {
             has_no_service_address: !self.has_service_address(index),
             is_cached: self.is_cached(index),
         });
-        if matches!(why, Reason::Upgrade | Reason::Evacuate | Reason::Placement) {
+        if matches!(reason, Reason::Upgrade | Reason::Evacuate | Reason::Placement) {
             baseline.retain(|&index| self.has_service_address(index));
             // A gateway may still find the Pods by their internal names.
             if !has_external_services(&v.snapshot.kubernetes) {

@@ -13,14 +13,14 @@ pub(crate) fn shut_down_podless_nodes(v: &ClusterView<'_>) -> Plan {
     if !v.snapshot.recorded.formation_complete || !v.owned_slots().is_all() {
         return plan;
     }
-    for (id, seen) in &v.snapshot.valkey.podless_nodes {
-        let departed = v.snapshot.history.departed.get(id).map(|node| node.ip);
-        let (Some(node), Some(at)) = (seen.reported(), v.peer_lists().address(id).or(departed)) else {
+    for (id, observed) in &v.snapshot.valkey.podless_nodes {
+        let last_known_ip = v.snapshot.history.departed.get(id).map(|node| node.ip);
+        let (Some(node), Some(at)) = (observed.reported(), v.peer_lists().address(id).or(last_known_ip)) else {
             continue;
         };
         if !is_needed(v, node) {
-            let why = format!("node {} has no Pod, and other nodes have its data", short_id(id));
-            plan.steps.push(Proposal::new(NodeStep::Shutdown { id: id.clone(), at }, Reason::Repair, why));
+            let note = format!("node {} has no Pod, and other nodes have its data", short_id(id));
+            plan.steps.push(Proposal::new(NodeStep::Shutdown { id: id.clone(), at }, Reason::Repair, note));
         }
     }
     plan

@@ -26,17 +26,17 @@ pub(crate) fn prestart_replacements(v: &ClusterView<'_>) -> Plan {
     if !v.all_members().any(|m| m.is_prestarted() || v.snapshot.is_outdated(m.pod)) {
         return plan;
     }
-    let discard_all = reason_to_discard_all(v);
+    let discard_all_reason = reason_to_discard_all(v);
     for (shard, _) in v.shards() {
         for (position, m) in prestarted_in(v, shard).into_iter().enumerate() {
-            if let Some(reason) = reason_to_discard(v, m).or(discard_all) {
+            if let Some(reason) = reason_to_discard(v, m).or(discard_all_reason) {
                 plan.steps.extend(delete_step(m, reason));
             } else if position >= replacements_left(v, shard) {
                 plan.steps.extend(delete_step(m, "its shard does not need it"));
             }
         }
     }
-    if plan.steps.is_empty() && discard_all.is_none() && is_worthwhile(v) {
+    if plan.steps.is_empty() && discard_all_reason.is_none() && is_worthwhile(v) {
         plan.steps.extend(
             v.snapshot.desired.shards().flat_map(|s| create_steps(v, s)).take(remaining_prestarts(v)),
         );
@@ -63,11 +63,11 @@ fn is_worthwhile(v: &ClusterView<'_>) -> bool {
     let has_lost_member = v
         .all_members()
         .any(|m| m.is_staying() && *m.observed == Observed::Unreachable(ProbeFailure::Timeout));
-    !has_lost_member && v.all_members().any(|m| has_just_started(v, m))
+    !has_lost_member && v.all_members().any(|m| proves_spec_starts(v, m))
 }
 
 /// Whether the member proves that Pods with the current spec can start. This limits a bad image to one Pod.
-fn has_just_started(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
+fn proves_spec_starts(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     m.is_staying()
         && m.node().is_some()
         && !v.snapshot.is_outdated(m.pod)
@@ -83,8 +83,8 @@ fn remaining_prestarts(v: &ClusterView<'_>) -> usize {
     let desired = &v.snapshot.desired;
     let mut replacing = disrupted_shards(v);
     replacing.extend(desired.shards().filter(|shard| v.staying(*shard).count() > desired.copies()));
-    let taken = replacing.len() + v.all_members().filter(|m| m.is_prestarted()).count();
-    (usize::from(desired.max_disrupted_shards) + MAX_PRESTARTED).saturating_sub(taken)
+    let used_count = replacing.len() + v.all_members().filter(|m| m.is_prestarted()).count();
+    (usize::from(desired.max_disrupted_shards) + MAX_PRESTARTED).saturating_sub(used_count)
 }
 
 /// Returns a step to create each of the shard's replacements that has no Pod yet.

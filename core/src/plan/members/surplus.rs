@@ -34,9 +34,9 @@ pub(crate) fn remove_surplus_members(v: &ClusterView<'_>) -> Plan {
 /// Deletes the empty members of a removed shard that has no slots left. Only the slot owners' reports
 /// can prove that other shards own all slots; a missing reply is not proof.
 fn remove_empty_shard(v: &ClusterView<'_>, shard: Shard, plan: &mut Plan) {
-    let left = v.staying(shard).count();
-    if left > 0 {
-        let message = format!("Removing {left} Pods from empty shard {shard}");
+    let remaining_pods = v.staying(shard).count();
+    if remaining_pods > 0 {
+        let message = format!("Removing {remaining_pods} Pods from empty shard {shard}");
         plan.wait(Some(shard), Stage::RemovingPods, message);
     }
     for member in v.staying(shard).filter(|m| holds_nothing(v, m)) {
@@ -178,14 +178,14 @@ fn deletion_precondition(m: &Member<'_>) -> DeletionPrecondition {
     }
 }
 
-/// Returns the step that deletes the member. For a retired replica, `others` is the number of replicas
+/// Returns the step that deletes the member. For a retired replica, `required_replicas` is the number of replicas
 /// that must remain in sync.
-fn delete_if_safe(m: &Member<'_>, others: u16, note: &str) -> Option<Proposal> {
+fn delete_if_safe(m: &Member<'_>, required_replicas: u16, note: &str) -> Option<Proposal> {
     let retired = m.node().is_some_and(NodeReport::is_retiring) && m.link().is_some();
     // A retired replica can be promoted by a terminating primary. It then has no replicas, and must not
     // be deleted while it holds data.
     let only_if = match deletion_precondition(m) {
-        DeletionPrecondition::Empty if retired => DeletionPrecondition::Retired { others },
+        DeletionPrecondition::Empty if retired => DeletionPrecondition::Retired { others: required_replicas },
         DeletionPrecondition::Empty if !is_empty(m) => return None,
         only_if => only_if,
     };

@@ -23,7 +23,7 @@ use crate::view::{ClusterView, Member};
 
 /// With this many milliseconds of its grace period left, a primary hands over even to a replica that
 /// clients cannot reach. The preStop hook gives up halfway through this time.
-const LAST_RESORT_MS: i64 = 30_000;
+const LAST_RESORT_GRACE_MS: i64 = 30_000;
 
 pub(crate) fn release_terminating_members(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
@@ -58,11 +58,11 @@ fn release_when_safe<'a>(v: &ClusterView<'a>, member: &Member<'a>, node: &NodeRe
     } else if is_empty_and_unneeded(v, member, node) {
         plan.steps.extend(release_step(member, Some(DeletionPrecondition::Empty), "it has no data"));
     } else if is_isolated_duplicate_owner(v, node) {
-        let why = "it is isolated and has no keys, and other nodes own its slots";
-        plan.steps.extend(release_step(member, Some(DeletionPrecondition::Isolated), why));
+        let note = "it is isolated and has no keys, and other nodes own its slots";
+        plan.steps.extend(release_step(member, Some(DeletionPrecondition::Isolated), note));
     } else if holds_obsolete_data(v, member) {
-        let why = "its keys belong to other nodes";
-        plan.steps.extend(release_step(member, Some(DeletionPrecondition::Obsolete), why));
+        let note = "its keys belong to other nodes";
+        plan.steps.extend(release_step(member, Some(DeletionPrecondition::Obsolete), note));
     } else {
         match &node.role {
             Role::Primary { .. } => hand_over_stopping_primary(v, member, plan),
@@ -94,7 +94,7 @@ fn is_isolated_duplicate_owner(v: &ClusterView<'_>, node: &NodeReport) -> bool {
 }
 
 fn has_grace_time_left(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
-    m.pod.grace_ends.is_some_and(|end| end.since(v.snapshot.now) > LAST_RESORT_MS)
+    m.pod.grace_ends.is_some_and(|end| end.since(v.snapshot.now) > LAST_RESORT_GRACE_MS)
 }
 
 /// Fails a stopping primary over to a replica that is staying.

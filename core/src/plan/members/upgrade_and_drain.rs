@@ -143,27 +143,27 @@ fn most_urgent_reason(v: &ClusterView<'_>, shard: Shard) -> Option<Reason> {
 
 /// Whether members of the shard are replaced for this reason. A shard that is being removed gets a
 /// new member only if its slots cannot move without one, or if a drain waits for its last copy.
-fn is_worth_replacing(v: &ClusterView<'_>, shard: Shard, why: Reason) -> bool {
-    v.snapshot.desired.wants(shard) || why == Reason::Evacuate || has_unreadable_keys(v, shard)
+fn is_worth_replacing(v: &ClusterView<'_>, shard: Shard, reason: Reason) -> bool {
+    v.snapshot.desired.wants(shard) || reason == Reason::Evacuate || has_unreadable_keys(v, shard)
 }
 
-fn hand_over(primary: &Member<'_>, successor: &Member<'_>, why: Reason, plan: &mut Plan) {
+fn hand_over(primary: &Member<'_>, successor: &Member<'_>, reason: Reason, plan: &mut Plan) {
     let shard = primary.pod.shard;
     let message =
         format!("Planned failover of shard {shard} from {} to {}", primary.pod.name, successor.pod.name);
     plan.wait(Some(shard), Stage::HandingOver, message);
-    let note = replacement_note(why, &format!("{} is the primary of shard {shard}", primary.pod.name));
-    plan.steps.extend(hand_over_step(primary, successor, why, note));
+    let note = replacement_note(reason, &format!("{} is the primary of shard {shard}", primary.pod.name));
+    plan.steps.extend(hand_over_step(primary, successor, reason, note));
 }
 
-fn report_progress(v: &ClusterView<'_>, shard: Shard, why: Reason, plan: &mut Plan) {
+fn report_progress(v: &ClusterView<'_>, shard: Shard, reason: Reason, plan: &mut Plan) {
     let total = remaining_members(v, shard).count();
     let to_replace = remaining_members(v, shard).filter(|m| v.replacement_reason(m).is_some()).count();
     let activity = modules::indexing_wait(v, shard)
         .unwrap_or_else(|| format!("Replacing {to_replace} of {total} members of shard {shard}"));
     let has_replacement = total > copies_without_replacement(v, shard);
     let stage = if has_replacement { Stage::Syncing } else { Stage::AddingPods };
-    plan.wait(Some(shard), stage, replacement_note(why, &activity));
+    plan.wait(Some(shard), stage, replacement_note(reason, &activity));
 }
 
 /// Whether the next replacement may start: the shard has exactly its usual number of members, they
@@ -183,13 +183,13 @@ fn remaining_members<'v, 'a>(v: &'v ClusterView<'a>, shard: Shard) -> impl Itera
         .filter(|m| !members::is_leaving(m) || v.replacement_reason(m).is_none())
 }
 
-fn add_replacement(v: &ClusterView<'_>, shard: Shard, why: Reason, plan: &mut Plan) {
+fn add_replacement(v: &ClusterView<'_>, shard: Shard, reason: Reason, plan: &mut Plan) {
     if !v.snapshot.has_schedulable_worker() {
         plan.blocked.push(unschedulable::no_worker_problem(v, shard, &PlacementConstraints::default()));
         return;
     }
-    let note = replacement_note(why, "create the replacement first");
-    if let Some(step) = new_member::create_step(v, shard, 0, why, note) {
+    let note = replacement_note(reason, "create the replacement first");
+    if let Some(step) = new_member::create_step(v, shard, 0, reason, note) {
         plan.steps.push(step);
     } else {
         let message = format!(
@@ -222,8 +222,8 @@ fn join_prestarted(v: &ClusterView<'_>, shard: Shard, turn: &mut JoinTurn, plan:
     plan.steps.push(Proposal::new(NodeStep::EnableReplication { on }, Reason::Upgrade, note));
 }
 
-fn replacement_note(why: Reason, activity: &str) -> String {
-    let cause = match why {
+fn replacement_note(reason: Reason, activity: &str) -> String {
+    let cause = match reason {
         Reason::Evacuate => "its worker is draining",
         Reason::Placement => "to improve the spread",
         _ => "the spec has changed",

@@ -18,7 +18,7 @@ use crate::view::{ClusterView, Member};
 /// Pod to be scheduled.
 pub(crate) fn assign_workers(v: &ClusterView<'_>, plan: &mut Plan) {
     plan.blocked.extend(violated_constraints(v));
-    let creates_pods = plan.steps.iter().any(|p| matches!(p.step, Step::Api(ApiStep::CreatePod { .. })));
+    let creates_pods = plan.steps.iter().any(|proposal| matches!(proposal.step, Step::Api(ApiStep::CreatePod { .. })));
     if !creates_pods && v.all_members().all(|m| m.pod.worker.is_some()) {
         plan.blocked.sort();
         return;
@@ -30,8 +30,8 @@ pub(crate) fn assign_workers(v: &ClusterView<'_>, plan: &mut Plan) {
     leave_out_deleted_prestarts(v, plan, &mut occupancy);
     let mut shards_with_unlabelled_pod = BTreeSet::new();
     let mut placed_steps = Vec::with_capacity(plan.steps.len());
-    for mut p in std::mem::take(&mut plan.steps) {
-        if let Step::Api(ApiStep::CreatePod { shard, worker, constraints, .. }) = &mut p.step {
+    for mut proposal in std::mem::take(&mut plan.steps) {
+        if let Step::Api(ApiStep::CreatePod { shard, worker, constraints, .. }) = &mut proposal.step {
             let prestarted = constraints.prestarted;
             *constraints =
                 PlacementConstraints { prestarted, ..placement_constraints(v, &occupancy, *shard) };
@@ -45,15 +45,15 @@ pub(crate) fn assign_workers(v: &ClusterView<'_>, plan: &mut Plan) {
                 continue;
             }
             occupancy.add(*shard, worker.as_ref(), constraints.zone.as_ref());
-            if p.why == Reason::Placement {
-                let moved = v.misplaced.as_ref();
-                constraints.replaces = moved.map(|m| m.uid.clone());
-                *worker = moved.map(|m| m.to.clone());
-            } else if worker.is_none() && matches!(p.why, Reason::Upgrade | Reason::Evacuate) {
+            if proposal.why == Reason::Placement {
+                let relocation = v.misplaced.as_ref();
+                constraints.replaces = relocation.map(|m| m.uid.clone());
+                *worker = relocation.map(|m| m.to.clone());
+            } else if worker.is_none() && matches!(proposal.why, Reason::Upgrade | Reason::Evacuate) {
                 plan.blocked.push(no_worker_problem(v, *shard, constraints));
             }
         }
-        placed_steps.push(p);
+        placed_steps.push(proposal);
     }
     plan.steps = placed_steps;
     plan.blocked.sort();
@@ -97,9 +97,9 @@ fn must_leave(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
 /// Whether the scheduler could put a new Pod without the anti-affinity label next to one of the shard's
 /// remaining copies, because that copy is not scheduled yet or is missing the label that the new Pod avoids.
 fn has_unplaced_copy(v: &ClusterView<'_>, shard: Shard) -> bool {
-    let by_label = v.snapshot.desired.template.scheduling.node.shard == SpreadMode::Required;
+    let spreads_by_label = v.snapshot.desired.template.scheduling.node.shard == SpreadMode::Required;
     let unlabelled =
         |m: &Member<'_>| !m.pod.placement.has_anti_affinity_label && v.replacement_reason(m).is_none();
     let mut staying = v.members(shard).iter().filter(|m| m.is_staying());
-    staying.any(|m| m.pod.worker.is_none() || (by_label && unlabelled(m)))
+    staying.any(|m| m.pod.worker.is_none() || (spreads_by_label && unlabelled(m)))
 }

@@ -56,8 +56,8 @@ pub(crate) fn placement_constraints(
     if constraints.skips_anti_affinity && scheduling.zone.shard == SpreadMode::Required {
         let min_copies =
             occupancy.schedulable_zones().map(|z| occupancy.copies_in_zone(shard, z)).min().unwrap_or(0);
-        let full = occupancy.schedulable_zones().filter(|z| occupancy.copies_in_zone(shard, *z) > min_copies);
-        constraints.excluded_zones = occupancy.names_of(full).cloned().collect();
+        let fuller_zones = occupancy.schedulable_zones().filter(|z| occupancy.copies_in_zone(shard, *z) > min_copies);
+        constraints.excluded_zones = occupancy.names_of(fuller_zones).cloned().collect();
     }
     constraints
 }
@@ -90,8 +90,8 @@ pub(crate) fn best_worker_to_move_to(
     shard: Shard,
     constraints: &PlacementConstraints,
 ) -> Option<WorkerName> {
-    best_worker_among(v, occupancy, shard, constraints, |w| {
-        !v.snapshot.history.is_refused(&w.name, v.snapshot.now)
+    best_worker_among(v, occupancy, shard, constraints, |worker| {
+        !v.snapshot.history.is_refused(&worker.name, v.snapshot.now)
     })
 }
 
@@ -102,15 +102,15 @@ fn best_worker_among(
     constraints: &PlacementConstraints,
     is_eligible: impl Fn(&Worker) -> bool,
 ) -> Option<WorkerName> {
-    let candidates = occupancy.available.iter().enumerate().filter(|(_, w)| is_eligible(w));
+    let candidates = occupancy.available.iter().enumerate().filter(|(_, worker)| is_eligible(worker));
     let candidates = candidates
-        .filter(|(worker_index, w)| is_worker_allowed(v, occupancy, shard, constraints, *worker_index, w));
+        .filter(|(worker_index, worker)| is_worker_allowed(v, occupancy, shard, constraints, *worker_index, worker));
     let primary_worker = current_or_next_primary(v, shard).and_then(|m| m.pod.worker.as_ref());
     candidates
-        .min_by_key(|(worker_index, w)| {
-            (score_worker(v, occupancy, shard, *worker_index, w, primary_worker), &w.name)
+        .min_by_key(|(worker_index, worker)| {
+            (score_worker(v, occupancy, shard, *worker_index, worker, primary_worker), &worker.name)
         })
-        .map(|(_, w)| w.name.clone())
+        .map(|(_, worker)| worker.name.clone())
 }
 
 pub(crate) fn is_worker_allowed(
@@ -119,10 +119,10 @@ pub(crate) fn is_worker_allowed(
     shard: Shard,
     constraints: &PlacementConstraints,
     worker_index: usize,
-    w: &Worker,
+    worker: &Worker,
 ) -> bool {
     let scheduling = &v.snapshot.desired.template.scheduling;
-    let zone = w.zone.as_ref();
+    let zone = worker.zone.as_ref();
     let is_required = |mode: SpreadMode| mode == SpreadMode::Required;
     constraints.zone.as_ref().is_none_or(|z| zone == Some(z))
         && zone.is_none_or(|z| !constraints.excluded_zones.contains(z))
@@ -153,18 +153,18 @@ pub(crate) fn score_worker(
     occupancy: &Occupancy<'_>,
     shard: Shard,
     worker_index: usize,
-    w: &Worker,
+    worker: &Worker,
     primary_worker: Option<&WorkerName>,
 ) -> Score {
     let counts = colocation_counts(v, occupancy, shard, worker_index);
     let member_count = occupancy.members_on(worker_index) + occupancy.leaving_on(worker_index);
     Score {
-        full: w.capacity.is_some_and(|room| member_count >= room),
+        full: worker.capacity.is_some_and(|capacity| member_count >= capacity),
         shard_on_worker: counts.shard_on_worker,
         recent_kills: occupancy.killed_on(worker_index),
         shard_in_zone: counts.shard_in_zone,
-        avoided: w.avoid,
-        hosts_primary: primary_worker == Some(&w.name),
+        avoided: worker.avoid,
+        hosts_primary: primary_worker == Some(&worker.name),
         leaving_on_worker: occupancy.leaving_copies_on(shard, worker_index),
         members_on_worker: counts.members_on_worker,
         members_in_zone: counts.members_in_zone,
@@ -202,17 +202,17 @@ pub(crate) fn colocation_counts(
     v: &ClusterView<'_>,
     occupancy: &Occupancy<'_>,
     shard: Shard,
-    number: usize,
+    worker_index: usize,
 ) -> ColocationCounts {
     let scheduling = &v.snapshot.desired.template.scheduling;
     let if_enabled = |mode: SpreadMode, count: usize| if mode == SpreadMode::Disabled { 0 } else { count };
     let (node, zone) = (scheduling.node, scheduling.zone);
     // Zone pinning overrides zone spreading.
-    let zone_index = occupancy.zone_of(number).filter(|_| scheduling.pinned.is_empty());
+    let zone_index = occupancy.zone_of(worker_index).filter(|_| scheduling.pinned.is_empty());
     ColocationCounts {
-        shard_on_worker: if_enabled(node.shard, occupancy.copies_on_worker(shard, number)),
+        shard_on_worker: if_enabled(node.shard, occupancy.copies_on_worker(shard, worker_index)),
         shard_in_zone: if_enabled(zone.shard, zone_index.map_or(0, |z| occupancy.copies_in_zone(shard, z))),
-        members_on_worker: if_enabled(node.pods, occupancy.members_on(number)),
+        members_on_worker: if_enabled(node.pods, occupancy.members_on(worker_index)),
         members_in_zone: if_enabled(zone.pods, zone_index.map_or(0, |z| occupancy.members_in(z))),
     }
 }

@@ -39,35 +39,35 @@ pub(crate) struct Occupancy<'a> {
     /// The available worker that most recently received a member.
     last: Option<usize>,
     /// The available worker at which the round-robin starts.
-    first: usize,
+    ring_start: usize,
 }
 
 /// Maps names to indexes, assigned in order of first use.
 #[derive(Debug)]
 struct NameIndex<T> {
-    numbers: BTreeMap<T, usize>,
+    indexes: BTreeMap<T, usize>,
     names: Vec<T>,
 }
 
 impl<T: Ord + Clone> NameIndex<T> {
     /// Indexes the given names, which must be distinct.
     fn new(names: Vec<T>) -> Self {
-        Self { numbers: names.iter().cloned().zip(0..).collect(), names }
+        Self { indexes: names.iter().cloned().zip(0..).collect(), names }
     }
 
     /// Returns the name's index, assigning one if needed.
-    fn number_for(&mut self, name: &T) -> usize {
-        if let Some(number) = self.numbers.get(name) {
-            return *number;
+    fn index_or_insert(&mut self, name: &T) -> usize {
+        if let Some(index) = self.indexes.get(name) {
+            return *index;
         }
-        self.numbers.insert(name.clone(), self.names.len());
+        self.indexes.insert(name.clone(), self.names.len());
         self.names.push(name.clone());
         self.names.len() - 1
     }
 
     /// Returns the name's index. An unknown name gets a sentinel for which all counts are 0.
-    fn number_of(&self, name: &T) -> usize {
-        self.numbers.get(name).copied().unwrap_or(usize::MAX)
+    fn index_of(&self, name: &T) -> usize {
+        self.indexes.get(name).copied().unwrap_or(usize::MAX)
     }
 }
 
@@ -124,18 +124,18 @@ fn increment_at(counts: &mut Vec<usize>, index: usize) {
 impl<'a> Occupancy<'a> {
     /// Counts the staying members and, separately, the members that are awaiting replacement.
     pub(crate) fn new(v: &ClusterView<'a>) -> Self {
-        let suspects: Vec<&WorkerName> = members::workers_with_missing_members(v).collect();
+        let suspect_workers: Vec<&WorkerName> = members::workers_with_missing_members(v).collect();
         let listed = v.snapshot.kubernetes.workers.values();
         let (available, unavailable): (Vec<_>, Vec<_>) =
-            listed.partition(|w| w.schedulable && !suspects.contains(&&w.name));
+            listed.partition(|w| w.schedulable && !suspect_workers.contains(&&w.name));
         let all = || available.iter().chain(&unavailable);
         let workers = NameIndex::new(all().map(|worker| worker.name.clone()).collect());
         let mut zones = NameIndex::new(Vec::new());
         let worker_zones: Vec<_> =
-            all().map(|worker| Some(zones.number_for(worker.zone.as_ref()?))).collect();
+            all().map(|worker| Some(zones.index_or_insert(worker.zone.as_ref()?))).collect();
         let mut occupancy = Self {
             schedulable_zones: worker_zones.iter().take(available.len()).flatten().copied().collect(),
-            first: start_of_ring(&v.snapshot.desired, available.len()),
+            ring_start: round_robin_start(&v.snapshot.desired, available.len()),
             available,
             workers,
             zones,
@@ -150,13 +150,13 @@ impl<'a> Occupancy<'a> {
         for worker in
             v.all_members().filter(|m| was_oom_killed_or_evicted(m)).filter_map(|m| m.pod.worker.as_ref())
         {
-            increment_at(&mut occupancy.killed, occupancy.workers.number_for(worker));
+            increment_at(&mut occupancy.killed, occupancy.workers.index_or_insert(worker));
         }
         for m in v.all_members().filter(|m| !matches!(m.pod.phase, Phase::Finished { .. })) {
             if m.is_staying() && v.replacement_reason(m).is_none() {
                 occupancy.add(m.pod.shard, actual_or_requested_worker(m), m.pod.placement.pinned.as_ref());
             } else if let Some(worker) = actual_or_requested_worker(m) {
-                let worker = occupancy.workers.number_for(worker);
+                let worker = occupancy.workers.index_or_insert(worker);
                 occupancy.leaving.add(m.pod.shard, worker);
                 if m.is_deleted_in_place(v.snapshot) {
                     occupancy.deleted.add(m.pod.shard, worker);
@@ -168,13 +168,13 @@ impl<'a> Occupancy<'a> {
 
     /// Adds a member. If it has no worker, at least its zone may be known.
     pub(crate) fn add(&mut self, shard: Shard, worker: Option<&WorkerName>, zone: Option<&Zone>) {
-        let worker = worker.map(|w| self.workers.number_for(w));
+        let worker = worker.map(|w| self.workers.index_or_insert(w));
         let worker_zone = worker.and_then(|w| self.zone_of(w));
         if let Some(worker) = worker {
             self.on_worker.add(shard, worker);
             self.last = Some(worker).filter(|index| *index < self.available.len());
         }
-        if let Some(zone) = worker_zone.or_else(|| zone.map(|z| self.zones.number_for(z))) {
+        if let Some(zone) = worker_zone.or_else(|| zone.map(|z| self.zones.index_or_insert(z))) {
             self.in_zone.add(shard, zone);
         }
     }
@@ -190,12 +190,12 @@ impl<'a> Occupancy<'a> {
 
     /// Returns a worker's index.
     pub(crate) fn worker_number(&self, worker: &WorkerName) -> usize {
-        self.workers.number_of(worker)
+        self.workers.index_of(worker)
     }
 
     /// Returns a zone's index.
     pub(crate) fn zone_number(&self, zone: &Zone) -> usize {
-        self.zones.number_of(zone)
+        self.zones.index_of(zone)
     }
 
     /// Returns the zone of this worker.
@@ -251,14 +251,14 @@ impl<'a> Occupancy<'a> {
     /// Returns this worker's round-robin distance from the worker that most recently received a member.
     pub(crate) fn ring_distance(&self, worker: usize) -> usize {
         let worker_count = self.available.len().max(1);
-        let next = self.last.map_or(self.first, |last| last + 1);
+        let next = self.last.map_or(self.ring_start, |last| last + 1);
         (worker + worker_count - next) % worker_count
     }
 }
 
 /// Returns the index of the worker at which a cluster's round-robin starts. It is derived from the UID,
 /// so that small clusters do not all prefer the same workers.
-fn start_of_ring(desired: &Desired, worker_count: usize) -> usize {
+fn round_robin_start(desired: &Desired, worker_count: usize) -> usize {
     if worker_count <= desired.members().max(FEW_WORKERS) {
         return 0;
     }

@@ -29,7 +29,7 @@ pub(crate) fn misplaced_member(v: &ClusterView<'_>) -> Option<Misplaced> {
     // A planned failover would restart a restore or import.
     let is_loading = v.snapshot.recorded.restore.is_some();
     let may_begin =
-        || !is_loading && is_cluster_quiet(v) && !v.snapshot.history.is_in_move_backoff(v.snapshot.now);
+        || !is_loading && is_cluster_stable(v) && !v.snapshot.history.is_in_move_backoff(v.snapshot.now);
     relocation_in_progress(v).or_else(|| if may_begin() { best_relocation(v) } else { None })
 }
 
@@ -63,7 +63,7 @@ fn is_surplus(v: &ClusterView<'_>, shard: Shard) -> bool {
     v.staying(shard).count() > v.snapshot.desired.copies()
 }
 
-fn is_cluster_quiet(v: &ClusterView<'_>) -> bool {
+fn is_cluster_stable(v: &ClusterView<'_>) -> bool {
     let copies = v.snapshot.desired.copies();
     let is_fully_replicated = |shard: Shard, members: &[Member<'_>]| {
         members.len() == copies
@@ -81,21 +81,21 @@ fn is_cluster_quiet(v: &ClusterView<'_>) -> bool {
 /// Returns the member whose relocation helps most. Ties go to replicas.
 fn best_relocation(v: &ClusterView<'_>) -> Option<Misplaced> {
     let mut occupancy = Occupancy::new(v);
-    let floor = LowestOccupancy::of(&occupancy);
-    let evens_out = can_even_out_pods(v);
-    let mut found: Option<Relocation> = None;
+    let lowest = LowestOccupancy::of(&occupancy);
+    let can_even_out = can_even_out_pods(v);
+    let mut best_so_far: Option<Relocation> = None;
     for m in v.all_members() {
         let Some(current_worker) = m.pod.worker.as_ref() else { continue };
         occupancy.remove(m.pod.shard, current_worker);
-        if let Some(relocation) = relocation_of(v, &occupancy, &floor, m)
-            && (evens_out || relocation.gain.improves_shard_spread())
-            && found.as_ref().is_none_or(|best| relocation.rank() > best.rank())
+        if let Some(relocation) = relocation_of(v, &occupancy, &lowest, m)
+            && (can_even_out || relocation.gain.improves_shard_spread())
+            && best_so_far.as_ref().is_none_or(|best| relocation.rank() > best.rank())
         {
-            found = Some(relocation);
+            best_so_far = Some(relocation);
         }
         occupancy.add(m.pod.shard, Some(current_worker), None);
     }
-    found.map(|relocation| relocation.misplaced)
+    best_so_far.map(|relocation| relocation.misplaced)
 }
 
 /// Whether a new Pod can be steered to an emptier worker or zone. With Karpenter, Pods have no preferred
@@ -171,7 +171,7 @@ impl Relocation {
 fn relocation_of(
     v: &ClusterView<'_>,
     occupancy: &Occupancy<'_>,
-    floor: &LowestOccupancy,
+    lowest: &LowestOccupancy,
     m: &Member<'_>,
 ) -> Option<Relocation> {
     let shard = m.pod.shard;
@@ -183,8 +183,8 @@ fn relocation_of(
         occupancy.schedulable_zones().map(|z| occupancy.copies_in_zone(shard, z)).min().unwrap_or(0);
     let is_well_placed = before.shard_on_worker == 0
         && before.shard_in_zone <= min_copies
-        && before.members_on_worker <= floor.worker
-        && before.members_in_zone <= floor.zone;
+        && before.members_on_worker <= lowest.worker
+        && before.members_in_zone <= lowest.zone;
     if is_well_placed && !in_wrong_zone {
         return None;
     }

@@ -15,10 +15,10 @@ use crate::plan::analysis::members;
 use crate::view::{ClusterView, Member};
 
 /// A full sync rate that even slow networks achieve, in bytes per second.
-const SLOW_SYNC: u64 = 30_000_000;
+const SLOW_SYNC_BYTES_PER_S: u64 = 30_000_000;
 
 /// How long the replacement's node may take to start, in milliseconds.
-const START_MS: i64 = 15_000;
+const START_TIMEOUT_MS: i64 = 15_000;
 
 /// Returns the replica that a stopping primary hands over to now; `None` if it has to wait.
 pub(crate) fn successor<'v, 'a>(v: &'v ClusterView<'a>, primary: &'v Member<'a>) -> Option<&'v Member<'a>> {
@@ -68,7 +68,7 @@ fn can_wait(v: &ClusterView<'_>, primary: &Member<'_>, replacement: Option<&Memb
     let grace_ms = s.desired.template.termination_grace_period_seconds.saturating_mul(1000);
     let left_ms = primary.pod.grace_ends.map_or(0, |end| end.since(s.now));
     let data = primary.node().and_then(|node| node.memory).map_or(0, |memory| memory.data);
-    let sync_ms = i64::try_from(data / (SLOW_SYNC / 1000)).unwrap_or(i64::MAX);
+    let sync_ms = i64::try_from(data / (SLOW_SYNC_BYTES_PER_S / 1000)).unwrap_or(i64::MAX);
     let has_started = replacement.is_some_and(|m| m.node().is_some());
-    left_ms > grace_ms / 2 && sync_ms < grace_ms / 2 && (has_started || grace_ms - left_ms < START_MS)
+    left_ms > grace_ms / 2 && sync_ms < grace_ms / 2 && (has_started || grace_ms - left_ms < START_TIMEOUT_MS)
 }

@@ -17,14 +17,14 @@ use crate::view::{ClusterView, Member};
 
 /// Returns the spec fields that exclude workers, and how many each one excludes.
 fn excluding_fields(v: &ClusterView<'_>) -> Vec<String> {
-    let mut all: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for field in v.snapshot.kubernetes.workers.values().filter_map(|w| w.excluded_by.as_deref()) {
-        *all.entry(field).or_default() += 1;
+        *counts.entry(field).or_default() += 1;
     }
     let describe = |(field, count)| {
         format!("{field}, which excludes {count} of {} workers", v.snapshot.kubernetes.workers.len())
     };
-    all.into_iter().map(describe).collect()
+    counts.into_iter().map(describe).collect()
 }
 
 /// Explains why no worker can accept a replacement for this shard, and how to fix it.
@@ -125,12 +125,12 @@ pub(crate) fn violated_constraints(v: &ClusterView<'_>) -> Vec<Blocked> {
     for m in settled_shards.flat_map(|(_, members)| members) {
         let Some(current_worker) = m.pod.worker.as_ref() else { continue };
         occupancy.remove(m.pod.shard, current_worker);
-        if let Some(rule) = unsatisfiable_violation(v, &occupancy, m, current_worker) {
-            violations.entry(rule).or_default().insert(m.pod.shard);
+        if let Some(violation) = unsatisfiable_violation(v, &occupancy, m, current_worker) {
+            violations.entry(violation).or_default().insert(m.pod.shard);
         }
         occupancy.add(m.pod.shard, Some(current_worker), None);
     }
-    violations.into_iter().map(|(rule, shards)| explain_violation(v, &rule, &shards)).collect()
+    violations.into_iter().map(|(violation, shards)| explain_violation(v, &violation, &shards)).collect()
 }
 
 /// Returns the constraint that this member violates, if no worker can take the member and satisfy
@@ -144,7 +144,7 @@ fn unsatisfiable_violation(
     let (scheduling, shard) = (&v.snapshot.desired.template.scheduling, m.pod.shard);
     let constraints = placement_constraints(v, occupancy, shard);
     let current_zone = v.snapshot.kubernetes.workers.get(current_worker)?.zone.as_ref();
-    let rule = match &constraints.zone {
+    let violation = match &constraints.zone {
         Some(zone) if current_zone != Some(zone) => {
             if schedulable_zones(v).contains(zone) {
                 Violation::ZoneFull(zone.clone())
@@ -158,33 +158,33 @@ fn unsatisfiable_violation(
             Violation::Colocated("node.spread.shard")
         }
         _ if scheduling.zone.shard == SpreadMode::Required => {
-            let number = current_zone.map(|zone| occupancy.zone_number(zone))?;
+            let zone_index = current_zone.map(|zone| occupancy.zone_number(zone))?;
             let min_copies =
                 occupancy.schedulable_zones().map(|zone| occupancy.copies_in_zone(shard, zone)).min()?;
-            (occupancy.copies_in_zone(shard, number) > min_copies)
+            (occupancy.copies_in_zone(shard, zone_index) > min_copies)
                 .then_some(Violation::Colocated("zone.spread.shard"))?
         }
         _ => return None,
     };
-    best_worker_to_move_to(v, occupancy, shard, &constraints).is_none().then_some(rule)
+    best_worker_to_move_to(v, occupancy, shard, &constraints).is_none().then_some(violation)
 }
 
 fn schedulable_zones<'a>(v: &ClusterView<'a>) -> BTreeSet<&'a Zone> {
     v.snapshot.kubernetes.workers.values().filter(|w| w.schedulable).filter_map(|w| w.zone.as_ref()).collect()
 }
 
-fn explain_violation(v: &ClusterView<'_>, rule: &Violation, shards: &BTreeSet<Shard>) -> Blocked {
+fn explain_violation(v: &ClusterView<'_>, violation: &Violation, shards: &BTreeSet<Shard>) -> Blocked {
     let numbers: Vec<String> = shards.iter().take(10).map(ToString::to_string).collect();
     let noun = if shards.len() == 1 { "shard" } else { "shards" };
     let shard_list =
         format!("{noun} {}{}", numbers.join(", "), if shards.len() > 10 { " and others" } else { "" });
-    let message = match rule {
+    let message = match violation {
         Violation::NoWorkerInZone => {
-            let open = schedulable_zones(v);
+            let schedulable = schedulable_zones(v);
             let names = |zones: &[&Zone]| zones.iter().map(|z| z.as_str()).collect::<Vec<_>>().join(", ");
             let pinned = v.snapshot.desired.template.scheduling.pinned.iter();
-            let missing: Vec<&Zone> = pinned.filter(|zone| !open.contains(zone)).collect();
-            let available_zones: Vec<&Zone> = open.into_iter().collect();
+            let missing: Vec<&Zone> = pinned.filter(|zone| !schedulable.contains(zone)).collect();
+            let available_zones: Vec<&Zone> = schedulable.into_iter().collect();
             let available_zones =
                 if available_zones.is_empty() { "no zone".to_owned() } else { names(&available_zones) };
             format!(

@@ -30,8 +30,8 @@ pub(crate) fn record_layout(v: &ClusterView<'_>) -> Plan {
         plan.wait(None, Stage::MovingSlots, "Measuring slot load before migrating".to_owned());
         layout_for_scaling(v).map(|layout| new_record(layout, LayoutPurpose::Scaling))
     } else if let Some(record) = shards::balance_record(v).filter(|record| record.reached_at.is_none()) {
-        let reached = settled_owners(v).filter(|owners| owners.keys().eq(record.layout.keys()));
-        reached.map(|layout| BalanceRecord { layout, reached_at: Some(s.now), ..record.clone() })
+        let reached_layout = settled_owners(v).filter(|owners| owners.keys().eq(record.layout.keys()));
+        reached_layout.map(|layout| BalanceRecord { layout, reached_at: Some(s.now), ..record.clone() })
     } else {
         due_round_layout(v).map(|layout| new_record(layout, LayoutPurpose::Load))
     };
@@ -51,18 +51,18 @@ fn layout_for_scaling(v: &ClusterView<'_>) -> Option<Layout> {
     if awaits_sizes(v) || (facts.is_none() && awaits_first_measurements(v)) {
         return None;
     }
-    let (owners, room) = (owners_after_migration(v)?, room_for(v, target_shard_count(v)));
-    let fits = |layout: &Layout| shortage(v, &room, &moves_between(&owners, layout)).is_none();
-    let weighted = facts.map(|facts| scaled_layout(&facts, room.shards)).filter(fits);
-    Some(weighted.unwrap_or_else(|| layout_by_sizes(v, &room, &owners))).filter(covers_all_slots_once)
+    let (owners, headroom) = (owners_after_migration(v)?, room_for(v, target_shard_count(v)));
+    let fits = |layout: &Layout| shortage(v, &headroom, &moves_between(&owners, layout)).is_none();
+    let weighted = facts.map(|facts| scaled_layout(&facts, headroom.shards)).filter(fits);
+    Some(weighted.unwrap_or_else(|| layout_by_sizes(v, &headroom, &owners))).filter(covers_all_slots_once)
 }
 
 /// Returns the owners if no slot is left to move, and all nodes agree on them.
 fn settled_owners(v: &ClusterView<'_>) -> Option<Layout> {
-    let is_split = v.shards().any(|(shard, _)| shards::duplicate_owners(v, shard).next().is_some());
+    let has_duplicate_owners = v.shards().any(|(shard, _)| shards::duplicate_owners(v, shard).next().is_some());
     let is_moving = v.responding().any(|(_, node)| node.is_moving_slots());
     owners_after_migration(v).filter(|_| {
-        !is_split
+        !has_duplicate_owners
             && !is_moving
             && checked_moves(v).is_ok_and(|moves| moves.is_empty())
             && formation::is_complete(v)

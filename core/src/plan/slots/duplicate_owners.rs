@@ -54,8 +54,8 @@ pub(crate) fn merge_duplicate_owners(v: &ClusterView<'_>) -> Plan {
 /// Returns the slots that two nodes claim. Gossip quickly settles them in favour of the higher epoch,
 /// so the planner waits.
 fn slots_claimed_twice(v: &ClusterView<'_>) -> Slots {
-    let claims: u32 = v.responding().map(|(_, n)| u32::from(n.slots().len())).sum();
-    if claims == u32::from(v.owned_slots().len()) {
+    let claimed_count: u32 = v.responding().map(|(_, n)| u32::from(n.slots().len())).sum();
+    if claimed_count == u32::from(v.owned_slots().len()) {
         return Slots::none();
     }
     let mut seen = Slots::none();

@@ -24,7 +24,7 @@ pub(super) fn check_target(
             is_transient,
         ))
     };
-    let (existing, required) = (target_node.modules.search_indexes, owner.modules.search_indexes);
+    let (target_indexes, source_indexes) = (target_node.modules.search_indexes, owner.modules.search_indexes);
     let why = match v.staying(shard).find_map(missing_module) {
         Some((why, true)) => why,
         Some((why, false)) => {
@@ -35,11 +35,11 @@ pub(super) fn check_target(
             plan.block(BlockReason::ModuleMissing, Some(shard), message);
             return false;
         }
-        None if existing >= required || has_slots(v, shard) => return true,
+        None if target_indexes >= source_indexes || has_slots(v, shard) => return true,
         None if uses_coordinator(&v.snapshot.desired.template.modules) => {
-            format!("it has {existing} of {required} search indexes")
+            format!("it has {target_indexes} of {source_indexes} search indexes")
         }
-        None => format!("it has {existing} of {required} search indexes; create them on {}", target.pod.name),
+        None => format!("it has {target_indexes} of {source_indexes} search indexes; create them on {}", target.pod.name),
     };
     let message = format!("Shard {shard} cannot receive slots yet: {why}");
     let entry = Waiting { shard: Some(shard), stage: Stage::MovingSlots, message };

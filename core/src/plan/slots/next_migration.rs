@@ -63,18 +63,18 @@ pub(crate) fn propose_migrations(
     let failures = failures_in_a_row(node, &to, is_backing_up);
     let default_bytes = migration_bytes(v, [m.source, m.target], data_size(node));
     // Under a memory limit, sources take turns with large migrations: each one costs a fork.
-    let takes_turns = m.target.pod.memory_limit.is_some();
+    let serializes_sources = m.target.pod.memory_limit.is_some();
     let is_sole_source =
-        failures.is_empty() && (takes_turns || (m.is_only_source && !receiver.runs_slot_migration()));
+        failures.is_empty() && (serializes_sources || (m.is_only_source && !receiver.runs_slot_migration()));
     let bytes = if is_sole_source {
         sole_source_migration_bytes(v, m.source, m.target)
     } else {
         default_bytes >> failures.len().min(8)
     };
-    let next = first_slots_within(v, node, m.slots, bytes);
-    let size = bytes_in(v, node, &next);
+    let next_slots = first_slots_within(v, node, m.slots, bytes);
+    let size = bytes_in(v, node, &next_slots);
     if !has_room(receiver, node, size) {
-        plan.blocked.push(no_room_problem(&to));
+        plan.blocked.push(no_capacity_problem(&to));
         return 0;
     }
     if must_migrate_by_key(node, receiver, max_bytes_in(v, node, m.slots)) {
@@ -88,7 +88,7 @@ pub(crate) fn propose_migrations(
             return 0;
         }
         let slots =
-            if receiver.memory.is_some_and(|memory| memory.limit > 0) { next } else { m.slots.clone() };
+            if receiver.memory.is_some_and(|memory| memory.limit > 0) { next_slots } else { m.slots.clone() };
         plan.steps.push(Proposal::new(NodeStep::MigrateSlotsByKey { on, to, slots }, m.why, m.note));
         return budget;
     }
@@ -97,8 +97,8 @@ pub(crate) fn propose_migrations(
     if !receiver.open_slots.is_empty() {
         return 0;
     }
-    let arriving = if takes_turns { bytes_from_others(v, plan, &on, &to) } else { 0 };
-    if arriving > 0 && arriving.saturating_add(size) > default_bytes.saturating_mul(MIGRATIONS_IN_BUFFER) {
+    let incoming_bytes = if serializes_sources { bytes_from_others(v, plan, &on, &to) } else { 0 };
+    if incoming_bytes > 0 && incoming_bytes.saturating_add(size) > default_bytes.saturating_mul(MIGRATIONS_IN_BUFFER) {
         return 0;
     }
     let budget = match failures.first() {
@@ -122,10 +122,10 @@ pub(crate) fn propose_migrations(
     // A single slot can exceed the target migration size.
     let purpose = GuardPurpose::Migration(bytes.max(size));
     plan.steps.extend(fork_guard::guard_step(v, m.source, purpose, Reason::Scale).filter(|_| budget > 0));
-    let (mut started, mut left) = (0, m.slots.clone());
-    while started < budget && !left.is_empty() {
-        let slots = first_slots_within(v, node, &left, bytes);
-        left = left.minus(&slots);
+    let (mut started, mut remaining) = (0, m.slots.clone());
+    while started < budget && !remaining.is_empty() {
+        let slots = first_slots_within(v, node, &remaining, bytes);
+        remaining = remaining.minus(&slots);
         plan.steps.push(Proposal::new(
             NodeStep::MigrateSlots { on: on.clone(), to: to.clone(), slots },
             m.why,
@@ -157,10 +157,10 @@ fn bytes_from_others(v: &ClusterView<'_>, plan: &Plan, source: &Target, target: 
 fn must_migrate_by_key(source: &NodeReport, target: &NodeReport, bytes: u64) -> bool {
     let evicts =
         source.memory.is_some() && target.memory.is_some_and(|receiver| may_evict_for(&receiver, bytes));
-    evicts || [source, target].iter().any(|end| end.version < SLOT_MIGRATION_SINCE || !end.modules.is_empty())
+    evicts || [source, target].iter().any(|node| node.version < SLOT_MIGRATION_SINCE || !node.modules.is_empty())
 }
 
-fn no_room_problem(to: &Target) -> Blocked {
+fn no_capacity_problem(to: &Target) -> Blocked {
     let message = format!(
         "Shard {} has no capacity for more slots under maxmemory; raise the memory limits, or delete keys",
         to.shard

@@ -10,11 +10,11 @@ use crate::view::{ClusterView, Member};
 
 /// The maximum bytes per slot that are rolled back to the source. The operator holds them in memory, and the
 /// source is blocked while it loads them.
-const ROLLBACK_BYTES: u64 = 64 << 20;
+const MAX_ROLLBACK_BYTES: u64 = 64 << 20;
 
 /// A rollback is also capped at the source's memory limit divided by this number, because the source briefly
 /// holds the data twice.
-const ROLLBACK_SHARE: u64 = 8;
+const ROLLBACK_LIMIT_DIVISOR: u64 = 8;
 
 /// Finishes partly migrated slots, even if the desired layout has changed. If the target has failed
 /// over, they go to its new primary. Migrations that cannot finish are rolled back.
@@ -45,7 +45,7 @@ pub(crate) fn resume_key_migration(v: &ClusterView<'_>, plan: &mut Plan) {
             && target.is_some_and(|target| running_guard(v, target).is_none());
         if has_stalled && can_roll_back {
             let limit = source.and_then(|source| source.pod.memory_limit).unwrap_or(u64::MAX);
-            let max_bytes = ROLLBACK_BYTES.min(limit / ROLLBACK_SHARE);
+            let max_bytes = MAX_ROLLBACK_BYTES.min(limit / ROLLBACK_LIMIT_DIVISOR);
             let step = NodeStep::RollBackSlots { on, to, slots, max_bytes };
             plan.steps.push(Proposal::new(step, Reason::Scale, "their migration has stalled"));
         }
@@ -103,16 +103,16 @@ pub(crate) fn clear_stale_migration_state(v: &ClusterView<'_>, plan: &mut Plan) 
 pub(super) fn stale_slots(v: &ClusterView<'_>) -> BTreeMap<Target, Slots> {
     let primaries = v.responding().filter(|(m, _)| m.link().is_none());
     let in_progress = primaries.fold(Slots::none(), |all, (_, n)| all.or(&moving_slots(v, n)));
-    let mut out = BTreeMap::new();
+    let mut by_primary = BTreeMap::new();
     for (m, n) in v.responding().filter(|(_, n)| !n.open_slots.is_empty()) {
         let primary = m.link().map_or(Some(m), |(of, _)| v.by_id(of)).filter(|p| p.link().is_none());
         let slots = n.open_slots.all().minus(&in_progress);
         if let Some(on) = primary.and_then(Member::target).filter(|_| !slots.is_empty()) {
-            let all: &mut Slots = out.entry(on).or_insert_with(Slots::none);
+            let all: &mut Slots = by_primary.entry(on).or_insert_with(Slots::none);
             *all = all.or(&slots);
         }
     }
-    out
+    by_primary
 }
 
 /// Returns a primary's partly migrated slots, excluding outgoing slots that another node already owns.

@@ -25,7 +25,7 @@ pub(crate) enum GuardPurpose {
 
 /// Returns the step that allows one full sync from this member, unless one is already allowed or
 /// must wait.
-pub(crate) fn allow_sync_step(v: &ClusterView<'_>, source: &Member<'_>, why: Reason) -> Option<Proposal> {
+pub(crate) fn allow_sync_step(v: &ClusterView<'_>, source: &Member<'_>, reason: Reason) -> Option<Proposal> {
     let node = source.node()?;
     let is_already_allowed = forks::running_guard(v, source).is_some_and(|guard| guard.allows_sync);
     if is_already_allowed || is_backing_off(v, node) {
@@ -36,7 +36,7 @@ pub(crate) fn allow_sync_step(v: &ClusterView<'_>, source: &Member<'_>, why: Rea
     {
         return None;
     }
-    guard_step(v, source, GuardPurpose::FullSync, why)
+    guard_step(v, source, GuardPurpose::FullSync, reason)
 }
 
 /// Returns the step that guards the forks of this member, or `None` if it needs no guard.
@@ -44,7 +44,7 @@ pub(crate) fn guard_step(
     v: &ClusterView<'_>,
     source: &Member<'_>,
     purpose: GuardPurpose,
-    why: Reason,
+    reason: Reason,
 ) -> Option<Proposal> {
     if !forks::are_syncs_gated(v, source) {
         return None;
@@ -72,7 +72,7 @@ pub(crate) fn guard_step(
             SyncPermission::GuardOnly
         }
     };
-    Some(Proposal::new(NodeStep::GuardFork { on: source.target()?, limits, sync }, why, trigger))
+    Some(Proposal::new(NodeStep::GuardFork { on: source.target()?, limits, sync }, reason, trigger))
 }
 
 /// Whether a full sync from this primary failed so recently that the next one must wait.

@@ -7,9 +7,9 @@ use crate::view::Member;
 pub(crate) fn hand_over_step(
     from: &Member<'_>,
     to: &Member<'_>,
-    why: Reason,
+    reason: Reason,
     note: impl Into<String>,
 ) -> Option<Proposal> {
     let (on, from) = (to.target()?, from.target()?);
-    Some(Proposal::new(NodeStep::HandOver { on, from }, why, note))
+    Some(Proposal::new(NodeStep::HandOver { on, from }, reason, note))
 }

@@ -73,12 +73,12 @@ fn settings_for(
     }
     if s.desired.has_journal() && !sets.is_empty() {
         let others = sets.iter().flat_map(|set| &set.members).filter(|(id, _)| **id != node.id);
-        let terms = ConfirmationPolicy {
+        let policy = ConfirmationPolicy {
             in_sync: others.map(|(_, member)| member.ip).collect(),
             storage: storage.clone(),
             waived: sets.first().and_then(|set| set.resolved_loss_branch()).cloned(),
         };
-        settings.insert(CONFIRMATION_POLICY.to_owned(), terms.to_setting());
+        settings.insert(CONFIRMATION_POLICY.to_owned(), policy.to_setting());
     } else if ConfirmationPolicy::in_settings(&node.config).is_some()
         && !s.desired.config.contains_key(CONFIRMATION_POLICY)
     {

@@ -16,7 +16,7 @@ use crate::resources::valkey_conf::CLIENT_PORT;
 use crate::view::ClusterView;
 
 /// The number of seed nodes passed to a Pod. Any one of them lists all the others.
-const SEEDS: usize = 16;
+const MAX_SEEDS: usize = 16;
 
 /// Returns the step that starts this work, or `None` while the nodes are switching TLS mode.
 pub(crate) fn start_step(
@@ -88,7 +88,7 @@ fn owns_any(v: &ClusterView<'_>, shard: Shard, slots: &Slots) -> bool {
 fn seed_addresses(v: &ClusterView<'_>, slots: &Slots, port: u16) -> Vec<SocketAddr> {
     let has_no_owner = v.responding_owners().next().is_none();
     let members = v.responding().filter(|(member, _)| has_no_owner || owns_any(v, member.pod.shard, slots));
-    members.filter_map(|(member, _)| member.pod.ip).map(|ip| SocketAddr::new(ip, port)).take(SEEDS).collect()
+    members.filter_map(|(member, _)| member.pod.ip).map(|ip| SocketAddr::new(ip, port)).take(MAX_SEEDS).collect()
 }
 
 /// Returns the smallest memory budget among the members that hold these slots.
@@ -114,14 +114,14 @@ fn findings_to_continue(s: &Snapshot, work: &Work) -> Option<Findings> {
     }
 }
 
-/// Returns the step that deletes a transfer Pod that is no longer needed. `obsolete` is the reason to
+/// Returns the step that deletes a transfer Pod that is no longer needed. `cancel_reason` is the reason to
 /// cancel its work, and `run` is the last run in the status. An exited Pod is kept until its result is
 /// recorded.
 pub(crate) fn stop_step(
     v: &ClusterView<'_>,
     kind: TransferKind,
     run: Option<&LastRun>,
-    obsolete: Option<&'static str>,
+    cancel_reason: Option<&'static str>,
 ) -> Option<Proposal> {
     let pod = v.snapshot.kubernetes.transfers.of(kind)?;
     let worker = pod.worker.as_ref().and_then(|name| v.snapshot.kubernetes.workers.get(name));
@@ -131,7 +131,7 @@ pub(crate) fn stop_step(
         Some(_) if is_recorded(pod, run) => Some("its result is recorded in the status"),
         result if at_once && (result.is_none() || pod.terminating) => Some("its worker is unreachable"),
         _ if pod.task.is_none() => Some("its task cannot be read"),
-        _ => obsolete,
+        _ => cancel_reason,
     }?;
     let step = ApiStep::StopTransfer { kind, uid: pod.uid.clone(), at_once };
     Some(Proposal::new(step, Reason::Transfer, note))

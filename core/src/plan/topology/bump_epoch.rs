@@ -30,16 +30,16 @@ fn is_ignored_as_stale(v: &ClusterView<'_>, member: &Member<'_>, primary: &NodeR
     let replica =
         member.node().filter(|n| n.uptime_ms >= ROLE_PROPAGATION_MS && is_in_sync_with(member, primary));
     replica.is_some_and(|node| {
-        let mut lines = v.peer_lists().entries_for(&node.id);
-        lines.any(|p| p.replica_of.is_none() && p.slots.is_empty() && p.epoch > primary.epoch)
+        let mut entries = v.peer_lists().entries_for(&node.id);
+        entries.any(|p| p.replica_of.is_none() && p.slots.is_empty() && p.epoch > primary.epoch)
     })
 }
 
 /// Whether no other node is about to take over any of the primary's slots. An epoch bump needs no
 /// votes, and would undo such a change.
 fn is_undisputed(v: &ClusterView<'_>, primary: &NodeReport) -> bool {
-    let mut lines = v.peer_lists().entries_for(&primary.id);
+    let mut entries = v.peer_lists().entries_for(&primary.id);
     v.snapshot.history.handing_over(v.snapshot.now).next().is_none()
         && !primary.is_moving_slots()
-        && lines.all(|p| p.is_reached() && p.slots == *primary.slots())
+        && entries.all(|p| p.is_reached() && p.slots == *primary.slots())
 }

@@ -15,13 +15,13 @@ pub(crate) fn enable_replication(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
     // The rule for outdated members decides when a prestarted Pod joins.
     let is_due = |m: &Member<'_>| m.is_staying() && !m.is_prestarted();
-    let new: Vec<_> =
+    let new_members: Vec<_> =
         v.responding().filter(|(m, n)| is_due(m) && !n.replication_enabled && !n.loading).collect();
-    if new.is_empty() {
+    if new_members.is_empty() {
         return plan;
     }
     let listed = ids_by_address(v);
-    for (member, node) in new {
+    for (member, node) in new_members {
         if let Some(other) = former_owner(&listed, member, node) {
             plan.block(
                 BlockReason::AddressInUse,
@@ -33,10 +33,10 @@ pub(crate) fn enable_replication(v: &ClusterView<'_>) -> Plan {
                 ),
             );
         } else if let Some(on) = member.target() {
-            let why = if v.snapshot.recorded.formation_complete { Reason::Capacity } else { Reason::Form };
+            let reason = if v.snapshot.recorded.formation_complete { Reason::Capacity } else { Reason::Form };
             plan.steps.push(Proposal::new(
                 NodeStep::EnableReplication { on },
-                why,
+                reason,
                 "no other node is listed under its address",
             ));
         }
@@ -46,13 +46,13 @@ pub(crate) fn enable_replication(v: &ClusterView<'_>) -> Plan {
 
 /// Returns the node IDs listed at each address.
 fn ids_by_address<'a>(v: &ClusterView<'a>) -> BTreeMap<IpAddr, Vec<&'a NodeId>> {
-    let mut out: BTreeMap<IpAddr, Vec<&NodeId>> = BTreeMap::new();
+    let mut ids: BTreeMap<IpAddr, Vec<&NodeId>> = BTreeMap::new();
     for (id, peer) in v.peer_lists().lines().filter(|(_, p)| !p.handshake) {
         if let Some(ip) = peer.ip {
-            out.entry(ip).or_default().push(id);
+            ids.entry(ip).or_default().push(id);
         }
     }
-    out
+    ids
 }
 
 /// Returns a different node ID that is still listed at this member's address.

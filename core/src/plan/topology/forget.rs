@@ -79,7 +79,7 @@ impl TargetCache {
             return collect();
         }
         let lists = v.peer_lists().iter().enumerate().filter(|(_, list)| list.line(id).is_some());
-        Arc::clone(self.0.entry(lists.map(|(place, _)| place).collect()).or_insert_with(collect))
+        Arc::clone(self.0.entry(lists.map(|(index, _)| index).collect()).or_insert_with(collect))
     }
 }
 

@@ -38,15 +38,15 @@ pub(crate) fn form_cluster(v: &ClusterView<'_>) -> Plan {
     let unowned = Slots::all().minus(v.owned_slots());
     // A podless node still owns its slots until it fails over or exits.
     let podless = v.snapshot.valkey.podless_nodes.values().filter_map(Observed::reported);
-    let free = podless.fold(unowned.clone(), |remaining, n| remaining.minus(n.slots()));
+    let assignable = podless.fold(unowned.clone(), |remaining, n| remaining.minus(n.slots()));
     if !v.snapshot.recorded.formation_started {
         plan.steps.push(Proposal::new(ApiStep::MarkFormed, Reason::Form, "slots are about to be assigned"));
         return plan;
     }
-    if !free.is_empty() {
+    if !assignable.is_empty() {
         match not_empty_problem(v) {
             Some(blocked) => plan.blocked.push(blocked),
-            None => plan.steps.extend(assign_slots(v, &free)),
+            None => plan.steps.extend(assign_slots(v, &assignable)),
         }
     }
     plan.steps.extend(assign_epochs(v));
@@ -120,16 +120,16 @@ fn assign_slots(v: &ClusterView<'_>, unowned: &Slots) -> Vec<Proposal> {
 fn assign_epochs(v: &ClusterView<'_>) -> Vec<Proposal> {
     let listed = v.peer_lists().lines().map(|(_, p)| p.epoch);
     let known = listed.chain(v.responding().map(|(_, n)| n.epoch));
-    let mut fresh: Vec<_> = forming_nodes(v).filter(|(_, n)| n.is_isolated() && n.epoch == 0).collect();
+    let mut without_epoch: Vec<_> = forming_nodes(v).filter(|(_, n)| n.is_isolated() && n.epoch == 0).collect();
     let primaries = initial_primaries(v);
-    fresh.sort_by_key(|(m, _)| {
+    without_epoch.sort_by_key(|(m, _)| {
         primaries.get(&m.pod.shard).is_some_and(|primary| primary.pod.uid == m.pod.uid)
     });
-    let free = known.max().unwrap_or(0).saturating_add(1)..;
+    let unused_epochs = known.max().unwrap_or(0).saturating_add(1)..;
     let to_step = |(on, epoch)| {
         Proposal::new(NodeStep::SetEpoch { on, epoch }, Reason::Form, "each node needs a unique epoch")
     };
-    fresh.iter().filter_map(|(m, _)| m.target()).zip(free).map(to_step).collect()
+    without_epoch.iter().filter_map(|(m, _)| m.target()).zip(unused_epochs).map(to_step).collect()
 }
 
 fn formation_progress(v: &ClusterView<'_>, unowned: &Slots) -> Waiting {

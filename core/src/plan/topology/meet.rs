@@ -39,19 +39,19 @@ pub(crate) fn introduce_nodes(v: &ClusterView<'_>) -> Plan {
     let pending = pairs.len() + unreachable.iter().filter(|(m, _)| m.is_unused()).count();
     let handshakes = if pairs.is_empty() { BTreeSet::new() } else { open_handshakes(v) };
     for (a, b) in pairs {
-        let both_wait = has_isolated_survivor && a.0.is_unused() && b.0.is_unused();
-        if both_wait || is_handshake_in_progress(&handshakes, a, b) || !can_introduce(v, a, b) {
+        let both_are_new = has_isolated_survivor && a.0.is_unused() && b.0.is_unused();
+        if both_are_new || is_handshake_in_progress(&handshakes, a, b) || !can_introduce(v, a, b) {
             continue;
         }
-        let (on, with) = if first_gets_command(v, a.1, b.1) { (a, b) } else { (b, a) };
+        let (on, with) = if sends_meet_to_first(v, a.1, b.1) { (a, b) } else { (b, a) };
         if let Some(with) = with.0.target() {
             meetings.entry(&on.0.pod.name).or_insert_with(|| (on.0, Vec::new())).1.push(with);
         }
     }
-    let why = if v.snapshot.recorded.formation_complete { Reason::Capacity } else { Reason::Form };
+    let reason = if v.snapshot.recorded.formation_complete { Reason::Capacity } else { Reason::Form };
     plan.steps.extend(meetings.into_values().filter_map(|(on, with)| {
         let note = format!("{} members do not know it yet", with.len());
-        Some(Proposal::new(NodeStep::Meet { on: on.target()?, with }, why, note))
+        Some(Proposal::new(NodeStep::Meet { on: on.target()?, with }, reason, note))
     }));
     if pending > 0 {
         let message = format!("Introducing nodes to each other: {pending} pairs left");
@@ -121,7 +121,7 @@ fn is_handshake_in_progress(
 /// Whether `CLUSTER MEET` is sent to `first` rather than `second`. A new node gets the commands for all
 /// its peers in one batch. If the new nodes already know each other, the established node gets them
 /// instead.
-fn first_gets_command(v: &ClusterView<'_>, first: &NodeReport, second: &NodeReport) -> bool {
+fn sends_meet_to_first(v: &ClusterView<'_>, first: &NodeReport, second: &NodeReport) -> bool {
     if first.is_isolated() || second.is_isolated() {
         return first.is_isolated();
     }

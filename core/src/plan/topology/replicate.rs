@@ -19,12 +19,12 @@ pub(crate) fn attach_replicas(v: &ClusterView<'_>) -> Plan {
         let has_slots = shards::has_slots(v, shard);
         match shards::primary_or_designated(v, shard) {
             Some((source, primary)) => {
-                let attached: Vec<Proposal> =
+                let replicate_steps: Vec<Proposal> =
                     members.iter().filter_map(|m| replicate_step(v, m, primary, uses_host_names)).collect();
                 // A pre-approved sync forks immediately; otherwise it can wait up to a second.
                 plan.steps
-                    .extend(attached.first().and_then(|p| fork_guard::allow_sync_step(v, source, p.why)));
-                plan.steps.extend(attached);
+                    .extend(replicate_steps.first().and_then(|p| fork_guard::allow_sync_step(v, source, p.why)));
+                plan.steps.extend(replicate_steps);
                 plan.waiting.extend(waiting_for_sync(v, shard, primary));
             }
             None if v.snapshot.recorded.formation_complete && has_slots => {
@@ -59,9 +59,9 @@ fn replicate_step(
         .then(|| m.target())
         .flatten()
         .map(|on| {
-            let why = if v.snapshot.recorded.formation_complete { Reason::Capacity } else { Reason::Form };
-            let reason = format!("replica of shard {}", on.shard);
-            Proposal::new(NodeStep::Replicate { on, primary: primary.id.clone() }, why, reason)
+            let reason = if v.snapshot.recorded.formation_complete { Reason::Capacity } else { Reason::Form };
+            let note = format!("replica of shard {}", on.shard);
+            Proposal::new(NodeStep::Replicate { on, primary: primary.id.clone() }, reason, note)
         })
 }
 

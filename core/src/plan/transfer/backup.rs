@@ -18,7 +18,7 @@ use crate::plan::steps::transfers::{start_step, stop_step};
 use crate::view::ClusterView;
 
 const REWINDING: &str = "the cluster is being rewound";
-const NO_ROOM: &str = "a member may need the capacity";
+const CAPACITY_NEEDED: &str = "a member may need the capacity";
 
 pub(crate) fn make_backups(v: &ClusterView<'_>) -> Plan {
     let step = match &v.snapshot.kubernetes.transfers.backup {
@@ -32,10 +32,10 @@ pub(crate) fn make_backups(v: &ClusterView<'_>) -> Plan {
 
 fn start_backup(v: &ClusterView<'_>) -> Option<Proposal> {
     let s = v.snapshot;
-    let (settings, (due, why)) = (s.desired.backup.as_ref()?, next_backup(s)?);
+    let (settings, (due, note)) = (s.desired.backup.as_ref()?, next_backup(s)?);
     let serves_all_slots = s.recorded.formation_complete && v.owned_slots().is_all();
     // The journal cannot continue from a backup taken before its first segment.
-    if due > s.now || !serves_all_slots || is_journal_starting(v) || more_important_work(v).is_some() {
+    if due > s.now || !serves_all_slots || is_journal_starting(v) || backup_blocker(v).is_some() {
         return None;
     }
     let BackupSettings { storage, mut keep, consistency, .. } = settings.clone();
@@ -49,13 +49,13 @@ fn start_backup(v: &ClusterView<'_>) -> Option<Proposal> {
         Work::Backup { storage, keep, consistency },
         Slots::all(),
         settings_fingerprint(settings),
-        why,
+        note,
     )
 }
 
 fn stop_backup(v: &ClusterView<'_>, pod: &TransferPod) -> Option<Proposal> {
     let s = v.snapshot;
-    let obsolete = match &s.desired.backup {
+    let cancel_reason = match &s.desired.backup {
         None => Some("spec.backup was removed"),
         Some(_) if pod.result().is_some() => None,
         Some(settings) if has_different_settings(pod, &settings_fingerprint(settings)) => {
@@ -65,9 +65,9 @@ fn stop_backup(v: &ClusterView<'_>, pod: &TransferPod) -> Option<Proposal> {
         Some(_) if pod.task.as_ref().is_some_and(|task| task.origin.mark != s.recorded.origin.mark) => {
             Some("data was lost after it started")
         }
-        Some(_) => more_important_work(v),
+        Some(_) => backup_blocker(v),
     };
-    stop_step(v, TransferKind::Backup, s.recorded.backup.as_ref().map(|last| &last.run), obsolete)
+    stop_step(v, TransferKind::Backup, s.recorded.backup.as_ref().map(|last| &last.run), cancel_reason)
 }
 
 /// Fingerprints the settings that a Pod may be stuck on, and the backups that it must not delete. Other
@@ -84,25 +84,25 @@ fn start_verification(v: &ClusterView<'_>) -> Option<Proposal> {
         return None;
     }
     let name = request.split_whitespace().next().unwrap_or(LATEST).to_owned();
-    let (work, why) = (Work::Verify { storage: storage.clone(), name }, "requested by annotation");
-    start_step(v, work, Slots::none(), fingerprint_of(&(storage, pod)), why)
+    let (work, note) = (Work::Verify { storage: storage.clone(), name }, "requested by annotation");
+    start_step(v, work, Slots::none(), fingerprint_of(&(storage, pod)), note)
 }
 
 fn stop_verification(v: &ClusterView<'_>, pod: &TransferPod) -> Option<Proposal> {
     let s = v.snapshot;
-    let obsolete = match verified_storage(&s.desired) {
+    let cancel_reason = match verified_storage(&s.desired) {
         _ if pod.result().is_some() => None,
         _ if blocks_backups(s) => Some(REWINDING),
         Some(settings) if !has_different_settings(pod, &fingerprint_of(&settings)) => {
-            members::recently_lacked_capacity(v).then_some(NO_ROOM)
+            members::recently_lacked_capacity(v).then_some(CAPACITY_NEEDED)
         }
         _ => Some("the storage has changed"),
     };
-    stop_step(v, TransferKind::Backup, s.recorded.verification.as_ref().map(|last| &last.run), obsolete)
+    stop_step(v, TransferKind::Backup, s.recorded.verification.as_ref().map(|last| &last.run), cancel_reason)
 }
 
 /// Returns why a backup should not run now.
-fn more_important_work(v: &ClusterView<'_>) -> Option<&'static str> {
+fn backup_blocker(v: &ClusterView<'_>) -> Option<&'static str> {
     if v.snapshot.recorded.restore.is_some() {
         return Some("shards are being loaded");
     }
@@ -115,7 +115,7 @@ fn more_important_work(v: &ClusterView<'_>) -> Option<&'static str> {
         return Some("a shard is missing confirmed writes");
     }
     if members::recently_lacked_capacity(v) {
-        return Some(NO_ROOM);
+        return Some(CAPACITY_NEEDED);
     }
     v.shards().any(|(shard, _)| is_migrating_slots(v, shard)).then_some("slots are moving")
 }

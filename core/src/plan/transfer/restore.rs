@@ -112,7 +112,7 @@ fn move_empty_slots(v: &ClusterView<'_>, layout: &Layout, plan: &mut Plan) {
     let running = slot_ownership::running_migrations(v).into_iter().map(|(from, to, _)| (from, to));
     let (mut sources, mut targets): (BTreeSet<Shard>, BTreeSet<Shard>) = running.unzip();
     let mut moves = moves_between(&owners, layout);
-    let left: u16 = moves.iter().map(|m| m.slots.len()).sum();
+    let remaining_slots: u16 = moves.iter().map(|m| m.slots.len()).sum();
     moves.retain_mut(|m| {
         if layout.contains_key(&m.from) {
             let owned = owners.get(&m.from).cloned().unwrap_or_default();
@@ -126,7 +126,7 @@ fn move_empty_slots(v: &ClusterView<'_>, layout: &Layout, plan: &mut Plan) {
         }
         may_begin
     });
-    plan.wait(None, Stage::MovingSlots, format!("Moving empty slots so that the data fits: {left} left"));
+    plan.wait(None, Stage::MovingSlots, format!("Moving empty slots so that the data fits: {remaining_slots} left"));
     migrate::propose_moves(v, &moves, "the data to be loaded requires this layout", plan);
 }
 

@@ -10,7 +10,7 @@ use crate::plan::steps::transfers::{start_step, stop_step};
 use crate::view::ClusterView;
 
 /// The minimum interval between check attempts, in milliseconds.
-const RETRY_MS: i64 = 10_000;
+const RETRY_INTERVAL_MS: i64 = 10_000;
 
 pub(crate) fn prepare_rewind(v: &ClusterView<'_>) -> Plan {
     let (s, mut plan) = (v.snapshot, Plan::default());
@@ -42,5 +42,5 @@ fn why_obsolete(s: &Snapshot, pod: &TransferPod) -> Option<&'static str> {
         return Some("the cluster or its backups have changed");
     }
     let has_failed = matches!(pod.result(), Some(TransferResult::Failed(_)));
-    (has_failed && s.now.since(pod.task.as_ref()?.order.at) >= RETRY_MS).then_some("it has failed")
+    (has_failed && s.now.since(pod.task.as_ref()?.order.at) >= RETRY_INTERVAL_MS).then_some("it has failed")
 }

@@ -19,7 +19,7 @@ const QUIET_MS: i64 = 5_000;
 const MAX_REDIRECTING_MS: i64 = 35_000;
 
 /// How long a departing node must go without new clients after a late connection, in milliseconds.
-const NO_ARRIVALS_MS: i64 = 2_500;
+const NO_NEW_CLIENTS_MS: i64 = 2_500;
 
 /// Returns the primary that clients expect behind this Service, once the Service routes to it.
 pub(crate) fn primary_behind<'v, 'a>(
@@ -41,7 +41,7 @@ pub(crate) fn visits<'a>(
     v: &ClusterView<'a>,
     node: &NodeId,
 ) -> impl Iterator<Item = (ServiceTarget, RouteUse)> + use<'a> {
-    v.snapshot.history.clients.visits.get(node).into_iter().flatten().map(|(target, visit)| (*target, *visit))
+    v.snapshot.history.clients.visits.get(node).into_iter().flatten().map(|(target, route_use)| (*target, *route_use))
 }
 
 /// Returns when a new route should have propagated to all workers, given that it started working for
@@ -59,19 +59,19 @@ pub(crate) fn rerouted_services(
     member: &Member<'_>,
     node: &NodeReport,
 ) -> Vec<(ServiceTarget, Moment)> {
-    let mut found = Vec::new();
-    for (target, visit) in visits(v, &node.id) {
+    let mut rerouted = Vec::new();
+    for (target, route_use) in visits(v, &node.id) {
         // The new route may reach the clients' workers before the operator's.
-        let (RouteUse::Open(at) | RouteUse::Ended(at)) = visit;
-        let has_ended = visit == RouteUse::Ended(at);
+        let (RouteUse::Open(at) | RouteUse::Ended(at)) = route_use;
+        let has_ended = route_use == RouteUse::Ended(at);
         let is_recent = target == ServiceTarget::Primary || v.snapshot.now.since(at) < WATCH_MS;
         let has_other_primary =
             primary_behind(v, target).is_some_and(|primary| primary.pod.uid != member.pod.uid);
         if is_recent && (has_other_primary || (has_ended && is_departing(member))) {
-            found.push((target, at));
+            rerouted.push((target, at));
         }
     }
-    found
+    rerouted
 }
 
 /// Whether the member owns no slots and is about to exit.
@@ -82,7 +82,7 @@ pub fn is_departing(member: &Member<'_>) -> bool {
 /// Whether a route has changed so recently that stuck clients must be noticed quickly.
 pub fn is_watching_clients(s: &Snapshot) -> bool {
     let history = &s.history.clients;
-    let is_recent = |visit: &RouteUse| matches!(visit, RouteUse::Ended(at) if s.now.since(*at) < WATCH_MS);
+    let is_recent = |route_use: &RouteUse| matches!(route_use, RouteUse::Ended(at) if s.now.since(*at) < WATCH_MS);
     history
         .activity
         .keys()
@@ -107,7 +107,7 @@ pub(crate) fn is_still_routed_to(v: &ClusterView<'_>, member: &Member<'_>, node:
     let is_unobserved =
         s.history.clients.activity.get(&node.id).is_some_and(|activity| activity.since == s.now);
     let may_have_clients = is_unobserved || has_new_connections(v, node);
-    let is_in_use = |(_, visit)| match visit {
+    let is_in_use = |(_, route_use)| match route_use {
         RouteUse::Open(_) => true,
         RouteUse::Ended(at) => {
             s.now < propagation_deadline(v, at) || (s.now.since(at) < SERVICE_TIMEOUT_MS && may_have_clients)
@@ -120,21 +120,21 @@ pub(crate) fn is_still_routed_to(v: &ClusterView<'_>, member: &Member<'_>, node:
 pub(crate) fn has_new_connections(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     let used_after =
         v.snapshot.history.clients.activity.get(&node.id).and_then(|activity| activity.used_after);
-    used_after.is_some_and(|at| v.snapshot.now.since(at) < NO_ARRIVALS_MS)
+    used_after.is_some_and(|at| v.snapshot.now.since(at) < NO_NEW_CLIENTS_MS)
 }
 
 /// Whether the node is a previous primary whose clients still need its redirects. Unless it has a stable
 /// address, its address disappears when it exits.
 pub(crate) fn is_still_redirecting(v: &ClusterView<'_>, node: &NodeReport) -> bool {
     let s = v.snapshot;
-    let Some(former) = s.history.clients.primaries.get(&node.id) else { return false };
+    let Some(former_primary) = s.history.clients.primaries.get(&node.id) else { return false };
     let has_had_clients = node.keys > 0 || node.redirects > 0;
-    let is_used = node.redirects != former.redirects || s.now.since(former.redirected_at) < QUIET_MS;
+    let is_used = node.redirects != former_primary.redirects || s.now.since(former_primary.redirected_at) < QUIET_MS;
     node.slots().is_empty()
         && node.announced_ip().is_none()
         && has_had_clients
         && is_used
-        && s.now.since(former.until) < MAX_REDIRECTING_MS
+        && s.now.since(former_primary.until) < MAX_REDIRECTING_MS
 }
 
 /// Whether a planned failover is about to demote this primary.

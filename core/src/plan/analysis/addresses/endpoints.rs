@@ -72,7 +72,7 @@ impl<'a> DesiredEndpoints<'a> {
         if let Some(endpoint) = external.and_then(|(names, target)| names.endpoint_of(v, target, node)) {
             return Some(endpoint);
         }
-        let name_in = |domain: &str| Some(format!("{}.{domain}", first_label(v, member, target)?));
+        let name_in = |domain: &str| Some(format!("{}.{domain}", first_dns_label(v, member, target)?));
         let host = match &self.internal {
             InternalNames::InDomain(domain) => name_in(domain)?,
             InternalNames::Kept(domain) => {
@@ -102,7 +102,7 @@ impl<'a> DesiredEndpoints<'a> {
             // Its internal hostname has not been resolved yet.
             let Some(desired) = self.of(v, member, node) else { return advertised.any(is_external) };
             advertised.any(|advertised| {
-                !is_same(&desired, advertised) && (is_external(&desired) || is_external(advertised))
+                !endpoints_match(&desired, advertised) && (is_external(&desired) || is_external(advertised))
             })
         };
         v.responding().filter(|(m, _)| !m.is_unused()).filter(is_switching).count()
@@ -116,7 +116,7 @@ impl<'a> DesiredEndpoints<'a> {
 
 /// Returns the name of the member's Service if that resolves, and otherwise its Pod's hostname. Returns
 /// `None` until that is known.
-fn first_label(v: &ClusterView<'_>, member: &Member<'_>, target: Option<ServiceTarget>) -> Option<String> {
+fn first_dns_label(v: &ClusterView<'_>, member: &Member<'_>, target: Option<ServiceTarget>) -> Option<String> {
     match target.map(|target| (target, host_names::name_verdict(v, target))) {
         Some((target, Verdict::Works)) => Some(services::service_name(&v.snapshot.desired.key.name, target)),
         Some((_, Verdict::Pending)) => None,
@@ -127,7 +127,7 @@ fn first_label(v: &ClusterView<'_>, member: &Member<'_>, target: Option<ServiceT
 
 /// Whether the endpoints match. TLS clients see a plaintext node listed with its separate TLS port, so
 /// that port also matches.
-fn is_same(desired: &Endpoint, advertised: &Endpoint) -> bool {
+fn endpoints_match(desired: &Endpoint, advertised: &Endpoint) -> bool {
     desired.host == advertised.host
         && (desired.port == advertised.port
             || (desired.port, advertised.port) == (CLIENT_PORT, SEPARATE_TLS_PORT))

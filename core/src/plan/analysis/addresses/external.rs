@@ -86,9 +86,9 @@ pub(crate) fn refusal(v: &ClusterView<'_>, external: &External) -> Option<Obstac
         return Some(Obstacle::Refused(BlockReason::ExternalRefused, message));
     }
     let certificates = v.snapshot.secrets.certificates.as_ref()?;
-    if let Some(why) = &certificates.uncovered_external_names {
+    if let Some(problem) = &certificates.uncovered_external_names {
         let message =
-            format!("{why}; until then, clients are still redirected to the same names or addresses");
+            format!("{problem}; until then, clients are still redirected to the same names or addresses");
         return Some(Obstacle::Refused(BlockReason::CertificateRefused, message));
     }
     (certificates.wanted.is_err() || certificates.uncovered_names.is_some()).then_some(Obstacle::Reported)
@@ -145,7 +145,7 @@ pub(crate) fn first_obstacle(v: &ClusterView<'_>, external: &External) -> Option
 
 /// Whether nodes may start getting external names. A port must not be announced while any node redirects
 /// clients to IP addresses, because that node would combine the port with a Pod address.
-fn can_begin(v: &ClusterView<'_>, external: &External) -> bool {
+fn may_assign_names(v: &ClusterView<'_>, external: &External) -> bool {
     let targets = v.responding().filter_map(|(m, _)| target_of(v, m));
     host_names::are_in_use(v)
         && v.responding().all(|(m, node)| node.redirects_by_hostname() || m.is_unused())
@@ -178,17 +178,17 @@ impl<'a> ExternalNames<'a> {
         let external = v.snapshot.desired.access.external.as_ref()?;
         let domain_of = |node| Some(external_endpoint(v, node)?.host.split_once('.')?.1.to_owned());
         let mut domains_in_use = v.responding().filter_map(|(_, node)| domain_of(node)).peekable();
-        let Some(first) = domains_in_use.peek().cloned() else {
+        let Some(current_domain) = domains_in_use.peek().cloned() else {
             let domain = external.domain.clone();
             let names = Self { external, domain, is_frozen: false, keeps_default_port: false };
-            return can_begin(v, external).then_some(names);
+            return may_assign_names(v, external).then_some(names);
         };
         let keeps_domain =
             !domains_in_use.any(|domain| domain == external.domain) && !certificates_cover_names(v);
         let is_too_old = is_too_old(v, external);
         Some(Self {
             external,
-            domain: if keeps_domain { first } else { external.domain.clone() },
+            domain: if keeps_domain { current_domain } else { external.domain.clone() },
             is_frozen: keeps_domain || is_too_old,
             keeps_default_port: is_too_old && !are_ports_in_use(v),
         })

@@ -105,7 +105,7 @@ pub(crate) fn desired_for<'a>(v: &ClusterView<'a>, member: &Member<'_>) -> Optio
 /// until each member holds the address named after its Pod. That way no name moves to another node, which
 /// would misdirect clients until their DNS caches expire.
 pub(crate) fn are_needed(v: &ClusterView<'_>, shard: Shard) -> bool {
-    are_enabled(v) || (has_names(v, shard) && v.members(shard).iter().any(|m| has_mismatched_index(v, m)))
+    are_enabled(v) || (uses_host_names(v, shard) && v.members(shard).iter().any(|m| has_mismatched_index(v, m)))
 }
 
 /// Whether the member announces an address whose index differs from its Pod's.
@@ -113,7 +113,7 @@ fn has_mismatched_index(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     announced_by(v, member).is_some_and(|address| address.index != member.pod.index)
 }
 
-fn has_names(v: &ClusterView<'_>, shard: Shard) -> bool {
+fn uses_host_names(v: &ClusterView<'_>, shard: Shard) -> bool {
     v.snapshot.desired.host_names.is_some()
         || v.members(shard).iter().filter_map(Member::node).any(NodeReport::redirects_by_hostname)
 }
@@ -122,15 +122,15 @@ fn has_names(v: &ClusterView<'_>, shard: Shard) -> bool {
 /// resolves that name to the Pod's address, or will.
 pub(crate) fn is_bound_to_name(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
     let has_ended = matches!(member.pod.phase, Phase::Finished { .. });
-    (member.pod.hostname_is_pod_name || !are_enabled(v)) && !has_ended && has_names(v, member.pod.shard)
+    (member.pod.hostname_is_pod_name || !are_enabled(v)) && !has_ended && uses_host_names(v, member.pod.shard)
 }
 
 /// Returns how well the address with this index suits the member.
 pub(crate) fn fit(v: &ClusterView<'_>, member: &Member<'_>, index: u16) -> Fit {
-    let namesake =
+    let name_owner =
         v.members(member.pod.shard).iter().find(|m| m.pod.index == index && is_bound_to_name(v, m));
-    match namesake {
-        Some(namesake) if namesake.pod.uid == member.pod.uid => Fit::Permanent,
+    match name_owner {
+        Some(name_owner) if name_owner.pod.uid == member.pod.uid => Fit::Permanent,
         Some(_) => Fit::Reserved,
         None if index <= v.snapshot.desired.replicas && !is_bound_to_name(v, member) => Fit::Permanent,
         None => Fit::Temporary,
@@ -149,8 +149,8 @@ pub(crate) fn has_ambiguous_name(v: &ClusterView<'_>, member: &Member<'_>) -> bo
 
 /// Returns the index of the Service that clients reach the member through, if it has one.
 pub(crate) fn service_index(v: &ClusterView<'_>, member: &Member<'_>) -> Option<u16> {
-    let own = (member.pod.hostname_is_pod_name || !are_enabled(v)).then_some(member.pod.index);
-    announced_by(v, member).map(|address| address.index).or(own)
+    let pod_index = (member.pod.hostname_is_pod_name || !are_enabled(v)).then_some(member.pod.index);
+    announced_by(v, member).map(|address| address.index).or(pod_index)
 }
 
 /// Returns whether connections to this cluster IP reach the node.

@@ -34,7 +34,7 @@ fn announced_ms(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> 
 
 /// Whether the node's announced address has propagated to all its peers, or has had enough time to.
 pub(crate) fn is_address_known(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> bool {
-    v.peer_lists().entries_for(&node.id).all(|line| line.handshake || line.announced == node.announced_ip())
+    v.peer_lists().entries_for(&node.id).all(|peer| peer.handshake || peer.announced == node.announced_ip())
         || announced_ms(v, member, node) >= SERVICE_TIMEOUT_MS
 }
 
@@ -66,11 +66,11 @@ fn awaits_regular_address(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeR
 /// Whether the member may receive slots or be promoted: internal and external clients have been able to
 /// reach it for `spec.networking.minReachableSeconds`.
 pub(crate) fn can_take_clients(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
-    let is_early = |node: &NodeReport| {
+    let is_newly_announced = |node: &NodeReport| {
         let uses_service = node.announced_ip().is_some() || external::external_endpoint(v, node).is_some();
         uses_service && announced_ms(v, member, node) < v.snapshot.desired.access.min_reachable_ms
     };
     let has_to_wait =
-        member.node().is_some_and(|node| is_early(node) || awaits_regular_address(v, member, node));
+        member.node().is_some_and(|node| is_newly_announced(node) || awaits_regular_address(v, member, node));
     has_stable_address(v, member) && external::is_reached(v, member) && !has_to_wait
 }
