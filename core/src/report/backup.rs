@@ -20,7 +20,7 @@ use crate::resources::needs::missing_storage_secret;
 /// Returns `status.backup` after this pass.
 pub(super) fn backup_status(
     s: &Snapshot,
-    done: &[StepResult],
+    step_results: &[StepResult],
     previous: Option<&ValkeyClusterStatus>,
 ) -> Option<BackupStatus> {
     s.desired.backup.as_ref()?;
@@ -28,10 +28,10 @@ pub(super) fn backup_status(
     let is_running = s.kubernetes.transfers.is_backing_up();
     status.running = is_running.then(|| transfer_pod_name(&s.desired.key.name, TransferKind::Backup));
     let refill_from = status.refill_from.take();
-    if let Some(ended) = ended_backup(s, done) {
+    if let Some(ended) = ended_backup(s, step_results) {
         record_finished_backup(&mut status, ended);
     }
-    record_failed_verification(s, done, &mut status);
+    record_failed_verification(s, step_results, &mut status);
     status.refill_from = new_refill_source(s, &status).or(refill_from);
     let next = recorded_backup(&status).and_then(|last| next_planned_backup(&s.desired, &last));
     status.next_at = next.map(|(at, _)| api_time(at));
@@ -85,14 +85,14 @@ fn record_finished_backup(status: &mut BackupStatus, EndedRun { task, result, ru
     }
 }
 
-fn ended_backup<'a>(s: &'a Snapshot, done: &'a [StepResult]) -> Option<EndedRun<'a>> {
+fn ended_backup<'a>(s: &'a Snapshot, step_results: &'a [StepResult]) -> Option<EndedRun<'a>> {
     let is_backup = |work: &Work| matches!(work, Work::Backup { .. });
-    ended_run(s, done, is_backup, s.recorded.backup.as_ref().map(|last| &last.run))
+    ended_run(s, step_results, is_backup, s.recorded.backup.as_ref().map(|last| &last.run))
 }
 
 /// Whether a backup started after the last data loss or restore has just completed.
-pub(super) fn has_backed_up_current_data(s: &Snapshot, done: &[StepResult]) -> bool {
-    ended_backup(s, done).is_some_and(|ended| {
+pub(super) fn has_backed_up_current_data(s: &Snapshot, step_results: &[StepResult]) -> bool {
+    ended_backup(s, step_results).is_some_and(|ended| {
         matches!(ended.result, TransferResult::BackedUp(_))
             && ended.task.origin.mark == s.recorded.origin.mark
     })
@@ -150,12 +150,12 @@ pub(super) fn backup_readiness(s: &Snapshot, status: &BackupStatus) -> (bool, &'
     let settings = s.desired.backup.as_ref();
     let is_current_storage =
         status.storage == settings.map(|settings| fingerprint_of(&settings.storage).to_string());
-    let stuck = match s.kubernetes.transfers.backup.as_ref().map(|pod| &pod.state) {
+    let pending_problem = match s.kubernetes.transfers.backup.as_ref().map(|pod| &pod.state) {
         Some(TransferState::Pending(problem)) => problem.clone(),
         _ => None,
     };
     let last_error = status.last_error.clone().filter(|_| is_current_storage);
-    let error = missing_secret(s).or(stuck).or(last_error).or_else(|| schedule_error(s));
+    let error = missing_secret(s).or(pending_problem).or(last_error).or_else(|| schedule_error(s));
     match (error, status.recent.first().filter(|_| is_current_storage)) {
         (Some(error), _) => (false, "BackupFailed", error),
         (None, Some(newest)) => (true, condition_reason::BACKUP_COMPLETED, describe_backup(newest)),
@@ -168,9 +168,9 @@ pub(super) fn backup_readiness(s: &Snapshot, status: &BackupStatus) -> (bool, &'
 }
 
 fn missing_secret(s: &Snapshot) -> Option<String> {
-    let needs = s.desired.backup.as_ref()?.storage.secrets();
-    let missing = needs.iter().filter(|need| s.secrets.missing_for_backup.contains(need.name));
-    missing.map(|need| missing_storage_secret(need).to_string()).reduce(|all, next| format!("{all}; {next}"))
+    let required_secrets = s.desired.backup.as_ref()?.storage.secrets();
+    let missing = required_secrets.iter().filter(|secret| s.secrets.missing_for_backup.contains(secret.name));
+    missing.map(|secret| missing_storage_secret(secret).to_string()).reduce(|all, next| format!("{all}; {next}"))
 }
 
 fn schedule_error(s: &Snapshot) -> Option<String> {
@@ -186,12 +186,12 @@ fn describe_backup(backup: &RecentBackup) -> String {
 /// Returns the events for a backup that has just finished.
 pub(super) fn backup_events(
     s: &Snapshot,
-    done: &[StepResult],
+    step_results: &[StepResult],
     status: &ValkeyClusterStatus,
 ) -> Vec<EventNote> {
     let event =
         |warning, reason: &str, note| EventNote { warning, reason: reason.to_owned(), note, pod: None };
-    let (Some(ended), Some(status)) = (ended_backup(s, done), &status.backup) else { return Vec::new() };
+    let (Some(ended), Some(status)) = (ended_backup(s, step_results), &status.backup) else { return Vec::new() };
     match ended.result {
         TransferResult::BackedUp(BackedUp { warning, .. }) => {
             let completed = status

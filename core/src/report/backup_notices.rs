@@ -23,16 +23,16 @@ pub(super) fn backup_notices(
         let chosen = status.held.iter().filter(|held| (held.reason == OTHER_CLUSTER) == is_foreign);
         joined(chosen.take(MAX_LISTED).map(|held| held.message.clone()))
     };
-    let blocks_latest = status.held.iter().any(|held| held.reason != LineageCause::Rewound.to_string());
+    let blocks_restoring_latest = status.held.iter().any(|held| held.reason != LineageCause::Rewound.to_string());
     let effect =
-        if blocks_latest { "and blocks restoring from latest" } else { "so that the rewind can be undone" };
+        if blocks_restoring_latest { "and blocks restoring from latest" } else { "so that the rewind can be undone" };
     let held_notice = held(false).map(|text| format!("{text}. It is held until you release it, {effect}"));
     let shared_path_notice = held(true)
         .map(|text| format!("{text}, which uses the same path. This would block restoring from latest"));
     let damage = verification.filter(|last| {
         last.result == VerificationResult::Damaged && is_restore_candidate(status, &last.backup)
     });
-    let warnings = damage.map(|last| last.message.clone()).into_iter().chain(unknown_version(v));
+    let warnings = damage.map(|last| last.message.clone()).into_iter().chain(unknown_version_warning(v));
     let all = [
         (StatusReason::BackupHeld, held_notice),
         (StatusReason::BackupFolderShared, shared_path_notice),
@@ -48,7 +48,7 @@ fn is_restore_candidate(status: &BackupStatus, name: &str) -> bool {
 }
 
 /// Warns if the running or desired Valkey version may write snapshots that the operator cannot read.
-fn unknown_version(v: &ClusterView<'_>) -> Option<String> {
+fn unknown_version_warning(v: &ClusterView<'_>) -> Option<String> {
     let desired_version = known_faults::oldest_image_version(&v.snapshot.desired.template.image);
     let all: BTreeSet<Version> =
         v.responding().map(|(_, node)| node.version).chain(desired_version).collect();

@@ -28,9 +28,9 @@ const SIMILAR_PERCENT: u64 = 80;
 /// Returns `status.balance` after this pass. If `spec.balance` is removed, the record is kept until
 /// slots are evenly spread again, so that a restarted operator knows why they need to move.
 pub(super) fn balance_status(health: &Health<'_, '_>) -> Option<BalanceStatus> {
-    let former =
+    let former_record =
         || health.view.snapshot.recorded.balance.as_ref().filter(|_| !has_even_slot_counts(health.view));
-    let record = newest_record(health).or_else(former)?;
+    let record = newest_record(health).or_else(former_record)?;
     Some(BalanceStatus {
         layout: record.layout.values().map(ToString::to_string).collect(),
         planned_for: match record.purpose {
@@ -103,9 +103,9 @@ pub(super) fn unbalanced(
     let last_reported = |shard: &Shard| last_shard == Some(shard.0.into());
     let shard = busiest_shards(facts).into_iter().find(last_reported).unwrap_or(shard);
     let remedy = sticky_remedy(facts, remedy, last_condition);
-    let excess = format!("Shard {shard} has more {} than spec.balance allows", facts.settings.by);
+    let summary = format!("Shard {shard} has more {} than spec.balance allows", facts.settings.by);
     let mut slot = None;
-    let (reason, rest) = match remedy {
+    let (reason, advice) = match remedy {
         BalanceRemedy::HotSlot => {
             let slots = hottest_slots(facts, shard);
             let last_reported = slots.iter().find(|slot| last_slot == Some(i32::from(**slot)));
@@ -125,22 +125,22 @@ pub(super) fn unbalanced(
             (condition_reason::REPORT_ONLY, "; set spec.balance.mode to Automatic to move slots".to_owned())
         }
     };
-    Some(Unbalanced { reason: reason.to_owned(), message: excess + &rest, shard: Some(shard.0.into()), slot })
+    Some(Unbalanced { reason: reason.to_owned(), message: summary + &advice, shard: Some(shard.0.into()), slot })
 }
 
 /// Returns the remedy to report. A remedy that requires user action is kept until rebalancing would
 /// clearly help.
 fn sticky_remedy(
     facts: &LoadFacts,
-    found: BalanceRemedy,
+    computed: BalanceRemedy,
     last_condition: Option<&Condition>,
 ) -> BalanceRemedy {
     let reported = match last_condition.map(|c| c.reason.as_str()) {
         Some(condition_reason::HOT_SLOT) => BalanceRemedy::HotSlot,
         Some(condition_reason::NO_ROOM) => BalanceRemedy::NoRoom,
-        _ => return found,
+        _ => return computed,
     };
-    if found != reported && remedy_with_clear_gain(facts) == reported { reported } else { found }
+    if computed != reported && remedy_with_clear_gain(facts) == reported { reported } else { computed }
 }
 
 /// Returns the shards above the tolerance that have nearly as much load as the busiest one.
@@ -157,9 +157,9 @@ fn busiest_shards(facts: &LoadFacts) -> Vec<Shard> {
 }
 
 fn hot_slot_text(by: Measure, slot: u16) -> String {
-    let excess = by.overload_phrase();
+    let overload = by.overload_phrase();
     format!(
-        ", and moving slots would not help because slot {slot} is {excess}; list its keys with CLUSTER \
+        ", and moving slots would not help because slot {slot} is {overload}; list its keys with CLUSTER \
          GETKEYSINSLOT {slot} 10, and spread them across more key names or hash tags, or give the nodes \
          more resources"
     )

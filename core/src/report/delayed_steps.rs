@@ -18,7 +18,7 @@ const MAX_ENTRIES: usize = 8;
 pub(super) fn waiting_steps(plan: &Plan) -> Vec<DelayedStep> {
     let mut all: Vec<&Waiting> = plan.waiting.iter().collect();
     all.sort_by_key(|w| (w.stage != Stage::Electing, w.stage));
-    let mut out: Vec<DelayedStep> = Vec::new();
+    let mut entries: Vec<DelayedStep> = Vec::new();
     for w in all {
         let message = match (w.stage, w.shard) {
             // The slot count is in `status.operation` instead.
@@ -26,11 +26,11 @@ pub(super) fn waiting_steps(plan: &Plan) -> Vec<DelayedStep> {
             _ => w.message.clone(),
         };
         let entry = status_entry(w.shard, format!("{:?}", w.stage), message);
-        if out.len() < MAX_ENTRIES && !out.contains(&entry) {
-            out.push(entry);
+        if entries.len() < MAX_ENTRIES && !entries.contains(&entry) {
+            entries.push(entry);
         }
     }
-    out
+    entries
 }
 
 /// Returns the refused steps, starting with those that need user action. Includes steps that just
@@ -83,11 +83,11 @@ mod tests {
             wait(Stage::Electing, Some(1), "Shard 1 has no available primary"),
         ];
         let plan = Plan { waiting: waits, ..Plan::default() };
-        let found = waiting_steps(&plan);
-        let reasons: Vec<&str> = found.iter().map(|w| w.reason.as_str()).collect();
+        let entries = waiting_steps(&plan);
+        let reasons: Vec<&str> = entries.iter().map(|w| w.reason.as_str()).collect();
         assert_eq!(reasons, ["Electing", "AddingPods", "MovingSlots"]);
-        assert_eq!(found[0].shard, Some(1));
-        assert!(!found[2].message.contains("4096"), "{}", found[2].message);
+        assert_eq!(entries[0].shard, Some(1));
+        assert!(!entries[2].message.contains("4096"), "{}", entries[2].message);
     }
 
     #[test]

@@ -20,19 +20,19 @@ use crate::model::{PodName, Snapshot, StepResult};
 pub(super) fn pass_events(
     health: &Health<'_, '_>,
     status: &ValkeyClusterStatus,
-    done: &[StepResult],
+    step_results: &[StepResult],
     losses: &[Loss],
     previous: Option<&ValkeyClusterStatus>,
 ) -> Vec<EventNote> {
     let s = health.view.snapshot;
-    let mut all = step_events(done, previous);
-    all.extend(formation_events(done, previous));
+    let mut all = step_events(step_results, previous);
+    all.extend(formation_events(step_results, previous));
     all.extend(
         losses.iter().map(|loss| (warning_event(&loss.reason, loss.message.clone()).0, loss.pod.clone())),
     );
-    all.extend(done.iter().filter_map(failure_event));
+    all.extend(step_results.iter().filter_map(failure_event));
     all.extend(
-        by_hand::undone_changes(health.view, status, done, previous)
+        by_hand::undone_changes(health.view, status, step_results, previous)
             .into_iter()
             .map(|p| warning_event(&p.reason, p.message)),
     );
@@ -41,7 +41,7 @@ pub(super) fn pass_events(
     all.extend(hand_over_request_event(status, previous));
     all.extend(declared_dead_events(status, previous));
     all.extend(password_events(s, status, previous));
-    let transfers = backup::backup_events(s, done, status)
+    let transfers = backup::backup_events(s, step_results, status)
         .into_iter()
         .chain(restore::restore_finished_event(status, previous));
     all.extend(transfers.map(|event| (event, None)));
@@ -54,9 +54,9 @@ pub(super) fn pass_events(
 
 /// Returns an event for each shard whose primary has changed.
 fn failover_events(status: &ValkeyClusterStatus, previous: Option<&ValkeyClusterStatus>) -> Vec<Note> {
-    let before = previous.map(|p| p.topology.as_slice()).unwrap_or_default();
+    let previous_topology = previous.map(|p| p.topology.as_slice()).unwrap_or_default();
     let changed = status.topology.iter().filter_map(|current| {
-        let last = before.iter().find(|t| t.shard == current.shard)?;
+        let last = previous_topology.iter().find(|t| t.shard == current.shard)?;
         let (new, old) = (current.primary.as_ref()?, last.primary.as_ref());
         (old.is_some_and(|old| old.pod != new.pod) || is_promoted_replica(last, &new.pod)).then(|| {
             let note = format!("{} is the new primary of shard {}", new.pod, current.shard);
@@ -91,8 +91,8 @@ fn declared_dead_events(
     status: &ValkeyClusterStatus,
     previous: Option<&ValkeyClusterStatus>,
 ) -> impl Iterator<Item = Note> {
-    let before = previous.map(|p| p.gone.as_slice()).unwrap_or_default();
-    status.gone.iter().filter(move |current| !before.contains(current)).filter_map(|current| {
+    let previously_declared = previous.map(|p| p.gone.as_slice()).unwrap_or_default();
+    status.gone.iter().filter(move |current| !previously_declared.contains(current)).filter_map(|current| {
         match current.state {
             GoneState::Believed => Some(normal_event(
                 event_reason::NODE_VOUCHED_FOR,
@@ -117,15 +117,15 @@ fn transition_events(
     status: &ValkeyClusterStatus,
     previous: Option<&ValkeyClusterStatus>,
 ) -> Vec<Note> {
-    let before = previous.map(|p| p.conditions.as_slice()).unwrap_or_default();
+    let previous_conditions = previous.map(|p| p.conditions.as_slice()).unwrap_or_default();
 
     let mut all = Vec::new();
     if let Some(degraded) = find_condition(&status.conditions, condition_type::DEGRADED)
-        .filter(|c| has_changed(c, before) || have_lost_primaries_changed(c, status, previous))
+        .filter(|c| has_changed(c, previous_conditions) || have_lost_primaries_changed(c, status, previous))
     {
         all.push(warning_event(&degraded.reason.as_str().into(), degraded.message.clone()));
     }
-    if let Some(note) = refused_users(status, before) {
+    if let Some(note) = refused_users(status, previous_conditions) {
         // Skip this if the `Degraded` event already contains the message.
         let is_repeated = all.iter().any(|(e, _)| e.reason == StatusReason::UserRefused.as_str())
             && listed_problems(health).iter().any(|problem| problem.message == note);
@@ -133,7 +133,7 @@ fn transition_events(
     }
     all.extend(notice_events(status, previous));
     if let Some(ready) =
-        find_condition(&status.conditions, condition_type::READY).filter(|c| has_changed(c, before))
+        find_condition(&status.conditions, condition_type::READY).filter(|c| has_changed(c, previous_conditions))
     {
         match (ready.status.as_str(), ready.reason.as_str()) {
             ("True", _) => all.push(normal_event(event_reason::CLUSTER_READY, ready.message.clone())),
@@ -151,8 +151,8 @@ fn transition_events(
 }
 
 /// Whether the condition is new, or its status or reason has changed.
-fn has_changed(current: &Condition, before: &[Condition]) -> bool {
-    find_condition(before, &current.type_)
+fn has_changed(current: &Condition, previous_conditions: &[Condition]) -> bool {
+    find_condition(previous_conditions, &current.type_)
         .is_none_or(|last| last.status != current.status || last.reason != current.reason)
 }
 
@@ -197,13 +197,13 @@ fn has_new_fault(status: &ValkeyClusterStatus, previous: &ValkeyClusterStatus) -
 
 /// Returns the message about users that cannot be applied, if it has changed. It is reported even if
 /// the cluster has more severe problems.
-fn refused_users(status: &ValkeyClusterStatus, before: &[Condition]) -> Option<String> {
+fn refused_users(status: &ValkeyClusterStatus, previous_conditions: &[Condition]) -> Option<String> {
     let refused = |all| {
         find_condition(all, condition_type::USERS_READY)
             .filter(|c| c.reason == StatusReason::UsersACLError.as_str())
     };
     let current = refused(&status.conditions)?;
-    let is_unchanged = refused(before).is_some_and(|last| last.message == current.message);
+    let is_unchanged = refused(previous_conditions).is_some_and(|last| last.message == current.message);
     (!is_unchanged).then(|| current.message.clone())
 }
 

@@ -55,7 +55,7 @@ impl<'v, 'a> Health<'v, 'a> {
         let (ready, short_of_replicas): (Vec<_>, Vec<_>) = with_primary
             .into_iter()
             .partition(|shard| view.synced_replicas(*shard).len() >= desired_replicas);
-        let owned: u32 = view.responding().map(|(_, n)| u32::from(n.slots().len())).sum();
+        let claimed_count: u32 = view.responding().map(|(_, n)| u32::from(n.slots().len())).sum();
         Self {
             ready,
             short_of_replicas,
@@ -63,7 +63,7 @@ impl<'v, 'a> Health<'v, 'a> {
             without_slots,
             serving_shards: view.shards().filter(|(shard, _)| view.primary(*shard).is_some()).count(),
             known_slots: known_slots(view),
-            has_unique_slot_owners: owned == u32::from(SLOTS) && view.owned_slots().is_all(),
+            has_unique_slot_owners: claimed_count == u32::from(SLOTS) && view.owned_slots().is_all(),
             complete: formation::is_complete(view),
             outdated: view
                 .all_members()

@@ -28,7 +28,7 @@ const TOLERATED_LAG_MS: u64 = 15_000;
 /// Returns `status.backup.continuous` after this pass.
 pub(super) fn continuous_status(
     s: &Snapshot,
-    done: &[StepResult],
+    step_results: &[StepResult],
     previous: Option<&ValkeyClusterStatus>,
 ) -> Option<ContinuousStatus> {
     journal_settings(s)?;
@@ -38,7 +38,7 @@ pub(super) fn continuous_status(
     status.pod = active.map(|(turn, _)| transfer_pod_name(&s.desired.key.name, TransferKind::Journal(turn)));
     let is_journal = |work: &Work| matches!(work, Work::Journal { .. });
     if let Some(EndedRun { result: TransferResult::Failed(why), run, .. }) =
-        ended_run(s, done, is_journal, s.recorded.journal.run.as_ref())
+        ended_run(s, step_results, is_journal, s.recorded.journal.run.as_ref())
     {
         (status.last_error, status.last_run) = (Some(why), Some(run));
     } else if let Some(report) = journal_report(s).filter(|report| report.has_begun) {
@@ -214,15 +214,15 @@ pub(super) fn journal_event(
     status: &ValkeyClusterStatus,
     previous: Option<&ValkeyClusterStatus>,
 ) -> Option<EventNote> {
-    let (now, before) = (journal_condition(status)?, previous.and_then(journal_condition));
-    if now.reason == condition_reason::JOURNAL_STARTING
-        || before.is_some_and(|before| before.reason == now.reason)
+    let (current, before) = (journal_condition(status)?, previous.and_then(journal_condition));
+    if current.reason == condition_reason::JOURNAL_STARTING
+        || before.is_some_and(|before| before.reason == current.reason)
     {
         return None;
     }
-    let warning = now.reason != condition_reason::RECORDING;
-    let reason = if warning { now.reason.clone() } else { event_reason::JOURNAL_RECORDING.to_owned() };
-    Some(EventNote { warning, reason, note: now.message.clone(), pod: None })
+    let warning = current.reason != condition_reason::RECORDING;
+    let reason = if warning { current.reason.clone() } else { event_reason::JOURNAL_RECORDING.to_owned() };
+    Some(EventNote { warning, reason, note: current.message.clone(), pod: None })
 }
 
 /// Returns the age in seconds of the oldest write that cannot be restored yet. Without a report from

@@ -28,24 +28,24 @@ pub(super) struct Loss {
 }
 
 /// Returns the losses to report in this pass. `last` is the current `status.lastLoss`.
-pub(super) fn new_losses(v: &ClusterView<'_>, done: &[StepResult], last: Option<&DataLoss>) -> Vec<Loss> {
-    let found = v.snapshot.history.losses.found.iter().filter(|lost| !is_reported(lost, last));
-    let accepted = done.iter().filter(|result| result.outcome == Outcome::Done);
+pub(super) fn new_losses(v: &ClusterView<'_>, step_results: &[StepResult], last: Option<&DataLoss>) -> Vec<Loss> {
+    let detected = v.snapshot.history.losses.found.iter().filter(|lost| !is_reported(lost, last));
+    let succeeded = step_results.iter().filter(|result| result.outcome == Outcome::Done);
     let recorded =
         v.snapshot.recorded.in_sync.iter().filter_map(|(shard, set)| recorded_loss(v, *shard, set, last));
-    found
+    detected
         .map(former_primary_loss)
         .chain(recorded)
-        .chain(accepted.filter_map(|result| loss_caused_by_step(v, result)))
+        .chain(succeeded.filter_map(|result| loss_caused_by_step(v, result)))
         .collect()
 }
 
 fn is_reported(writes: &LostWrites, last: Option<&DataLoss>) -> bool {
     let Some(last) = last else { return false };
-    let later_s = last.time.0.as_second() - api_time(writes.at).0.as_second();
+    let recorded_later_by_s = last.time.0.as_second() - api_time(writes.at).0.as_second();
     let is_same = last.reason == StatusReason::WritesLost.as_str()
         && last.slots.parse().is_ok_and(|slots: Slots| writes.slots.minus(&slots).is_empty());
-    later_s > 0 || (is_same && later_s >= -DUPLICATE_WINDOW_S)
+    recorded_later_by_s > 0 || (is_same && recorded_later_by_s >= -DUPLICATE_WINDOW_S)
 }
 
 /// Returns the loss recorded in a shard's in-sync set, unless the status already shows it or a later
@@ -62,10 +62,10 @@ fn recorded_loss(
         return None;
     }
     if let Some(last) = last {
-        let later_ms = moment_of(&last.time).since(missing.since);
+        let recorded_later_by_ms = moment_of(&last.time).since(missing.since);
         let has_shard = last.reason != StatusReason::WritesLost.as_str()
             || last.slots.parse().is_ok_and(|lost: Slots| lost.overlaps(slots));
-        if later_ms > 0 || (later_ms == 0 && has_shard) {
+        if recorded_later_by_ms > 0 || (recorded_later_by_ms == 0 && has_shard) {
             return None;
         }
     }

@@ -66,21 +66,21 @@ pub use scheduler_messages::explain_unscheduled_transfer;
 pub fn report(
     snapshot: &Snapshot,
     plan: &Plan,
-    done: &[StepResult],
+    step_results: &[StepResult],
     previous: Option<&ValkeyClusterStatus>,
 ) -> Report {
     let view = crate::plan::cluster_view(snapshot);
-    let mut health = Health::new(&view, plan, done);
+    let mut health = Health::new(&view, plan, step_results);
     health.problems = problems::all_problems(&health);
     health.known_faults = notices::known_faults(&health);
-    let continuous = journal::continuous_status(snapshot, done, previous);
+    let continuous = journal::continuous_status(snapshot, step_results, previous);
     let backup =
-        backup::backup_status(snapshot, done, previous).map(|status| BackupStatus { continuous, ..status });
+        backup::backup_status(snapshot, step_results, previous).map(|status| BackupStatus { continuous, ..status });
     let (restore, last_restore) = restore::restore_status(&health, previous);
     let last_rewind = previous.and_then(|previous| previous.rewind.as_ref());
     let rewind = rewind::rewind_status(&health, restore.is_none(), last_rewind);
     let restore = restore::closed_for_rewind(&view, rewind.as_ref()).or(restore);
-    let last_verification = verification::last_verification(snapshot, done, previous);
+    let last_verification = verification::last_verification(snapshot, step_results, previous);
     let unbalanced = balance::unbalanced(&health, previous);
     let reported = reported_subjects(&health, unbalanced.as_ref());
     let conditions = conditions::all_conditions(
@@ -92,7 +92,7 @@ pub fn report(
     );
     let (state, reason, message) = conditions::summarize_state(&health, &conditions);
     let last_loss = previous.and_then(|p| p.last_loss.as_ref());
-    let losses = losses::new_losses(&view, done, last_loss);
+    let losses = losses::new_losses(&view, step_results, last_loss);
     let newest_backup = backup.as_ref().and_then(|status| backup::newest_backup(snapshot, status));
     let (refused, refusal_remedies) = delayed_steps::refused_steps(&health);
     let count = |n: usize| i32::try_from(n).unwrap_or(i32::MAX);
@@ -108,9 +108,9 @@ pub fn report(
         addresses: snapshot.desired.access.addresses.map(Into::into),
         endpoints: external_endpoints(&view, previous),
         formed: snapshot.recorded.formation_started
-            || marked_formed(done)
+            || marked_formed(step_results)
             || previous.is_some_and(|p| p.formed),
-        shape: purged_layout(done).or_else(|| purge::layout_to_record(&view)).map(|s| s.to_string()),
+        shape: purged_layout(step_results).or_else(|| purge::layout_to_record(&view)).map(|s| s.to_string()),
         image: stable_image(snapshot).map(str::to_owned),
         operation: operation::current_operation(&health, previous),
         waiting: delayed_steps::waiting_steps(plan),
@@ -133,7 +133,7 @@ pub fn report(
         topology: topology::cluster_topology(&health, previous),
         conditions,
     };
-    let mut events = events::pass_events(&health, &status, done, &losses, previous);
+    let mut events = events::pass_events(&health, &status, step_results, &losses, previous);
     events.extend(balance::rebalancing_event(&health, &status, previous));
     events.extend(verification::verification_event(&status, previous));
     events.extend(journal::journal_event(&status, previous));
@@ -150,8 +150,8 @@ pub fn report(
 
 /// Whether it is safe to write the status after these steps. A failed purge may or may not have written
 /// its record, which the next pass needs to read and this status would overwrite.
-pub fn can_write_status(done: &[StepResult]) -> bool {
-    !done.iter().any(|result| {
+pub fn can_write_status(step_results: &[StepResult]) -> bool {
+    !step_results.iter().any(|result| {
         matches!(
             (&result.proposal.step, &result.outcome),
             (Step::Api(ApiStep::PurgeKeys { .. }), Outcome::Failed(_))
@@ -220,8 +220,8 @@ pub fn invalid_spec_status(cr: &ValkeyCluster, error: &str, now: Moment) -> Valk
 }
 
 /// Returns the new data layout if this pass purged the keys.
-fn purged_layout(done: &[StepResult]) -> Option<DataLayout> {
-    let steps = done.iter().filter(|d| d.outcome == Outcome::Done).map(|d| &d.proposal.step);
+fn purged_layout(step_results: &[StepResult]) -> Option<DataLayout> {
+    let steps = step_results.iter().filter(|result| result.outcome == Outcome::Done).map(|result| &result.proposal.step);
     steps
         .filter_map(|s| {
             if let Step::Api(ApiStep::PurgeKeys { shape, .. }) = s { Some(shape.clone()) } else { None }
@@ -229,8 +229,8 @@ fn purged_layout(done: &[StepResult]) -> Option<DataLayout> {
         .next_back()
 }
 
-fn marked_formed(done: &[StepResult]) -> bool {
-    done.iter().any(|d| d.proposal.step == Step::Api(ApiStep::MarkFormed) && d.outcome == Outcome::Done)
+fn marked_formed(step_results: &[StepResult]) -> bool {
+    step_results.iter().any(|result| result.proposal.step == Step::Api(ApiStep::MarkFormed) && result.outcome == Outcome::Done)
 }
 
 /// Returns `status.reported`, which tells the next pass what the conditions have warned about.

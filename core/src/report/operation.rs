@@ -37,20 +37,20 @@ pub(super) fn current_operation(
     };
     let before = previous.and_then(|p| p.operation.as_ref());
     let kind = operation_kind(health, stage, previous);
-    let name = format!("{stage:?}");
+    let stage_name = format!("{stage:?}");
     let is_relocating = kind == OperationKind::Rebalancing && health.view.misplaced.is_some();
     let replacing = is_relocating || matches!(kind, OperationKind::Upgrading | OperationKind::Evacuating);
-    let (left, current_total, unit) =
+    let (remaining, current_total, unit) =
         if replacing { replacement_counts(health.view) } else { stage_counts(health, stage) };
     let same_kind = before.filter(|b| b.kind == kind);
-    let same_counter = same_kind.filter(|b| (replacing || b.stage == name) && b.unit == unit);
+    let same_counter = same_kind.filter(|b| (replacing || b.stage == stage_name) && b.unit == unit);
     let total = same_counter.map_or(current_total, |b| b.total.max(current_total));
-    let done = (total - left).max(same_counter.map_or(0, |b| b.done)).clamp(0, total);
+    let done = (total - remaining).max(same_counter.map_or(0, |b| b.done)).clamp(0, total);
     let now = api_time(health.view.snapshot.now);
     let since = same_kind.and_then(|b| b.since.clone()).unwrap_or_else(|| now.clone());
-    let same_stage = same_kind.filter(|b| b.stage == name);
+    let same_stage = same_kind.filter(|b| b.stage == stage_name);
     let stage_since = same_stage.and_then(|b| b.stage_since.clone()).unwrap_or(now);
-    let mut operation = Operation::new(kind, &name, (done, total), unit, Some(since));
+    let mut operation = Operation::new(kind, &stage_name, (done, total), unit, Some(since));
     if stage == Stage::MovingSlots {
         operation = operation.with_bytes(byte_progress(health.view, same_stage, done, &stage_since));
     }
@@ -70,17 +70,17 @@ fn paused_operation(health: &Health<'_, '_>, previous: Option<&ValkeyClusterStat
 
 /// Returns the progress in bytes. It is only recomputed when slots have moved, so client writes do not
 /// change the status.
-fn byte_progress(v: &ClusterView<'_>, before: Option<&Operation>, done: i64, since: &Time) -> OperationBytes {
+fn byte_progress(v: &ClusterView<'_>, before: Option<&Operation>, completed: i64, since: &Time) -> OperationBytes {
     let known = before.and_then(|b| Some((b.done, b.bytes?)));
-    if let Some((_, bytes)) = known.filter(|(slots, _)| *slots == done) {
+    if let Some((_, bytes)) = known.filter(|(slots, _)| *slots == completed) {
         return bytes;
     }
     let last = known.map(|(_, bytes)| bytes).unwrap_or_default();
     let left = i64::try_from(slot_ownership::bytes_left(v)).unwrap_or(i64::MAX);
     let total = last.total.max(left);
-    let done = (total - left).max(last.done);
+    let completed = (total - left).max(last.done);
     let ms = v.snapshot.now.0 - since.0.as_millisecond();
-    OperationBytes { done, total, per_second: done.saturating_mul(1000) / ms.max(1000) }
+    OperationBytes { done: completed, total, per_second: completed.saturating_mul(1000) / ms.max(1000) }
 }
 
 fn operation_kind(
@@ -93,10 +93,10 @@ fn operation_kind(
         return OperationKind::Forming;
     }
     let v = health.view;
-    let before = previous.and_then(|p| p.operation.as_ref()).map(|o| o.kind);
+    let previous_kind = previous.and_then(|p| p.operation.as_ref()).map(|o| o.kind);
     // An operation that began with a purge stays `Purging` until it completes.
     if purge::is_purge_pending(v)
-        || (before == Some(OperationKind::Purging) && health.without_primary.is_empty())
+        || (previous_kind == Some(OperationKind::Purging) && health.without_primary.is_empty())
     {
         return OperationKind::Purging;
     }
@@ -129,7 +129,7 @@ fn operation_kind(
     let spec_changed = previous.is_some_and(|p| p.observed_generation != Some(s.desired.generation));
     // Members that are missing right after a spec change indicate a scale-out. At any other time they
     // were lost, so this is a repair.
-    match before {
+    match previous_kind {
         _ if !health.without_primary.is_empty() => OperationKind::Repairing,
         // The last slots of the removed shards have moved; the remaining shards still have to be
         // balanced.
@@ -161,8 +161,8 @@ fn replacement_kind(
     let mut reasons = v.all_members().filter(|m| m.is_staying()).filter_map(|m| v.replacement_reason(m));
     if let Some(first) = reasons.next() {
         let most_urgent =
-            reasons.chain([first]).fold(OperationKind::Rebalancing, |most_urgent, why| {
-                match (most_urgent, why) {
+            reasons.chain([first]).fold(OperationKind::Rebalancing, |most_urgent, reason| {
+                match (most_urgent, reason) {
                     (_, Reason::Evacuate) | (OperationKind::Evacuating, _) => OperationKind::Evacuating,
                     (_, Reason::Upgrade) => OperationKind::Upgrading,
                     (most_urgent, _) => most_urgent,
@@ -170,19 +170,19 @@ fn replacement_kind(
             });
         return Some(most_urgent);
     }
-    let before = previous.and_then(|p| p.operation.as_ref()).map(|o| o.kind);
+    let previous_kind = previous.and_then(|p| p.operation.as_ref()).map(|o| o.kind);
     // Members that the operator itself has removed, emptied or retired do not count as evacuated.
     let removed = |m: &Member<'_>| {
         !v.snapshot.desired.wants(m.pod.shard) || m.node().is_some_and(crate::model::NodeReport::is_retiring)
     };
     let any_stopping = v.all_members().any(|m| m.is_stopping() && m.node().is_some() && !removed(m));
-    match before {
+    match previous_kind {
         Some(kind @ (OperationKind::Upgrading | OperationKind::Evacuating))
             if health.without_primary.is_empty() =>
         {
             Some(kind)
         }
-        Some(OperationKind::Rebalancing) if any_stopping && health.without_primary.is_empty() => before,
+        Some(OperationKind::Rebalancing) if any_stopping && health.without_primary.is_empty() => previous_kind,
         _ => (any_stopping && health.without_primary.is_empty()).then_some(OperationKind::Evacuating),
     }
 }

@@ -23,14 +23,14 @@ use crate::view::{ClusterView, Member};
 
 /// Grace period before reporting an unhealthy node or a Pod that has not started, even if Kubernetes
 /// gives no reason, in milliseconds.
-const SERVICE_TIMEOUT_MS: i64 = 10_000;
+const REPORT_GRACE_MS: i64 = 10_000;
 
 /// How long a replica that runs an older version than its primary may take to sync before it is
 /// reported, in milliseconds.
 const SYNC_GRACE_PERIOD_MS: i64 = 20_000;
 
 /// How long a slot may appear unowned during a rebalancing round, in milliseconds.
-const UNOWNED_MS: i64 = 1_000;
+const UNOWNED_GRACE_MS: i64 = 1_000;
 
 impl Problem {
     /// Whether all clients are still served despite this problem. A rejected certificate is harmless
@@ -87,7 +87,7 @@ fn is_only_rebalancing(health: &Health<'_, '_>) -> bool {
     let is_tolerated = |b: &Blocked| b.code == BlockReason::MigrationFailed || is_harmless(health.view, b);
     let s = health.view.snapshot;
     // The source may report a slot as gone before the target reports it as its own.
-    let is_transient = s.history.slots_unowned_since.is_none_or(|since| s.now.since(since) < UNOWNED_MS);
+    let is_transient = s.history.slots_unowned_since.is_none_or(|since| s.now.since(since) < UNOWNED_GRACE_MS);
     let is_rebalancing_stage = |stage| {
         matches!(stage, Stage::MovingSlots | Stage::Agreeing)
             || (stage == Stage::AssigningSlots && is_transient)
@@ -133,7 +133,7 @@ pub(super) fn all_problems(health: &Health<'_, '_>) -> Vec<Problem> {
 fn cluster_down(health: &Health<'_, '_>) -> Option<Problem> {
     let s = health.view.snapshot;
     let is_overdue = |uid| {
-        s.history.cluster_down_since.get(uid).is_some_and(|since| s.now.since(*since) > SERVICE_TIMEOUT_MS)
+        s.history.cluster_down_since.get(uid).is_some_and(|since| s.now.since(*since) > REPORT_GRACE_MS)
     };
     let down =
         health.view.responding().filter(|(m, _)| is_overdue(&m.pod.uid)).map(|(m, _)| m.pod.name.to_string());
@@ -193,9 +193,9 @@ fn replicas_blocked_by_downgrade(view: &ClusterView<'_>) -> Option<Problem> {
 /// Reports running nodes that have been unresponsive or loading data for too long, with one problem per
 /// kind of failure.
 fn unresponsive_nodes(view: &ClusterView<'_>) -> Vec<Problem> {
-    let mut found: BTreeMap<ProbeFailure, Vec<String>> = BTreeMap::new();
+    let mut pods_by_failure: BTreeMap<ProbeFailure, Vec<String>> = BTreeMap::new();
     let history = &view.snapshot.history;
-    let is_overdue = |since: &Moment| view.snapshot.now.since(*since) > SERVICE_TIMEOUT_MS;
+    let is_overdue = |since: &Moment| view.snapshot.now.since(*since) > REPORT_GRACE_MS;
     for m in view.all_members().filter(|m| m.pod.phase == Phase::Running && !m.pod.terminating) {
         let kind = match m.observed {
             _ if history.loading.get(&m.pod.uid).is_some_and(is_overdue) => ProbeFailure::Busy,
@@ -208,9 +208,9 @@ fn unresponsive_nodes(view: &ClusterView<'_>) -> Vec<Problem> {
             }
             _ => continue,
         };
-        found.entry(kind).or_default().push(m.pod.name.to_string());
+        pods_by_failure.entry(kind).or_default().push(m.pod.name.to_string());
     }
-    let problems = found.into_iter().map(|(kind, names)| {
+    let problems = pods_by_failure.into_iter().map(|(kind, names)| {
         let (reason, description) = match kind {
             ProbeFailure::Refused => (StatusReason::NodeRefuses, "connection refused"),
             ProbeFailure::Timeout => {
@@ -326,7 +326,7 @@ impl From<BlockReason> for StatusReason {
 
 /// Returns one problem for each reason why Pods do not start.
 fn stuck_pods(view: &ClusterView<'_>) -> Vec<Problem> {
-    let mut found: Vec<(Problem, usize)> = Vec::new();
+    let mut problems: Vec<(Problem, usize)> = Vec::new();
     // If the server is running, the problem is in another of the Pod's containers.
     let has_sidecar_problem = |p: &Pod| p.phase == Phase::Running && p.problem.is_some();
     let waiting = view
@@ -338,19 +338,19 @@ fn stuck_pods(view: &ClusterView<'_>) -> Vec<Problem> {
         .map(|m| m.pod)
         .filter(|p| (p.phase == Phase::Pending || has_sidecar_problem(p)) && !p.terminating);
     for problem in waiting.filter_map(|pod| stuck_pod_problem(view, pod)) {
-        match found.iter_mut().find(|(known, _)| known.reason == problem.reason) {
-            Some((_, more)) => *more += 1,
-            None => found.push((problem, 0)),
+        match problems.iter_mut().find(|(known, _)| known.reason == problem.reason) {
+            Some((_, extra_pods)) => *extra_pods += 1,
+            None => problems.push((problem, 0)),
         }
     }
-    let others = |n: usize| match n {
+    let extra_pods_suffix = |n: usize| match n {
         0 => String::new(),
         1 => " (and 1 more pod)".to_owned(),
         n => format!(" (and {n} more pods)"),
     };
-    found
+    problems
         .into_iter()
-        .map(|(problem, more)| Problem { message: problem.message + &others(more), ..problem })
+        .map(|(problem, extra_pods)| Problem { message: problem.message + &extra_pods_suffix(extra_pods), ..problem })
         .collect()
 }
 
@@ -364,10 +364,10 @@ fn is_for_optional_move(view: &ClusterView<'_>, pod: &Pod) -> bool {
 
 fn stuck_pod_problem(view: &ClusterView<'_>, pod: &Pod) -> Option<Problem> {
     let Some(problem) = &pod.problem else {
-        return (view.snapshot.now.since(pod.created) > SERVICE_TIMEOUT_MS).then(|| {
+        return (view.snapshot.now.since(pod.created) > REPORT_GRACE_MS).then(|| {
             let message = format!(
                 "Pod {name} did not start within {} s; to see why, run: kubectl describe pod {name} -n {}",
-                SERVICE_TIMEOUT_MS / 1000,
+                REPORT_GRACE_MS / 1000,
                 view.snapshot.desired.key.namespace,
                 name = pod.name
             );

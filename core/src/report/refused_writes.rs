@@ -38,11 +38,11 @@ const ERROR_REPLIES: [ErrorReply; 6] = [
 ];
 
 impl ErrorReply {
-    /// Builds the problem for Pods that return this error. `rest` is the error text after the prefix.
-    fn into_problem(self, pods: &str, rest: &str, advice: &str) -> Problem {
+    /// Builds the problem for Pods that return this error. `detail` is the error text after the prefix.
+    fn into_problem(self, pods: &str, detail: &str, advice: &str) -> Problem {
         Problem::new(
             self.reason,
-            format!("Writes are failing on {pods}: \"{} {rest}\"; {advice}", self.prefix),
+            format!("Writes are failing on {pods}: \"{} {detail}\"; {advice}", self.prefix),
         )
     }
 }
@@ -54,21 +54,21 @@ pub fn reason_for_error_reply(reply: &str) -> Option<StatusReason> {
 
 /// Returns one problem for each cause of rejected writes.
 pub(super) fn refused_writes(v: &ClusterView<'_>) -> Vec<Problem> {
-    let mut found: Vec<(WriteRefusal, Vec<&Member<'_>>)> = Vec::new();
+    let mut members_by_cause: Vec<(WriteRefusal, Vec<&Member<'_>>)> = Vec::new();
     for (member, node) in v.shards().filter_map(|(shard, _)| v.primary(shard)) {
         let Some(refusal) = node.write_refusal().filter(|r| !is_caused_by_operator(v, member, node, *r))
         else {
             continue;
         };
-        match found
+        match members_by_cause
             .iter_mut()
             .find(|(known, _)| std::mem::discriminant(known) == std::mem::discriminant(&refusal))
         {
             Some((_, members)) => members.push(member),
-            None => found.push((refusal, vec![member])),
+            None => members_by_cause.push((refusal, vec![member])),
         }
     }
-    let problems = found.into_iter().map(|(refusal, members)| refusal_problem(v, refusal, &members));
+    let problems = members_by_cause.into_iter().map(|(refusal, members)| refusal_problem(v, refusal, &members));
     problems.chain(memory_full(v)).collect()
 }
 
@@ -94,8 +94,8 @@ fn is_caused_by_operator(
         }
         WriteRefusal::TooFewReplicas { .. } if is_tripped(v, node) => true,
         WriteRefusal::TooFewReplicas { wanted } => {
-            let changes_roles = s.history.handing_over(s.now).any(|change| change.shard == member.pod.shard);
-            wanted <= u64::from(s.desired.replicas) && (changes_roles || !s.recorded.formation_complete)
+            let is_failing_over = s.history.handing_over(s.now).any(|change| change.shard == member.pod.shard);
+            wanted <= u64::from(s.desired.replicas) && (is_failing_over || !s.recorded.formation_complete)
         }
         WriteRefusal::FailingAof | WriteRefusal::FailedSnapshot => false,
     }
@@ -104,8 +104,8 @@ fn is_caused_by_operator(
 fn refusal_problem(v: &ClusterView<'_>, refusal: WriteRefusal, members: &[&Member<'_>]) -> Problem {
     let desired = &v.snapshot.desired;
     let pods = short_list(members.iter().map(|m| m.pod.name.to_string()).collect());
-    let persistence_problem = |rest: &str, setting: &str| {
-        MISCONF.into_problem(&pods, rest, &format!("{setting} was set manually, but Pods have no disk"))
+    let persistence_problem = |detail: &str, setting: &str| {
+        MISCONF.into_problem(&pods, detail, &format!("{setting} was set manually, but Pods have no disk"))
     };
     match refusal {
         WriteRefusal::FailingAof => persistence_problem("Errors writing to the AOF file", "appendonly"),

@@ -148,11 +148,11 @@ fn record_end_of_run(health: &Health<'_, '_>, status: &mut RestoreStatus) -> Opt
             }
             None
         }
-        TransferResult::NeedsLayout(division) => {
-            let parts = division.parts(&task.slots).unwrap_or_default();
+        TransferResult::NeedsLayout(encoded_layout) => {
+            let slot_sets = encoded_layout.parts(&task.slots).unwrap_or_default();
             let entry =
                 |(shard, slots): (Shard, Slots)| ShardSlots { shard: shard.0.into(), slots: slots.into() };
-            layout.extend(ClosedLayout::new(v)?.assign(&parts).into_iter().map(entry));
+            layout.extend(ClosedLayout::new(v)?.assign(&slot_sets).into_iter().map(entry));
             None
         }
         TransferResult::Failed(error) => Some(error),
@@ -212,7 +212,7 @@ pub(super) fn restore_finished_event(
     previous: Option<&ValkeyClusterStatus>,
 ) -> Option<EventNote> {
     let before = previous.and_then(|previous| previous.last_restore.as_ref());
-    let last = status.last_restore.as_ref().filter(|now| before != Some(now))?;
+    let last = status.last_restore.as_ref().filter(|current| before != Some(current))?;
     let (reason, note) = match &last.warning {
         None => (event_reason::RESTORE_COMPLETED.to_owned(), format!("Loaded {}", last.summary())),
         Some(why) if last.complete => {

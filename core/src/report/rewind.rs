@@ -17,7 +17,7 @@ use crate::plan::analysis::rewind::{closed_offsets, new_request, obstacle, requi
 /// effect hours later.
 const CHECK_TIMEOUT_MS: i64 = 300_000;
 /// How often a long-running check or backup resets the [`CHECK_TIMEOUT_MS`] timeout, in milliseconds.
-const RENEWAL_MS: i64 = 60_000;
+const TIMEOUT_RESET_INTERVAL_MS: i64 = 60_000;
 /// How long clients may be locked out without progress, in milliseconds.
 const CLOSE_TIMEOUT_MS: i64 = 120_000;
 /// How far the requested time may be ahead of the operator's clock, in milliseconds.
@@ -73,7 +73,7 @@ fn next_record(health: &Health<'_, '_>, is_open: bool) -> Option<RewindRecord> {
 fn is_long_transfer_running(s: &Snapshot, record: &RewindRecord) -> bool {
     let Some(pod) = &s.kubernetes.transfers.backup else { return false };
     matches!(pod.state, TransferState::Running(_))
-        && pod.task.as_ref().is_some_and(|task| s.now.since(task.order.at.max(record.since)) > RENEWAL_MS)
+        && pod.task.as_ref().is_some_and(|task| s.now.since(task.order.at.max(record.since)) > TIMEOUT_RESET_INTERVAL_MS)
 }
 
 /// Whether a new request can replace the last one. It waits for a load in progress, because it cannot
@@ -126,13 +126,13 @@ fn after_checking(health: &Health<'_, '_>, record: &RewindRecord) -> RewindPhase
     if let Some(refused) = refusal(s) {
         return refused;
     }
-    let mut delay = current_obstacle(health, record).map(str::to_owned);
+    let mut delay_reason = current_obstacle(health, record).map(str::to_owned);
     let is_overdue = s.now.since(record.since) > CHECK_TIMEOUT_MS;
     let inputs = required_check(s).map(|(_, inputs)| inputs);
     let ended = ended_run(s, health.done, |work| matches!(work, Work::CheckRewind { .. }), None);
     if let Some(ended) = ended.filter(|ended| Some(&ended.task.order.settings) == inputs.as_ref()) {
         match ended.result {
-            TransferResult::RewindChecked(Ok(())) if delay.is_none() && !is_overdue => {
+            TransferResult::RewindChecked(Ok(())) if delay_reason.is_none() && !is_overdue => {
                 return RewindPhase::Closing(BTreeMap::new());
             }
             TransferResult::RewindChecked(Err(why)) => return RewindPhase::Refused(why),
@@ -143,7 +143,7 @@ fn after_checking(health: &Health<'_, '_>, record: &RewindRecord) -> RewindPhase
             {
                 return RewindPhase::Refused(why);
             }
-            TransferResult::Failed(why) => delay = Some(why),
+            TransferResult::Failed(why) => delay_reason = Some(why),
             _ => {}
         }
     }
@@ -153,9 +153,9 @@ fn after_checking(health: &Health<'_, '_>, record: &RewindRecord) -> RewindPhase
     if let Some(TransferState::Pending(problem)) =
         s.kubernetes.transfers.backup.as_ref().map(|pod| &pod.state)
     {
-        delay.clone_from(problem);
+        delay_reason.clone_from(problem);
     }
-    RewindPhase::Refused(delay.unwrap_or_else(|| "it made no progress for five minutes".to_owned()))
+    RewindPhase::Refused(delay_reason.unwrap_or_else(|| "it made no progress for five minutes".to_owned()))
 }
 
 fn advance_closing(health: &Health<'_, '_>, record: &mut RewindRecord, recorded: &BTreeMap<String, u64>) {
@@ -194,8 +194,8 @@ fn to_status(record: RewindRecord, now: Moment, revision: i64) -> RewindStatus {
     let (mut message, mut offsets) = (String::new(), BTreeMap::new());
     let phase = match record.phase {
         RewindPhase::Checking => RewindState::Checking,
-        RewindPhase::Closing(ends) => {
-            offsets.extend(ends.into_iter().map(|(id, offset)| (id, api_count(offset))));
+        RewindPhase::Closing(end_offsets) => {
+            offsets.extend(end_offsets.into_iter().map(|(id, offset)| (id, api_count(offset))));
             RewindState::Closing
         }
         RewindPhase::Loading => RewindState::Loading,

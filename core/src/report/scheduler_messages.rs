@@ -53,8 +53,8 @@ fn related_fields(text: &str, scheduling: &Scheduling) -> Vec<&'static str> {
 /// Returns the first sentence of the scheduler's message about a transfer Pod, followed by the fix. The
 /// remaining sentences are only about preemption.
 pub fn explain_unscheduled_transfer(message: &str) -> String {
-    let verdict = message.split(". ").next().unwrap_or_default().trim_end_matches('.');
-    let mentions = |text: &str| verdict.to_lowercase().contains(text);
+    let first_sentence = message.split(". ").next().unwrap_or_default().trim_end_matches('.');
+    let mentions = |text: &str| first_sentence.to_lowercase().contains(text);
     let advice = if mentions("persistentvolumeclaim") {
         "run kubectl describe pvc to see why the claim has no volume"
     } else if mentions("persistentvolume's node affinity") || mentions("volume node affinity") {
@@ -65,7 +65,7 @@ pub fn explain_unscheduled_transfer(message: &str) -> String {
     } else {
         "add a worker, or relax spec.scheduling, which also applies to this Pod"
     };
-    format!("{verdict}; {advice}")
+    format!("{first_sentence}; {advice}")
 }
 
 #[cfg(test)]

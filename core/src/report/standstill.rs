@@ -62,12 +62,12 @@ fn stalled_for_s(health: &Health<'_, '_>) -> Option<i64> {
 /// Returns the longest stall timeout among the current waits, in seconds.
 fn stall_timeout_s(health: &Health<'_, '_>) -> i64 {
     let v = health.view;
-    let largest = v.responding().filter_map(|(_, node)| node.memory).map(|memory| memory.data).max();
-    let copy_s = i64::try_from(largest.unwrap_or(0) / MIN_BYTES_PER_SECOND).unwrap_or(i64::MAX);
+    let largest_data_bytes = v.responding().filter_map(|(_, node)| node.memory).map(|memory| memory.data).max();
+    let transfer_s = i64::try_from(largest_data_bytes.unwrap_or(0) / MIN_BYTES_PER_SECOND).unwrap_or(i64::MAX);
     let is_indexing = v.responding().any(|(_, node)| node.modules.is_indexing);
     let stage_timeout = |stage| match stage {
         Stage::Syncing | Stage::HandingOver if is_indexing => INDEXING_TIMEOUT_S,
-        Stage::Syncing | Stage::MovingSlots => copy_s.saturating_add(2 * DEFAULT_TIMEOUT_S),
+        Stage::Syncing | Stage::MovingSlots => transfer_s.saturating_add(2 * DEFAULT_TIMEOUT_S),
         Stage::AddingPods | Stage::LoadingCertificates | Stage::SwitchingEndpoints => SLOW_STAGE_TIMEOUT_S,
         // The restore Pod has its own timeouts, and an import waits indefinitely for its cutover.
         Stage::Restoring => i64::MAX,

@@ -22,16 +22,16 @@ type StepsOfKind = (&'static str, Vec<String>, Option<PodName>);
 
 /// Returns one event per kind of step, listing all affected objects. Batching matters because a large
 /// cluster changes many objects at once.
-pub(super) fn step_events(done: &[StepResult], previous: Option<&ValkeyClusterStatus>) -> Vec<Note> {
+pub(super) fn step_events(step_results: &[StepResult], previous: Option<&ValkeyClusterStatus>) -> Vec<Note> {
     let is_new_cluster = previous.is_none_or(|p| !p.formed);
     let mut kinds: BTreeMap<(usize, &str), StepsOfKind> = BTreeMap::new();
-    for d in done.iter().filter(|d| d.outcome == Outcome::Done) {
-        if let Some((rank, reason, prefix, subject)) = event_for_step(&d.proposal, is_new_cluster) {
+    for result in step_results.iter().filter(|result| result.outcome == Outcome::Done) {
+        if let Some((rank, reason, prefix, subject)) = event_for_step(&result.proposal, is_new_cluster) {
             let (_, items, pod) = kinds.entry((rank, reason)).or_insert((prefix, Vec::new(), None));
             if !items.contains(&subject) {
                 items.push(subject);
             }
-            *pod = pod_of(&d.proposal.step).cloned().filter(|_| items.len() == 1);
+            *pod = pod_of(&result.proposal.step).cloned().filter(|_| items.len() == 1);
         }
     }
     let to_event = |((_, reason), (prefix, items, pod)): (_, StepsOfKind)| {
@@ -42,10 +42,10 @@ pub(super) fn step_events(done: &[StepResult], previous: Option<&ValkeyClusterSt
 
 /// Returns summary events that count the formation steps, using the valkey-io operator's event reasons.
 pub(super) fn formation_events(
-    done: &[StepResult],
+    step_results: &[StepResult],
     previous: Option<&ValkeyClusterStatus>,
 ) -> impl Iterator<Item = Note> {
-    let steps = || done.iter().filter(|d| d.outcome == Outcome::Done).map(|d| &d.proposal.step);
+    let steps = || step_results.iter().filter(|result| result.outcome == Outcome::Done).map(|result| &result.proposal.step);
     let count = |predicate: fn(&Step) -> bool| {
         steps().filter(|s| predicate(s)).filter_map(pod_of).collect::<BTreeSet<_>>().len()
     };
@@ -87,14 +87,14 @@ fn list_within_limit(items: &[String]) -> String {
 type StepEvent = (usize, &'static str, &'static str, String);
 
 /// Returns the event for a step; `None` for steps that users do not need to know about.
-fn event_for_step(p: &Proposal, is_new_cluster: bool) -> Option<StepEvent> {
-    match &p.step {
-        Step::Api(step) => event_for_api_step(step, p, is_new_cluster),
-        Step::Node(step) => event_for_node_step(step, p),
+fn event_for_step(proposal: &Proposal, is_new_cluster: bool) -> Option<StepEvent> {
+    match &proposal.step {
+        Step::Api(step) => event_for_api_step(step, proposal, is_new_cluster),
+        Step::Node(step) => event_for_node_step(step, proposal),
     }
 }
 
-fn event_for_api_step(step: &ApiStep, p: &Proposal, is_new_cluster: bool) -> Option<StepEvent> {
+fn event_for_api_step(step: &ApiStep, proposal: &Proposal, is_new_cluster: bool) -> Option<StepEvent> {
     let prefix = if is_new_cluster { "Created the" } else { "Updated the" };
     Some(match step {
         ApiStep::Apply(object) => (0, apply_reason(*object, is_new_cluster)?, prefix, format!("{object:?}")),
@@ -105,29 +105,29 @@ fn event_for_api_step(step: &ApiStep, p: &Proposal, is_new_cluster: bool) -> Opt
             (8, event_reason::SERVICE_DELETED, "Deleted Services", name.clone())
         }
         ApiStep::PublishCertificates(_) => {
-            (0, event_reason::CERTIFICATES_GIVEN, "Published node certificates:", p.note.clone())
+            (0, event_reason::CERTIFICATES_GIVEN, "Published node certificates:", proposal.note.clone())
         }
         ApiStep::CreatePod { name, .. } => (1, event_reason::POD_CREATED, "Created", name.to_string()),
         ApiStep::CompleteResize { pod } => {
             (1, event_reason::POD_RESIZED, "Resized in place:", pod.name.to_string())
         }
         ApiStep::RotatePasswords => {
-            (0, event_reason::PASSWORDS_RENEWED, "Updated the system users Secret:", p.note.clone())
+            (0, event_reason::PASSWORDS_RENEWED, "Updated the system users Secret:", proposal.note.clone())
         }
         ApiStep::WriteUserSecret { user, .. } => {
-            (0, event_reason::USER_SECRET_WRITTEN, "Wrote the Secret for", format!("{user} ({})", p.note))
+            (0, event_reason::USER_SECRET_WRITTEN, "Wrote the Secret for", format!("{user} ({})", proposal.note))
         }
         ApiStep::DropPreviousPassword => {
-            (6, event_reason::PASSWORDS_SETTLED, "Completed password rotation:", p.note.clone())
+            (6, event_reason::PASSWORDS_SETTLED, "Completed password rotation:", proposal.note.clone())
         }
         ApiStep::DeletePod { pod: PodRef { name, .. }, only_if: DeletionPrecondition::Retired { .. } } => {
             (7, event_reason::POD_RETIRED, "Deleted retired replicas:", name.to_string())
         }
         ApiStep::DeletePod { pod: PodRef { name, .. }, .. } => {
-            (8, event_reason::POD_DELETED, "Deleted", format!("{name} ({})", p.note))
+            (8, event_reason::POD_DELETED, "Deleted", format!("{name} ({})", proposal.note))
         }
         ApiStep::StartTransfer(task) => match &task.work {
-            Work::Backup { .. } => (9, event_reason::BACKUP_STARTED, "Started a backup:", p.note.clone()),
+            Work::Backup { .. } => (9, event_reason::BACKUP_STARTED, "Started a backup:", proposal.note.clone()),
             Work::Verify { name, .. } => {
                 (9, event_reason::VERIFICATION_STARTED, "Started verifying backup", name.clone())
             }
@@ -157,7 +157,7 @@ fn event_for_api_step(step: &ApiStep, p: &Proposal, is_new_cluster: bool) -> Opt
     })
 }
 
-fn event_for_node_step(step: &NodeStep, p: &Proposal) -> Option<StepEvent> {
+fn event_for_node_step(step: &NodeStep, proposal: &Proposal) -> Option<StepEvent> {
     Some(match step {
         NodeStep::Meet { on, with } => {
             (2, event_reason::CLUSTER_MEET, "Introduced", format!("{} to {} nodes", on.pod, with.len()))
@@ -171,8 +171,8 @@ fn event_for_node_step(step: &NodeStep, p: &Proposal) -> Option<StepEvent> {
             "Started replication:",
             format!("{} in shard {}", on.pod, on.shard),
         ),
-        NodeStep::SwitchTlsMode { on, to } if p.why == Reason::Settings => tls_switch_event(on.len(), *to),
-        NodeStep::Configure { on, settings, .. } if p.why == Reason::Settings => (
+        NodeStep::SwitchTlsMode { on, to } if proposal.why == Reason::Settings => tls_switch_event(on.len(), *to),
+        NodeStep::Configure { on, settings, .. } if proposal.why == Reason::Settings => (
             5,
             event_reason::SETTINGS_APPLIED,
             "Applied without restart:",
@@ -188,10 +188,10 @@ fn event_for_node_step(step: &NodeStep, p: &Proposal) -> Option<StepEvent> {
             5,
             event_reason::HAND_OVER_STARTED,
             "Planned failover:",
-            format!("{} to {} ({})", from.pod, on.pod, p.note),
+            format!("{} to {} ({})", from.pod, on.pod, proposal.note),
         ),
         NodeStep::MarkStale { on, .. } => {
-            (1, event_reason::REPLICA_STALE, "Replacing stale replicas:", format!("{} ({})", on.pod, p.note))
+            (1, event_reason::REPLICA_STALE, "Replacing stale replicas:", format!("{} ({})", on.pod, proposal.note))
         }
         NodeStep::Shutdown { id, .. } => {
             (6, event_reason::PODLESS_NODE_STOPPED, "Shut down", format!("node {id}"))
@@ -212,7 +212,7 @@ fn event_for_node_step(step: &NodeStep, p: &Proposal) -> Option<StepEvent> {
             (6, event_reason::STALE_NODE_FORGOTTEN, "Forgot", format!("node {id}"))
         }
         NodeStep::ForceFailover { on, .. } => {
-            let subject = format!("{} in shard {} ({})", on.pod, on.shard, p.note);
+            let subject = format!("{} in shard {} ({})", on.pod, on.shard, proposal.note);
             (0, event_reason::FAILOVER_FORCED, "Forced failover:", subject)
         }
         NodeStep::ReassignLostSlots { .. }
@@ -294,13 +294,13 @@ fn setting_names(settings: &BTreeMap<String, String>) -> String {
 
 /// Returns a warning for steps that Kubernetes rejects, and for settings and users that a node rejects.
 /// Other failures are normal during changes and are only logged.
-pub(super) fn failure_event(d: &StepResult) -> Option<Note> {
-    let Outcome::Failed(error) = &d.outcome else { return None };
-    let step = &d.proposal.step;
-    let setting =
-        matches!(step, Step::Node(NodeStep::Configure { .. })) && d.proposal.why == Reason::Settings;
-    let user = matches!(step, Step::Node(NodeStep::SetUser { .. }));
-    let refused = setting.then_some(StatusReason::SettingFailed).or(user.then_some(StatusReason::UserFailed));
+pub(super) fn failure_event(result: &StepResult) -> Option<Note> {
+    let Outcome::Failed(error) = &result.outcome else { return None };
+    let step = &result.proposal.step;
+    let is_setting =
+        matches!(step, Step::Node(NodeStep::Configure { .. })) && result.proposal.why == Reason::Settings;
+    let is_user = matches!(step, Step::Node(NodeStep::SetUser { .. }));
+    let refused = is_setting.then_some(StatusReason::SettingFailed).or(is_user.then_some(StatusReason::UserFailed));
     let failure = StepFailure::new(step, error);
     let reason = reason_of(&failure).filter(|_| !step.creates_optional_pod()).or(refused)?;
     Some((warning_event(&reason, failure.to_string()).0, pod_of(step).cloned()))

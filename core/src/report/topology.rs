@@ -18,16 +18,16 @@ pub(super) fn cluster_topology(
     health: &Health<'_, '_>,
     previous: Option<&ValkeyClusterStatus>,
 ) -> Vec<ShardTopology> {
-    let before = previous.map(|p| p.topology.as_slice()).unwrap_or_default();
+    let previous_topology = previous.map(|p| p.topology.as_slice()).unwrap_or_default();
     if !health.was_formed() {
-        return before.to_vec();
+        return previous_topology.to_vec();
     }
-    let recorded = before.iter().filter_map(|t| u16::try_from(t.shard).ok()).map(Shard);
+    let recorded = previous_topology.iter().filter_map(|t| u16::try_from(t.shard).ok()).map(Shard);
     let shards: BTreeSet<Shard> = health.view.shards().map(|(shard, _)| shard).chain(recorded).collect();
     let known = shards
         .into_iter()
-        .filter(|s| health.view.snapshot.desired.wants(*s) || is_still_listed(health, *s, before));
-    within_size_limit(known.map(|shard| shard_topology(health, shard, before)).collect())
+        .filter(|s| health.view.snapshot.desired.wants(*s) || is_still_listed(health, *s, previous_topology));
+    within_size_limit(known.map(|shard| shard_topology(health, shard, previous_topology)).collect())
 }
 
 /// Omits all worker names if together they exceed the size budget.
@@ -45,8 +45,8 @@ fn within_size_limit(mut topology: Vec<ShardTopology>) -> Vec<ShardTopology> {
 
 /// Whether a shard that is being removed should still be listed. It stays until responsive nodes own
 /// all slots, because its primary may just be unreachable.
-fn is_still_listed(health: &Health<'_, '_>, shard: Shard, before: &[ShardTopology]) -> bool {
-    let recorded = || before.iter().any(|t| t.shard == i32::from(shard.0) && !t.slots.is_empty());
+fn is_still_listed(health: &Health<'_, '_>, shard: Shard, previous_topology: &[ShardTopology]) -> bool {
+    let recorded = || previous_topology.iter().any(|t| t.shard == i32::from(shard.0) && !t.slots.is_empty());
     health.view.primary(shard).is_some() || (!are_all_slots_owned(health) && recorded())
 }
 
@@ -54,9 +54,9 @@ fn are_all_slots_owned(health: &Health<'_, '_>) -> bool {
     health.view.owned_slots().is_all()
 }
 
-fn shard_topology(health: &Health<'_, '_>, shard: Shard, before: &[ShardTopology]) -> ShardTopology {
+fn shard_topology(health: &Health<'_, '_>, shard: Shard, previous_topology: &[ShardTopology]) -> ShardTopology {
     let ordinal = i32::from(shard.0);
-    let last = before.iter().find(|t| t.shard == ordinal);
+    let last = previous_topology.iter().find(|t| t.shard == ordinal);
     let primary = health.view.primary(shard);
     ShardTopology {
         shard: ordinal,

@@ -22,18 +22,18 @@ pub(super) struct EndedRun<'a> {
 /// create one. A deleted Pod does not count as a failure, and is simply recreated.
 pub(super) fn ended_run<'a>(
     s: &'a Snapshot,
-    done: &'a [StepResult],
+    step_results: &'a [StepResult],
     is_relevant: fn(&Work) -> bool,
     last: Option<&LastRun>,
 ) -> Option<EndedRun<'a>> {
-    let not_created = done.iter().find_map(|result| match (&result.proposal.step, &result.outcome) {
+    let creation_failure = step_results.iter().find_map(|result| match (&result.proposal.step, &result.outcome) {
         (Step::Api(ApiStep::StartTransfer(task)), Outcome::Failed(error)) if is_relevant(&task.work) => {
             let why = format!("its Pod cannot be created: {error}{}", refusal_hint(error, task.work.kind()));
             Some((&**task, "", TransferResult::Failed(why)))
         }
         _ => None,
     });
-    let (task, uid, result) = not_created.or_else(|| {
+    let (task, uid, result) = creation_failure.or_else(|| {
         s.kubernetes.transfers.all().filter(|pod| !is_recorded(pod, last)).find_map(|pod| {
             let task = pod.task.as_ref().filter(|task| is_relevant(&task.work))?;
             let result = pod.result().filter(|result| !pod.terminating || !has_failed(result))?;

@@ -11,16 +11,16 @@ use crate::model::{Snapshot, StepResult};
 /// Returns `status.lastVerification` after this pass.
 pub(super) fn last_verification(
     s: &Snapshot,
-    done: &[StepResult],
+    step_results: &[StepResult],
     previous: Option<&ValkeyClusterStatus>,
 ) -> Option<LastVerification> {
-    ended_verification(s, done).or_else(|| previous?.last_verification.clone())
+    ended_verification(s, step_results).or_else(|| previous?.last_verification.clone())
 }
 
 /// Updates `status.backup.failedVerification`. A mistyped name or an old backup says nothing about the
 /// newest one, so it neither sets nor clears the failure.
-pub(super) fn record_failed_verification(s: &Snapshot, done: &[StepResult], status: &mut BackupStatus) {
-    let Some((ended, newest)) = ended_verification(s, done).zip(status.recent.first()) else { return };
+pub(super) fn record_failed_verification(s: &Snapshot, step_results: &[StepResult], status: &mut BackupStatus) {
+    let Some((ended, newest)) = ended_verification(s, step_results).zip(status.recent.first()) else { return };
     if ended.backup == newest.name
         || ended.request.split_whitespace().next().is_none_or(|name| name == LATEST)
     {
@@ -28,9 +28,9 @@ pub(super) fn record_failed_verification(s: &Snapshot, done: &[StepResult], stat
     }
 }
 
-fn ended_verification(s: &Snapshot, done: &[StepResult]) -> Option<LastVerification> {
+fn ended_verification(s: &Snapshot, step_results: &[StepResult]) -> Option<LastVerification> {
     let is_verification = |work: &Work| matches!(work, Work::Verify { .. });
-    let ended = ended_run(s, done, is_verification, s.recorded.verification.as_ref().map(|last| &last.run));
+    let ended = ended_run(s, step_results, is_verification, s.recorded.verification.as_ref().map(|last| &last.run));
     ended.and_then(outcome_of)
 }
 
@@ -79,7 +79,7 @@ pub(super) fn verification_event(
     previous: Option<&ValkeyClusterStatus>,
 ) -> Option<EventNote> {
     let before = previous.and_then(|previous| previous.last_verification.as_ref());
-    let last = status.last_verification.as_ref().filter(|now| before != Some(now))?;
+    let last = status.last_verification.as_ref().filter(|current| before != Some(current))?;
     let (warning, reason) = match last.result {
         VerificationResult::Intact => (false, event_reason::BACKUP_VERIFIED.to_owned()),
         VerificationResult::Damaged => (true, StatusReason::BackupDamaged.to_string()),
