@@ -13,7 +13,7 @@ pub fn parse_default_clients(text: &str) -> Result<Vec<NetworkPolicyPeer>, Strin
         || r#"specify a JSON list of NetworkPolicy peers, such as [{"podSelector": {}}], or []"#.to_owned();
     let raw: Value = serde_json::from_str(text).map_err(|_| advice())?;
     let peers: Vec<NetworkPolicyPeer> = serde_json::from_value(raw.clone()).map_err(|_| advice())?;
-    let round_trips = serde_json::to_value(&peers).is_ok_and(|read| read == raw);
+    let round_trips = serde_json::to_value(&peers).is_ok_and(|reserialized| reserialized == raw);
     if !round_trips || peers.contains(&NetworkPolicyPeer::default()) {
         return Err(format!("a peer is empty or has an unknown field; {}", advice()));
     }

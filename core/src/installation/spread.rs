@@ -36,8 +36,8 @@ pub fn standby_to_move<'p, 'w>(
         ..Scheduling::default()
     };
     let template = Template { scheduling, ..Template::default() };
-    let mut others = workers.into_iter().filter(|worker| worker.metadata.name != spec.node_name);
-    if !others.any(|worker| worker_from_node(worker, &template).schedulable) {
+    let mut other_workers = workers.into_iter().filter(|worker| worker.metadata.name != spec.node_name);
+    if !other_workers.any(|worker| worker_from_node(worker, &template).schedulable) {
         return None;
     }
     active.find(|pod| pod.name_any() != leader)
@@ -53,8 +53,8 @@ mod tests {
 
     use super::*;
 
-    fn pod(name: &str, worker: &str, set: &str) -> Pod {
-        let owner = json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": set, "uid": set});
+    fn pod(name: &str, worker: &str, replica_set: &str) -> Pod {
+        let owner = json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": replica_set, "uid": replica_set});
         let spec = json!({"nodeName": worker, "containers": []});
         from_value(json!({"metadata": {"name": name, "ownerReferences": [owner]}, "spec": spec})).unwrap()
     }
@@ -66,8 +66,8 @@ mod tests {
 
     #[test]
     fn moves_standby_only_to_available_worker() {
-        let moved = |standby: Pod, second: Value| {
-            let workers = [worker("w1", &json!({})), worker("w2", &second)];
+        let moved = |standby: Pod, second_worker_spec: Value| {
+            let workers = [worker("w1", &json!({})), worker("w2", &second_worker_spec)];
             standby_to_move("a", &[pod("a", "w1", "new"), standby], &workers).map(ResourceExt::name_any)
         };
         assert_eq!(moved(pod("b", "w1", "new"), json!({})).as_deref(), Some("b"));

@@ -19,30 +19,30 @@ const SOCKS_PORT: u16 = 1080;
 pub struct UnusableProxy(&'static str);
 
 /// Returns the proxy for a server, or `None` for a direct connection. `proxy_url` comes from the
-/// kubeconfig and always takes precedence. `variable` looks up environment variables.
+/// kubeconfig and always takes precedence. `env_var` looks up environment variables.
 ///
 /// # Errors
 /// If the selected proxy is not a valid URL or has an unknown scheme.
 pub fn proxy_for(
     server: &Uri,
     proxy_url: Option<&str>,
-    variable: impl Fn(&str) -> Option<String>,
+    env_var: impl Fn(&str) -> Option<String>,
 ) -> Result<Option<Uri>, UnusableProxy> {
     if let Some(url) = proxy_url.filter(|url| !url.is_empty()) {
         return parse_proxy(url).map(Some).ok_or(UnusableProxy("proxy-url in the kubeconfig"));
     }
-    let in_either_case = |name: &str| {
-        [name, &name.to_lowercase()].into_iter().filter_map(&variable).find(|value| !value.is_empty())
+    let env_in_either_case = |name: &str| {
+        [name, &name.to_lowercase()].into_iter().filter_map(&env_var).find(|value| !value.is_empty())
     };
     let (name, default_port) =
         if server.scheme_str() == Some("https") { ("HTTPS_PROXY", 443) } else { ("HTTP_PROXY", 80) };
     let host = without_brackets(server.host().unwrap_or_default()).to_lowercase();
     let port = server.port_u16().unwrap_or(default_port);
-    let exceptions = in_either_case("NO_PROXY").unwrap_or_default().to_lowercase();
+    let no_proxy = env_in_either_case("NO_PROXY").unwrap_or_default().to_lowercase();
     let is_direct = host == "localhost"
         || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
-        || exceptions.split(',').any(|entry| matches_no_proxy(entry.trim(), &host, port));
-    let url = in_either_case(name).filter(|_| !is_direct);
+        || no_proxy.split(',').any(|entry| matches_no_proxy(entry.trim(), &host, port));
+    let url = env_in_either_case(name).filter(|_| !is_direct);
     url.map(|url| parse_proxy(&url).ok_or(UnusableProxy(name))).transpose()
 }
 
@@ -54,14 +54,14 @@ fn matches_no_proxy(entry: &str, host: &str, port: u16) -> bool {
         _ => (entry, None),
     };
     let name = without_brackets(name);
-    let is_host = match host.parse::<IpAddr>() {
+    let host_matches = match host.parse::<IpAddr>() {
         Ok(ip) => name.parse() == Ok(ip) || name.parse().is_ok_and(|net: IpNet| net.contains(&ip)),
         Err(_) => match name.strip_prefix("*.").or_else(|| name.strip_prefix('.')) {
             Some(domain) => host.ends_with(&format!(".{domain}")),
             None => !name.is_empty() && (host == name || host.ends_with(&format!(".{name}"))),
         },
     };
-    entry == "*" || (is_host && only_port.is_none_or(|only| only.parse() == Ok(port)))
+    entry == "*" || (host_matches && only_port.is_none_or(|only| only.parse() == Ok(port)))
 }
 
 fn without_brackets(host: &str) -> &str {
@@ -98,7 +98,7 @@ mod tests {
 
     #[test]
     fn no_proxy_matches_server() {
-        for (server, exceptions, is_direct) in [
+        for (server, no_proxy, is_direct) in [
             ("api.example.com", "", false),
             ("api.example.com", "proxy,127.0.0.1", false),
             ("api.example.com", "a,, API.example.com ,", true),
@@ -120,10 +120,10 @@ mod tests {
             ("127.0.0.2:6443", "", true),
             ("[::1]:6443", "", true),
         ] {
-            let variables = [("HTTPS_PROXY", "proxy:3128"), ("no_proxy", exceptions)];
+            let variables = [("HTTPS_PROXY", "proxy:3128"), ("no_proxy", no_proxy)];
             let expected = if is_direct { "direct" } else { "http://proxy:3128/" };
-            let found = selected_proxy(&format!("https://{server}"), "", &variables).unwrap();
-            assert_eq!(found, expected, "{server} with {exceptions}");
+            let selected = selected_proxy(&format!("https://{server}"), "", &variables).unwrap();
+            assert_eq!(selected, expected, "{server} with {no_proxy}");
         }
     }
 

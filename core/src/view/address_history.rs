@@ -30,8 +30,8 @@ fn record_new_nodes(history: &mut ClientHistory, s: &Snapshot) {
         if s.desired.access.has_primary_service
             && (was_primary || node.redirects > 0 || node.refuses_clients())
         {
-            let visit = RouteUse::Ended(s.now.plus_ms(-SERVICE_TIMEOUT_MS - 1));
-            history.visits.entry(node.id.clone()).or_default().insert(ServiceTarget::Primary, visit);
+            let route_use = RouteUse::Ended(s.now.plus_ms(-SERVICE_TIMEOUT_MS - 1));
+            history.visits.entry(node.id.clone()).or_default().insert(ServiceTarget::Primary, route_use);
             history.closed_at.insert(node.id.clone(), s.now.plus_ms(-1));
         }
     }
@@ -45,7 +45,7 @@ pub(super) fn record_clients(history: &mut ClientHistory, s: &Snapshot) {
     record_primaries(history, s);
     record_announcements(history, s);
     record_services(history, s);
-    record_visits(history, s);
+    record_route_uses(history, s);
     record_unsettled_nodes(history, s);
     assume_leader_disconnects(history, s);
 }
@@ -60,10 +60,10 @@ fn assume_leader_disconnects(history: &mut ClientHistory, s: &Snapshot) {
     if s.leadership != LeadershipState::Standby {
         return;
     }
-    let done_by = s.now.plus_ms(-ASSUME_DISCONNECTED_MS);
+    let assumed_closed_at = s.now.plus_ms(-ASSUME_DISCONNECTED_MS);
     for (_, node) in members(s) {
-        let closed_at = history.closed_at.entry(node.id.clone()).or_insert(done_by);
-        *closed_at = done_by.max(*closed_at);
+        let closed_at = history.closed_at.entry(node.id.clone()).or_insert(assumed_closed_at);
+        *closed_at = assumed_closed_at.max(*closed_at);
     }
 }
 
@@ -139,7 +139,7 @@ fn record_services(history: &mut ClientHistory, s: &Snapshot) {
 }
 
 /// Records which node each Service routes to, and when it stopped routing to its previous nodes.
-fn record_visits(history: &mut ClientHistory, s: &Snapshot) {
+fn record_route_uses(history: &mut ClientHistory, s: &Snapshot) {
     if !s.recorded.formation_complete {
         return;
     }
@@ -151,11 +151,11 @@ fn record_visits(history: &mut ClientHistory, s: &Snapshot) {
         let (Some(ip), Some(&next)) = (service.ip, next) else { return false };
         s.history.clients.probes.verdict(&Probe::Route(ip, next.clone())) == Verdict::Works
     };
-    for (target, visit) in history.visits.values_mut().flatten() {
-        if let RouteUse::Open(selected_at) = *visit
+    for (target, route_use) in history.visits.values_mut().flatten() {
+        if let RouteUse::Open(selected_at) = *route_use
             && (is_new_route_working(*target) || s.now.since(selected_at) >= SERVICE_TIMEOUT_MS)
         {
-            *visit = RouteUse::Ended(s.now);
+            *route_use = RouteUse::Ended(s.now);
         }
     }
     for (target, route) in s.kubernetes.routes() {

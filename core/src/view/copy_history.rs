@@ -12,7 +12,7 @@ use crate::model::snapshot::Snapshot;
 
 /// How long a replica must be disconnected from a running primary to count as behind, in milliseconds.
 /// A replica normally reconnects within a second.
-const BEHIND_MS: i64 = 3_000;
+const BEHIND_AFTER_MS: i64 = 3_000;
 /// How long after the last sync failure an in-sync shard's failure count is reset, in milliseconds.
 const FAILURE_RESET_MS: i64 = 60_000;
 
@@ -81,8 +81,8 @@ fn record_attempts(history: &mut CopyHistory, nodes: &Nodes<'_>, s: &Snapshot) {
     for (pod, primary) in nodes.values().filter(|(_, node)| !node.slots().is_empty()) {
         let others = shards.get(&pod.shard).map_or(&[][..], Vec::as_slice);
         let syncs = &primary.syncs;
-        let first = || SyncAttempts { requested: syncs.requested, ..SyncAttempts::default() };
-        let attempts = history.attempts.entry(primary.id.clone()).or_insert_with(first);
+        let initial = || SyncAttempts { requested: syncs.requested, ..SyncAttempts::default() };
+        let attempts = history.attempts.entry(primary.id.clone()).or_insert_with(initial);
         for node in others {
             attempts.expected += u64::from(attempts.members.insert(node.id.clone()));
         }
@@ -176,8 +176,8 @@ fn record_unresponsive_owners(history: &mut CopyHistory, nodes: &Nodes<'_>, s: &
     // If no node responds, the owners are only known from earlier passes.
     let known = history.attempts.keys().filter(|id| !nodes.contains_key(id));
     let unresponsive: BTreeSet<&NodeId> = unresponsive.map(|(id, _)| id).chain(known).collect();
-    let replies = |id: &NodeId| s.valkey.podless_nodes.get(id).is_some_and(|seen| seen.reported().is_some());
-    history.unresponsive_owners.extend(unresponsive.into_iter().filter(|id| !replies(id)).cloned());
+    let is_responding = |id: &NodeId| s.valkey.podless_nodes.get(id).is_some_and(|observed| observed.reported().is_some());
+    history.unresponsive_owners.extend(unresponsive.into_iter().filter(|id| !is_responding(id)).cloned());
 }
 
 /// Whether a deposed primary's data may have diverged from its successor's, with no full sync in
@@ -203,7 +203,7 @@ fn record_lagging_replicas(
             continue;
         }
         let since = *history.unlinked_since.entry(node.id.clone()).or_insert(now);
-        if primary.syncs.receivers.contains(&pod.ip) || now.since(since) >= BEHIND_MS {
+        if primary.syncs.receivers.contains(&pod.ip) || now.since(since) >= BEHIND_AFTER_MS {
             history.behind.insert(node.id.clone());
         }
     }

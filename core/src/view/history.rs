@@ -48,8 +48,8 @@ pub fn record_snapshot(history: &mut ObservationHistory, s: &Snapshot) {
     record_pod_names(history, s);
     history.repeats.observe(circumstances(s), s.now);
     template_history::record(&mut history.template_fallback, s);
-    let longest = HAND_OVER_MS.max(vote_cooldown_ms(s));
-    history.role_changes.retain(|c| s.now < c.at.plus_ms(longest));
+    let retention_ms = HAND_OVER_MS.max(vote_cooldown_ms(s));
+    history.role_changes.retain(|c| s.now < c.at.plus_ms(retention_ms));
 }
 
 fn drop_unlisted_nodes(history: &mut ObservationHistory, reports: &[&NodeReport]) {
@@ -133,7 +133,7 @@ const PROBE_AFTER_RETURN_MS: i64 = 60_000;
 
 /// The maximum time from a network partition to the next pass, in milliseconds, even if the previous
 /// pass had to wait for unreachable nodes.
-const LOSS_NOTICED_MS: i64 = 10_000;
+const MAX_LOSS_DETECTION_MS: i64 = 10_000;
 
 /// Records the highest epoch at the time a primary is lost. An operator that missed the loss uses the
 /// epoch from when it first sees the unresponsive Pod, which cannot be lower.
@@ -148,10 +148,10 @@ fn record_epoch_before_loss(history: &mut ObservationHistory, s: &Snapshot, repo
         (history.epoch_before_loss, history.was_migrating_at_loss) = (None, false);
     } else if has_new_loss || history.epoch_before_loss.is_none() {
         history.was_migrating_at_loss |=
-            history.migrating_at.is_some_and(|at| s.now.since(at) < LOSS_NOTICED_MS);
-        let lines = one_per_peer_list(reports.iter().copied()).flat_map(|node| node.peers.values());
+            history.migrating_at.is_some_and(|at| s.now.since(at) < MAX_LOSS_DETECTION_MS);
+        let peers = one_per_peer_list(reports.iter().copied()).flat_map(|node| node.peers.values());
         history.epoch_before_loss =
-            lines.map(|peer| peer.epoch).chain(reports.iter().map(|node| node.epoch)).max();
+            peers.map(|peer| peer.epoch).chain(reports.iter().map(|node| node.epoch)).max();
     }
 }
 

@@ -9,7 +9,7 @@ use crate::model::{NodeId, NodeReport, Observed, ProbeFailure, Role, Snapshot, W
 
 /// How long a worker is avoided after one of its Pods fails to respond, in milliseconds. Kubernetes
 /// marks a dead worker as `NotReady` within that time.
-const AVOIDED_MS: i64 = 60_000;
+const AVOID_WORKER_MS: i64 = 60_000;
 
 /// Updates the history. `history.primary_missing_since` must be up to date.
 pub(super) fn record_isolation(history: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
@@ -30,20 +30,20 @@ fn record_lost_primaries(history: &mut ObservationHistory, s: &Snapshot, reports
     }
     // An inferred list shows every node as reachable.
     let direct_reports = || reports.iter().copied().filter(|node| !node.peers.is_inferred());
-    let lines = || one_per_peer_list(direct_reports()).flat_map(|node| node.peers.lines());
+    let peers = || one_per_peer_list(direct_reports()).flat_map(|node| node.peers.lines());
     let mut lost = BTreeMap::new();
-    for (id, peer) in lines().filter(|(_, peer)| !peer.slots.is_empty() && !peer.is_reached()) {
+    for (id, peer) in peers().filter(|(_, peer)| !peer.slots.is_empty() && !peer.is_reached()) {
         let pod = s.kubernetes.pods.values().find(|pod| pod.ip.is_some() && pod.ip == peer.ip);
         let worker = pod.map_or_else(|| history.node_workers.get(id), |pod| pod.worker.as_ref());
         let is_host_lost = pod.is_some_and(|pod| s.is_unacknowledged(pod))
             || worker.and_then(|name| s.kubernetes.workers.get(name)).is_some_and(Worker::is_given_up);
-        let seen = pod.map_or_else(|| s.valkey.podless_nodes.get(id), |pod| s.valkey.nodes.get(&pod.uid));
-        let refuses = matches!(seen, Some(Observed::Unreachable(ProbeFailure::Refused)));
+        let observed = pod.map_or_else(|| s.valkey.podless_nodes.get(id), |pod| s.valkey.nodes.get(&pod.uid));
+        let refuses = matches!(observed, Some(Observed::Unreachable(ProbeFailure::Refused)));
         if is_host_lost || (refuses && s.desired.failover.is_safe) {
             lost.insert(id.clone(), history.lost_primaries.get(id).copied().unwrap_or(s.now));
         }
     }
-    for (id, _) in lines().filter(|(_, peer)| peer.is_reached()) {
+    for (id, _) in peers().filter(|(_, peer)| peer.is_reached()) {
         lost.remove(id);
     }
     for node in reports.iter().filter(|_| s.desired.failover.is_safe) {
@@ -63,8 +63,8 @@ fn record_outnumbered_primaries(history: &mut ObservationHistory, s: &Snapshot, 
     if !s.desired.failover.is_safe {
         return;
     }
-    let lines = || one_per_peer_list(reports.iter().copied()).flat_map(|node| node.peers.lines());
-    let owners = || lines().filter(|(_, peer)| !peer.slots.is_empty());
+    let peers = || one_per_peer_list(reports.iter().copied()).flat_map(|node| node.peers.lines());
+    let owners = || peers().filter(|(_, peer)| !peer.slots.is_empty());
     let unreached: BTreeSet<&NodeId> =
         owners().filter(|(_, peer)| !peer.is_reached()).map(|(id, _)| id).collect();
     for id in unreached {
@@ -117,7 +117,7 @@ fn drop_settled_takeovers(history: &mut ObservationHistory, s: &Snapshot, report
 }
 
 fn record_unresponsive_workers(history: &mut ObservationHistory, s: &Snapshot) {
-    history.unresponsive_workers.retain(|_, at| s.now.since(*at) < AVOIDED_MS);
+    history.unresponsive_workers.retain(|_, at| s.now.since(*at) < AVOID_WORKER_MS);
     let transfers = &s.kubernetes.transfers;
     let is_journal_unresponsive =
         transfers.contact.as_ref().is_some_and(JournalContact::has_stopped_responding);

@@ -9,7 +9,7 @@ use crate::model::{NodeReport, Observed, Peer, Pod, ProbeFailure, Role, Shard, S
 
 /// How long a loss is remembered, in milliseconds. The status cannot be written while the API server is
 /// unavailable, and a standby only reports losses once it becomes the leader.
-const REMEMBERED_MS: i64 = 3_600_000;
+const LOSS_RETENTION_MS: i64 = 3_600_000;
 
 /// Updates the history of losses. `history.copies` and `history.departed` must be up to date.
 pub(super) fn record_losses(history: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
@@ -27,7 +27,7 @@ pub(super) fn record_losses(history: &mut ObservationHistory, s: &Snapshot, repo
     run_deferred_comparisons(&mut history.losses, s);
     let lists: Vec<_> = one_per_peer_list(reports.iter().copied()).collect();
     record_locked_out(&mut history.losses, s, &lists);
-    history.losses.found.retain(|loss| s.now.since(loss.at) < REMEMBERED_MS);
+    history.losses.found.retain(|loss| s.now.since(loss.at) < LOSS_RETENTION_MS);
     history.losses.absent.retain(|id, absence| {
         let is_listed = lists.is_empty() || lists.iter().any(|node| node.peers.lines().contains_key(id));
         let has_shard = || s.kubernetes.pods.values().any(|pod| pod.shard == absence.shard);
@@ -50,13 +50,13 @@ fn record_absences(history: &mut ObservationHistory, s: &Snapshot, reports: &[&N
     for pod in s.kubernetes.pods.values() {
         match s.valkey.nodes.get(&pod.uid) {
             Some(Observed::Unreachable(_)) => {
-                let lines = one_per_peer_list(reports.iter().copied()).flat_map(|node| node.peers.iter());
-                for (id, peer) in lines.filter(|(_, peer)| peer.ip == pod.ip && !peer.handshake) {
-                    let known =
+                let peers = one_per_peer_list(reports.iter().copied()).flat_map(|node| node.peers.iter());
+                for (id, peer) in peers.filter(|(_, peer)| peer.ip == pod.ip && !peer.handshake) {
+                    let tracked =
                         history.losses.absent.entry(id.clone()).or_insert_with(|| absence(pod, false));
-                    if !known.is_compared {
-                        known.was_primary |= !peer.slots.is_empty() || pod.role_label.is_some();
-                        known.slots = known.slots.or(&peer.slots);
+                    if !tracked.is_compared {
+                        tracked.was_primary |= !peer.slots.is_empty() || pod.role_label.is_some();
+                        tracked.slots = tracked.slots.or(&peer.slots);
                     }
                 }
             }

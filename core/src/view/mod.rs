@@ -84,7 +84,7 @@ impl<'a> ClusterView<'a> {
         let lists = PeerLists::new(responsive());
         let ids = members_by_id(responsive(), &lists);
         let owned = Slots::from_ranges(responsive().flat_map(|(_, n)| n.slots().ranges().iter().copied()));
-        let unknown: Vec<_> = lists.iter().flat_map(|list| lines_without_member(list, &ids)).collect();
+        let unknown: Vec<_> = lists.iter().flat_map(|list| entries_without_member(list, &ids)).collect();
         let ids_without_reply: BTreeSet<&NodeId> = unknown.iter().map(|(id, _)| *id).collect();
         let mut unresponsive_copies: BTreeMap<&NodeId, BTreeSet<&NodeId>> = BTreeMap::new();
         for (id, of) in unknown.into_iter().filter_map(|(id, p)| Some((id, p.replica_of.as_ref()?))) {
@@ -212,10 +212,10 @@ impl<'a> ClusterView<'a> {
     /// peer that lists it can reach it. Always false on a lost worker, because another server may have
     /// reused its address.
     pub fn is_alive(&self, member: &Member<'_>) -> bool {
-        let mut lines =
+        let mut entries =
             self.lists.lines().filter(|(_, peer)| peer.ip.is_some() && peer.ip == member.pod.ip).peekable();
         let has_timed_out = *member.observed == Observed::Unreachable(ProbeFailure::Timeout);
-        let is_reached = has_timed_out && lines.peek().is_some() && lines.all(|(_, peer)| peer.is_reached());
+        let is_reached = has_timed_out && entries.peek().is_some() && entries.all(|(_, peer)| peer.is_reached());
         let has_worker = self.snapshot.worker_of(member.pod).is_some_and(|worker| !worker.is_given_up());
         has_worker && (member.replies_with_error() || is_reached)
     }
@@ -290,7 +290,7 @@ fn lacks_any(node: &NodeReport, modules: &BTreeSet<&str>) -> bool {
 }
 
 /// Returns the peer list entries that do not belong to a responsive member.
-fn lines_without_member<'a>(
+fn entries_without_member<'a>(
     list: &PeerList<'a>,
     ids: &BTreeMap<&'a NodeId, Member<'a>>,
 ) -> Vec<(&'a NodeId, &'a Peer)> {

@@ -4,10 +4,10 @@ use crate::model::spec_source::TemplateFallback;
 use crate::model::{Phase, Pod, Snapshot, SpecSource};
 
 /// How long a Pod may be stuck before its template counts as failing, in milliseconds.
-const STUCK_MS: i64 = 10_000;
+const STUCK_AFTER_MS: i64 = 10_000;
 /// How long until the new template is retried if the previous template does not produce a running Pod
 /// either, in milliseconds.
-const RETRY_MS: i64 = 120_000;
+const RETRY_AFTER_MS: i64 = 120_000;
 
 /// Starts or ends the fallback after an observation.
 pub(super) fn record(fallback: &mut TemplateFallback, s: &Snapshot) {
@@ -17,7 +17,7 @@ pub(super) fn record(fallback: &mut TemplateFallback, s: &Snapshot) {
         *fallback = fresh;
     } else if let Some(since) = fallback.since {
         let is_joining = pods.any(|pod| pod.phase == Phase::Running && pod.gate != Some(true));
-        if !needs_new_pod(s) || (s.now.since(since) >= RETRY_MS && !is_joining) {
+        if !needs_new_pod(s) || (s.now.since(since) >= RETRY_AFTER_MS && !is_joining) {
             *fallback = fresh;
         }
     } else if s.desired.source == SpecSource::UntriedTemplate && !s.is_revision_in_service() {
@@ -30,7 +30,7 @@ pub(super) fn record(fallback: &mut TemplateFallback, s: &Snapshot) {
 
 fn has_failed_to_start(s: &Snapshot, pod: &Pod) -> bool {
     let is_stuck = match pod.phase {
-        Phase::Pending => pod.problem.is_some() && s.now.since(pod.created) >= STUCK_MS,
+        Phase::Pending => pod.problem.is_some() && s.now.since(pod.created) >= STUCK_AFTER_MS,
         Phase::Running => false,
         Phase::Finished { .. } => true,
     };
