@@ -4,7 +4,7 @@ use crate::api::StatusReason;
 use crate::model::PodName;
 use crate::model::event::EventNote;
 
-/// An event and the Pod that it concerns, if any.
+/// An event and its related Pod, if any.
 pub(super) type Note = (EventNote, Option<PodName>);
 
 pub(super) fn event_note(warning: bool, reason: &str, note: String) -> EventNote {

@@ -17,7 +17,7 @@ use crate::view::{ClusterView, Member};
 pub(super) struct Health<'v, 'a> {
     pub(super) view: &'v ClusterView<'a>,
     pub(super) plan: &'v Plan,
-    /// The steps of this pass with their outcomes.
+    /// The outcome of each step in this pass, including failed steps.
     pub(super) done: &'v [StepResult],
     /// Desired shards with a primary and all desired replicas in sync.
     pub(super) ready: Vec<Shard>,

@@ -14,7 +14,7 @@ use crate::plan::analysis::transfers::is_recorded;
 pub(super) struct EndedRun<'a> {
     pub(super) task: &'a Task,
     pub(super) result: TransferResult,
-    /// Its record for the status.
+    /// The entry to write to the status.
     pub(super) run: TransferRun,
 }
 

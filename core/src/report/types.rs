@@ -79,7 +79,7 @@ pub(crate) fn api_time(moment: Moment) -> Time {
 pub struct Problem {
     /// The reason in the status.
     pub reason: StatusReason,
-    /// What is wrong, and what to do about it.
+    /// A description of the problem and its fix.
     pub message: String,
     /// The fixes that the message suggests.
     pub remedies: Vec<Remedy>,

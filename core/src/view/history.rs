@@ -273,7 +273,7 @@ pub fn shards_in_vote_cooldown(v: &ClusterView<'_>) -> BTreeSet<Shard> {
     recent.filter(|c| v.snapshot.now < c.at.plus_ms(vote_cooldown_ms(v.snapshot))).map(|c| c.shard).collect()
 }
 
-/// Returns a hash of everything that justifies repeating a step.
+/// Returns a hash of the cluster state whose change justifies repeating a step.
 pub fn circumstances(s: &Snapshot) -> u64 {
     let mut hasher = DefaultHasher::new();
     (s.desired.generation, s.kubernetes.transfers.backup.is_some(), s.recorded.restore.is_some())

@@ -14,7 +14,7 @@ pub struct Member<'a> {
     pub pod: &'a Pod,
     /// Report of the node at the Pod's address.
     pub observed: &'a Observed<NodeReport>,
-    /// Why it needs a replacement, regardless of where the other members run.
+    /// Why the member needs a replacement, regardless of where the other members run.
     pub(super) outdated: Option<Reason>,
 }
 
@@ -120,7 +120,7 @@ impl<'a> Member<'a> {
 /// A working member that would be better placed on another worker.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Misplaced {
-    /// UID of its Pod.
+    /// UID of the member's Pod.
     pub uid: PodUid,
     /// The better worker.
     pub to: WorkerName,

@@ -29,13 +29,13 @@ pub use member::Member;
 /// The cluster as the rules see it: the members of every shard that is in the spec or has Pods.
 #[derive(Debug)]
 pub struct ClusterView<'a> {
-    /// The observations that this was built from.
+    /// The snapshot that this view was built from.
     pub snapshot: &'a Snapshot,
     shards: BTreeMap<Shard, Vec<Member<'a>>>,
     primaries: BTreeMap<Shard, (Member<'a>, &'a NodeReport)>,
     in_sync: BTreeMap<Shard, Vec<Member<'a>>>,
     ids: BTreeMap<&'a NodeId, Member<'a>>,
-    /// The member that should move to a better worker, if there is one. Determined once in a pass.
+    /// The member that should move to a better worker, if there is one. Computed once per pass.
     pub misplaced: Option<Misplaced>,
     addresses: BTreeMap<IpAddr, Vec<Member<'a>>>,
     replicas: BTreeMap<&'a NodeId, Vec<Member<'a>>>,

@@ -32,12 +32,12 @@ pub struct PeerList<'a> {
 }
 
 impl<'a> PeerList<'a> {
-    /// Returns a node's line.
+    /// Returns a node's entry (its `CLUSTER NODES` line).
     pub fn line(&self, id: &NodeId) -> Option<&'a Peer> {
         self.lines.get(id)
     }
 
-    /// Returns the peers' lines. If only one node has this list, its own line is omitted.
+    /// Returns the peers' entries. If only one node has this list, its own entry is omitted.
     pub fn lines(&self) -> impl Iterator<Item = (&'a NodeId, &'a Peer)> {
         let own = match self.holders.as_slice() {
             [(_, only)] => Some(&only.id),
@@ -79,7 +79,7 @@ pub struct PeerLists<'a> {
     owners: BTreeMap<&'a NodeId, usize>,
     /// Number of nodes that own slots, according to themselves or to others.
     voters: usize,
-    /// The addresses in all lines. Computed lazily, because a healthy cluster never needs them.
+    /// The addresses in all entries. Computed lazily, because a healthy cluster never needs them.
     addresses: OnceLock<BTreeSet<IpAddr>>,
 }
 
@@ -128,12 +128,12 @@ impl<'a> PeerLists<'a> {
         self.all.iter()
     }
 
-    /// Returns the lines of all lists.
+    /// Returns the entries of all lists.
     pub fn lines(&self) -> impl Iterator<Item = (&'a NodeId, &'a Peer)> {
         self.all.iter().flat_map(PeerList::lines)
     }
 
-    /// Returns this node's lines in the other nodes' lists.
+    /// Returns this node's entries in the other nodes' lists.
     pub fn entries_for(&self, id: &NodeId) -> impl Iterator<Item = &'a Peer> {
         self.all.iter().filter(|list| list.has_other_holder(id)).filter_map(|list| list.line(id))
     }
@@ -164,7 +164,7 @@ impl<'a> PeerLists<'a> {
         self.voters
     }
 
-    /// Returns the number of other responsive slot owners if `predicate` holds for this node's line in all
+    /// Returns the number of other responsive slot owners if `predicate` holds for this node's entry in all
     /// their lists, and `None` otherwise.
     pub fn count_if_all_owners(
         &self,
@@ -176,7 +176,7 @@ impl<'a> PeerLists<'a> {
         (owners_listing == owners).then_some(owners)
     }
 
-    /// Counts the other responsive slot owners whose line for this node satisfies `predicate`.
+    /// Counts the other responsive slot owners whose entry for this node satisfies `predicate`.
     pub fn count_owners_if(&self, id: &NodeId, predicate: impl Fn(Option<&Peer>) -> bool) -> usize {
         self.owner_lists(id).filter(|(_, list)| predicate(list.line(id))).map(|(count, _)| count).sum()
     }

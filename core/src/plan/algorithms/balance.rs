@@ -21,7 +21,7 @@ const CLEARLY_WORTHWHILE_PERCENT: u64 = 85;
 pub struct Imbalance {
     /// The busiest shard.
     pub shard: Shard,
-    /// What can be done about it.
+    /// How the imbalance can be reduced.
     pub remedy: BalanceRemedy,
 }
 
@@ -30,9 +30,9 @@ pub struct Imbalance {
 pub enum BalanceRemedy {
     /// Run a balancing round to reach this layout.
     Round(Layout),
-    /// A round would help if other shards had room for its slots.
+    /// A round would help if other shards had enough free memory for the busy shard's slots.
     NoRoom,
-    /// No move helps, because its heaviest slots are too hot.
+    /// No move helps, because the busy shard's heaviest slots are too hot.
     HotSlot,
 }
 

@@ -35,7 +35,7 @@ pub fn fitted_layout(owners: &Layout, headroom: &Room, bytes: impl Fn(u16) -> u6
     layout_after(owners, &moves)
 }
 
-/// Returns the leading slots that fit into `free_bytes` bytes, but no fewer than `min_slots`, and deducts their
+/// Returns the leading slots that fit into `free_bytes`, but no fewer than `min_slots`, and deducts their
 /// size from `free_bytes`.
 fn take_run(slots: &Slots, min_slots: usize, free_bytes: &mut u64, slot_bytes: impl Fn(u16) -> u64) -> Slots {
     let fits = |(taken_count, slot): &(usize, u16)| {

@@ -12,15 +12,15 @@ use crate::model::memory_budget::{MemoryBudget, percent_of};
 use crate::model::transfer::{EncodedLayout, NodeMemory, Task};
 use crate::model::{Shard, Slots};
 
-/// How full a shard may be, in percent, before a better layout justifies running a second Pod. It
-/// leaves headroom because sizes are estimates. Suggested remedies target the same level.
+/// The fill level, in percent, above which it is worth moving slots and restarting the loading Pod. It leaves
+/// headroom because sizes are estimates. Suggested remedies target the same level.
 const TARGET_FILL_PERCENT: u64 = 75;
 
 /// A layout counts as equally good if its fullest shard is at most this percentage of the other layout's.
 const EQUIVALENT_PERCENT: u64 = 105;
 
-/// How many large slots to place individually. The counts are tried in order until the layout can be
-/// encoded as a [`EncodedLayout`], which always works with the last count.
+/// How many large slots to place individually. The counts are tried in order until the layout can be encoded
+/// as an [`EncodedLayout`], which always works with the last count.
 const HEAVY_SLOT_COUNTS: [usize; 3] = [256, 64, 0];
 
 /// The maximum value of `spec.shards`.
@@ -55,7 +55,7 @@ pub enum LayoutChoice {
 pub struct TooLarge {
     /// The size of the fullest shard in the best layout.
     pub needed: u64,
-    /// The `maxmemory` of a shard.
+    /// The effective `maxmemory` of a shard.
     pub room: u64,
     /// The size of the largest value, if loading it is what exceeds the memory limit.
     pub large_value: Option<u64>,
@@ -94,7 +94,8 @@ struct CapacityCheck<'a> {
 }
 
 impl CapacityCheck<'_> {
-    /// Returns the `maxmemory` of a shard once it is open; `None` without a limit.
+    /// Returns the effective `maxmemory` of a shard once it is open to clients, in bytes; `None` without a
+    /// limit.
     fn room(&self) -> Option<u64> {
         self.memory
             .map(|memory| memory.data)

@@ -16,7 +16,7 @@ const HEADROOM_PERCENT: u64 = 150;
 /// The percentage of all shards' combined `maxmemory` at which a cache counts as full.
 const FULL_PERCENT: u64 = 95;
 
-/// A shard without room for the data that would move to it. Sizes are in bytes.
+/// A shard without enough free memory for the data that would move to it. Sizes are in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Shortage {
     /// The shard.

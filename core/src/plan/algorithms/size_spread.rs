@@ -13,7 +13,7 @@ const HEAVY_SLOT_DIVISOR: u64 = 200;
 /// The shortest run of empty slots that is used to even out slot counts.
 const MIN_EMPTY_RUN: u16 = 32;
 
-/// The slots of one shard, and their size in bytes.
+/// One shard's part of the layout: its slots, and their size in bytes.
 #[derive(Clone, Default)]
 struct Part {
     slots: Vec<u16>,

@@ -22,14 +22,15 @@ const HEAVY_PERCENT: u64 = 1;
 /// target.
 const MAX_LOAD_GAP_PERCENT: u64 = 75;
 
-/// The minimum weight of a run, as a percentage of the weight of the same number of average slots. A lighter
-/// run would move a lot of data for no benefit.
+/// The minimum weight of a run of consecutive slots, as a percentage of the weight of the same number of
+/// average slots. A lighter run would move a lot of data for no benefit.
 const MIN_RUN_WEIGHT_PERCENT: u64 = 10;
 
 /// A layout, and the bytes that may still move to each of its shards.
 #[derive(Clone)]
 pub(super) struct Draft {
     pub(super) layout: Layout,
+    /// The free memory of each shard, in bytes.
     pub(super) room: BTreeMap<Shard, u64>,
 }
 
@@ -56,6 +57,7 @@ pub(super) fn even_out_load(facts: &LoadFacts, draft: &Draft) -> Draft {
 #[derive(Default)]
 struct ShardState {
     load: u64,
+    /// The free memory, in bytes.
     room: u64,
     slots: usize,
     /// The heavy slots that may still move, by weight.
@@ -64,6 +66,7 @@ struct ShardState {
     light: Vec<u16>,
 }
 
+/// The working state while slots are moved from busy shards to idle ones.
 struct LoadShifter<'f> {
     facts: &'f LoadFacts,
     mean: u64,
@@ -72,7 +75,7 @@ struct LoadShifter<'f> {
     /// The owner of each slot.
     owners: Vec<Option<Shard>>,
     states: BTreeMap<Shard, ShardState>,
-    /// Each shard's free memory, ordered by load.
+    /// Each shard's free memory in bytes, keyed by its load.
     by_load: BTreeMap<(u64, Shard), u64>,
 }
 

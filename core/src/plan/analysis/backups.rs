@@ -12,8 +12,8 @@ pub(crate) const FOR_JOURNAL: &str = "the journal needs it";
 /// How long the journal may take to notice the latest backup, in milliseconds.
 const JOURNAL_NOTICE_MS: i64 = 120_000;
 
-/// Returns when the next backup is due, which may be in the past, and why. `None` if there is no
-/// schedule and nothing is left to do.
+/// Returns when the next backup is due, which may be in the past, and why. `None` if no backup is scheduled
+/// or pending.
 pub fn next_backup(s: &Snapshot) -> Option<(Moment, &'static str)> {
     let settings = s.desired.backup.as_ref()?;
     let storage = fingerprint_of(&settings.storage);

@@ -50,8 +50,8 @@ impl ClosedLayout {
         layout.keys().eq(&self.receivers) && all_slots(layout) == all_slots(&self.owners)
     }
 
-    /// Assigns each part to the shard that already owns most of its slots, so that two shards never
-    /// wait for each other's last slot. Returns an empty layout unless there is exactly one part per
+    /// Assigns each slot set in `parts` to the shard that already owns most of its slots, so that two shards
+    /// never wait for each other's last slot. Returns an empty layout unless there is exactly one part per
     /// shard.
     pub(crate) fn assign(&self, parts: &[Slots]) -> Layout {
         let mut layout = Layout::new();

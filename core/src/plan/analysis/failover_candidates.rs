@@ -73,10 +73,10 @@ pub(crate) fn electable_replicas<'v, 'a>(
 #[expect(clippy::struct_excessive_bools, reason = "independent sort criteria")]
 struct CandidateRank {
     is_unreachable_for_clients: bool,
-    /// Its search indexes are incomplete.
+    /// The replica's search indexes are incomplete.
     is_indexing: bool,
     needs_replacement: bool,
-    /// It is not at an address that clients already know.
+    /// The replica is not at an address that clients already know.
     is_at_spare_address: bool,
     primaries_on_worker: usize,
     index: u16,

@@ -57,8 +57,8 @@ pub(crate) fn target_shard_count(v: &ClusterView<'_>) -> u16 {
     }
 }
 
-/// Returns the shortage that blocks a scale-in: a remaining shard has no room for its share of the
-/// data.
+/// Returns the shortage that blocks a scale-in: a remaining shard has too little free memory for its share of
+/// the data.
 pub(crate) fn scale_in_shortage(v: &ClusterView<'_>) -> Option<Shortage> {
     let desired = v.snapshot.desired.shards;
     if v.snapshot.desired.purge || count_shards_with_slots(v) <= desired {

@@ -33,14 +33,14 @@ pub(crate) enum Reachability {
 #[derive(Debug)]
 pub(crate) struct MissingPrimary<'v, 'a> {
     pub id: &'a NodeId,
-    /// Its address according to its peers.
+    /// The primary's address according to its peers.
     pub address: Option<IpAddr>,
-    /// Its slots according to its peers.
+    /// The primary's slots according to its peers.
     pub slots: Slots,
     pub reachability: Reachability,
-    /// The Pod at its address, if there is one.
+    /// The Pod at the primary's address, if there is one.
     pub pod: Option<&'v Member<'a>>,
-    /// Its responsive replicas.
+    /// The primary's responsive replicas.
     pub replicas: Vec<&'v Member<'a>>,
 }
 
@@ -155,20 +155,20 @@ impl<'a> MissingPrimary<'_, 'a> {
         false
     }
 
-    /// Whether one of its replicas is still connected to it.
+    /// Whether any replica is still connected to this primary.
     pub(crate) fn has_connected_replica(&self) -> bool {
         self.replicas.iter().any(|m| m.link().is_some_and(|(_, link)| link.up))
     }
 
-    /// Whether the majority of the slot owners suspects it or has agreed that it failed.
+    /// Whether the majority of the slot owners flags this primary as suspected or failed.
     pub(crate) fn is_suspected(&self, v: &ClusterView<'_>) -> bool {
         let suspects = |p: Option<&Peer>| p.is_some_and(|p| p.suspected || p.failed);
         v.peer_lists().count_owners_if(self.id, suspects) >= election_quorum(v)
     }
 
-    /// Whether its host does not acknowledge the operator's packets, and neither its replicas nor a
-    /// majority of the slot owners can reach it. Both are required: the operator itself may be
-    /// partitioned, and peers also get no reply from a primary that is merely busy.
+    /// Whether this primary's host does not acknowledge the operator's packets, and neither its replicas nor
+    /// a majority of the slot owners can reach it. Both are required: the operator itself may be partitioned,
+    /// and peers also get no reply from a primary that is merely busy.
     pub(crate) fn is_host_unreachable(&self, v: &ClusterView<'_>) -> bool {
         let has_no_reply = |p: Option<&Peer>| p.is_some_and(|p| !p.is_reached());
         self.pod.is_some_and(|m| v.snapshot.is_unacknowledged(m.pod))
@@ -176,7 +176,7 @@ impl<'a> MissingPrimary<'_, 'a> {
             && v.peer_lists().count_owners_if(self.id, has_no_reply) >= election_quorum(v)
     }
 
-    /// Returns the proof that it is dead, if there is one.
+    /// Returns the proof that this primary is dead, if there is one.
     pub(crate) fn proof_of_death(&self, v: &ClusterView<'_>) -> Option<DeathEvidence> {
         if let Some(proof) = self.external_proof(v) {
             return Some(proof);
@@ -221,8 +221,8 @@ impl<'a> MissingPrimary<'_, 'a> {
         if is_given_up { Some(DeathEvidence::GivenUp) } else { None }
     }
 
-    /// Returns the worker of its process, if it is known. The Pod may be deleted, but a process
-    /// never moves to another worker.
+    /// Returns the worker that runs this primary, if known. The Pod may be deleted, but a process never moves
+    /// to another worker.
     pub(crate) fn worker(&self, v: &ClusterView<'a>) -> Option<&'a WorkerName> {
         match self.pod {
             Some(m) => m.pod.worker.as_ref(),
@@ -230,7 +230,7 @@ impl<'a> MissingPrimary<'_, 'a> {
         }
     }
 
-    /// Returns its shard, taken from its Pod or else from its replicas.
+    /// Returns this primary's shard, taken from its Pod or else from its replicas.
     pub(crate) fn shard(&self) -> Option<Shard> {
         self.pod.or_else(|| self.replicas.first().copied()).map(|m| m.pod.shard)
     }

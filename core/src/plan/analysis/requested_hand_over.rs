@@ -21,7 +21,7 @@ pub enum HandOverProgress {
     Done(String),
 }
 
-/// Returns the shard that the request targets. Its primary is the user's choice.
+/// Returns the shard that the request targets. The user has chosen its primary.
 pub(crate) fn requested_shard(v: &ClusterView<'_>) -> Option<Shard> {
     requested_target(v, v.snapshot.requests.hand_over.as_ref()?).ok().map(|(shard, _)| shard)
 }

@@ -70,7 +70,8 @@ pub(crate) fn obstacle(v: &ClusterView<'_>, to: Moment) -> Option<&'static str> 
     }
 }
 
-/// Returns the check that the rewind needs, and a fingerprint of everything that its result depends on.
+/// Returns the task that checks whether the rewind is possible, and a fingerprint of everything that its
+/// result depends on.
 pub(crate) fn required_check(s: &Snapshot) -> Option<(Work, Fingerprint)> {
     let request = &s.rewind().filter(|record| record.phase == RewindPhase::Checking)?.request;
     let work = Work::CheckRewind { storage: journal_settings(s)?.storage.clone(), to: request.to };

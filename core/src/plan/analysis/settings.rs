@@ -26,7 +26,7 @@ use crate::view::{ClusterView, Member};
 pub(crate) enum SettingChange {
     /// The setting is already in effect.
     InEffect,
-    /// Set it to this value.
+    /// The setting must be set to this value.
     Set(String),
     /// The setting is rejected for this reason until the user corrects it. The node keeps its current
     /// value.

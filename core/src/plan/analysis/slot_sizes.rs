@@ -96,7 +96,8 @@ pub(crate) fn estimated_slot_sizes(v: &ClusterView<'_>) -> PerSlot {
     bytes
 }
 
-/// Returns the share of each of a node's slots, and their sum. Without measurements, the shares are equal.
+/// Returns a function that gives the relative size of each of a node's slots, and the sum of these sizes.
+/// Without measurements, all slots count the same.
 fn shares_of(measured: &PerSlot, node: &NodeReport) -> (impl Fn(u16) -> u64, u64) {
     let sum = measured.sum(node.slots());
     let total = if sum == 0 { node.slots().len().into() } else { sum };

@@ -11,17 +11,17 @@ use crate::view::{ClusterView, Member};
 pub(crate) struct Candidate<'v, 'a> {
     pub member: &'v Member<'a>,
     pub node: &'a NodeReport,
-    /// Whether it still reports its replication link as up.
+    /// Whether the replica still reports its replication link as up.
     pub is_link_up: bool,
-    /// Its current replication offset.
+    /// The current replication offset.
     pub offset: u64,
-    /// Its replication offset when it was last observed in sync with this primary. `None` if it
+    /// The replication offset when the replica was last observed in sync with this primary. `None` if it
     /// never was, if it is stale, or if its data was replaced since.
     pub last_synced_offset: Option<u64>,
 }
 
 impl Candidate<'_, '_> {
-    /// Whether it was in sync, and is not known to have fallen behind.
+    /// Whether the replica was in sync, and is not known to have fallen behind.
     ///
     /// An operator that has just started does not know which replicas were in sync. It relies on their
     /// readiness gates, which do not change while the primary is missing.
@@ -57,15 +57,15 @@ pub(crate) fn surviving_replicas<'v, 'a>(
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 #[expect(clippy::struct_excessive_bools, reason = "independent sort criteria")]
 struct PromotionRank {
-    /// It is not stale.
+    /// The replica is not stale.
     is_current: bool,
-    /// It has not been released, so its process is not about to exit.
+    /// The replica has not been released, so its process is not about to exit.
     keeps_running: bool,
     /// The most data wins even if that member is about to leave: it may be the only one with a write
     /// that two nodes acknowledged.
     offset: u64,
     is_staying: bool,
-    /// It is not retired.
+    /// The replica is not retired.
     is_electable: bool,
     lowest_index: Reverse<u16>,
 }

@@ -119,14 +119,14 @@ enum Decision {
     /// This replica takes over.
     Promote {
         on: Target,
-        /// The evidence that allows it.
+        /// The evidence that justifies the failover.
         by: FailoverBasis,
         /// The replication offset of the replica when it was last observed in sync, or 0.
         offset: u64,
     },
     Wait(&'static str),
     Blocked(String),
-    /// Another rule is responsible, or there is nothing to do.
+    /// No action is needed, or another rule handles this primary.
     Nothing,
 }
 

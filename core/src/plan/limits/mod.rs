@@ -1,8 +1,8 @@
 //! Limits: the checks that reject what the rules propose. A limit never adds or changes a step.
 //!
-//! A rule decides what its own topic needs. A limit enforces what must hold across all rules, such
-//! as a pause or the disruption budget. Nothing is queued: if a rejected step is still needed, its
-//! rule proposes it again in the next pass.
+//! Each rule proposes steps for one concern. A limit enforces what must hold across all rules, such as a
+//! pause or the disruption budget. Nothing is queued: if a rejected step is still needed, its rule proposes
+//! it again in the next pass.
 
 mod backoff;
 mod balance;

@@ -85,7 +85,7 @@ impl<'a> Review<'a> {
         self.plan.balance_record = None;
     }
 
-    /// Returns what the rules have proposed, including the steps that a verdict has rejected since.
+    /// Returns all proposed steps, including those that a verdict has rejected.
     pub(super) fn all_proposals(&self) -> impl Iterator<Item = &Proposal> {
         self.plan.steps.iter().chain(&self.rejected)
     }
@@ -101,8 +101,8 @@ impl<'a> Review<'a> {
     }
 }
 
-/// Whether the status reports it when this step is rejected. Backups have a condition of their own,
-/// and a prestart only saves time.
+/// Whether a rejection of this step is shown in the status. Backups have a condition of their own, and a
+/// prestart only saves time.
 fn is_reported(step: &Step) -> bool {
     !step.is_for_backup() && !step.is_prestart()
 }

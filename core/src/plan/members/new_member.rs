@@ -59,6 +59,7 @@ struct Indexes<'v, 'a> {
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct IndexRank {
     has_no_service_address: bool,
+    /// Clients may still have the hostname in their DNS caches.
     is_cached: bool,
 }
 

@@ -85,13 +85,13 @@ pub(crate) fn never_started(m: &Member<'_>) -> bool {
 #[expect(clippy::struct_excessive_bools, reason = "independent sort criteria")]
 struct RemovalRank {
     is_retired: bool,
-    /// Removing it does not leave all synced copies on one worker.
+    /// Removing the replica does not leave all synced copies on one worker.
     keeps_copies_apart: bool,
     is_out_of_sync: bool,
     is_on_draining_worker: bool,
-    /// It has no clients left to redirect.
+    /// The replica has no clients left to redirect.
     can_exit_at_once: bool,
-    /// How many members of this shard run on its worker.
+    /// How many members of this shard run on the replica's worker.
     members_on_worker: usize,
     index: u16,
 }

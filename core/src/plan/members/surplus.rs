@@ -131,7 +131,7 @@ fn remove_surplus(v: &ClusterView<'_>, shard: Shard, removal: &Removal<'_, '_>, 
         Removal::DeleteNeverJoined(m) => {
             plan.steps.extend(delete_if_safe(m, 0, "surplus member that never joined"));
         }
-        // The rule for outdated members does this.
+        // The rule for outdated members runs the planned failover.
         Removal::HandOverFirst => {}
         Removal::WaitForReplacement(replica) => {
             plan.wait(

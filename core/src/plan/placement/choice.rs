@@ -8,7 +8,7 @@ use crate::view::{ClusterView, Member};
 /// The score of a worker. Smaller is better, field by field.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Score {
-    /// Whether the worker has no room for another member of this size.
+    /// Whether the worker has no capacity for another member of this size.
     full: bool,
     /// Copies of the same shard on the worker.
     shard_on_worker: usize,

@@ -38,6 +38,7 @@ pub(crate) struct Move<'m, 'a> {
     pub slots: &'m Slots,
     /// Whether this is the target's only source.
     pub is_only_source: bool,
+    /// The reason to record for the migration steps.
     pub why: Reason,
     pub note: &'m str,
 }

@@ -129,7 +129,7 @@ fn sends_meet_to_first(v: &ClusterView<'_>, first: &NodeReport, second: &NodeRep
     !in_new_group
 }
 
-/// Whether the two may be introduced to each other. The cases are listed at the top of this file.
+/// Whether the two nodes may be introduced to each other. The cases are listed at the top of this file.
 fn can_introduce(v: &ClusterView<'_>, a: &MemberNode<'_, '_>, b: &MemberNode<'_, '_>) -> bool {
     let formed = v.snapshot.recorded.formation_complete;
     if have_common_peer(a.1, b.1) {

@@ -36,7 +36,7 @@ pub(crate) fn primary_behind<'v, 'a>(
     primary.map(|(member, _)| member).filter(|member| member.pod.place() == route.to)
 }
 
-/// Returns the Services that route to the node or used to.
+/// Returns the Services that route to the node or used to, each with the state of that route.
 pub(crate) fn visits<'a>(
     v: &ClusterView<'a>,
     node: &NodeId,

@@ -37,6 +37,7 @@ pub fn probe_domain(v: &ClusterView<'_>) -> Option<String> {
     host_names::domain_in_use(v).map(str::to_owned)
 }
 
+/// Returns a probe for each Service route that is in use.
 fn routes(v: &ClusterView<'_>) -> Vec<Probe> {
     let s = v.snapshot;
     let in_use =
