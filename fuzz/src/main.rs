@@ -30,7 +30,7 @@ use libfuzzer_sys::fuzz_target;
 
 use targets::{TARGETS, Target};
 
-static CHOSEN: LazyLock<Target> = LazyLock::new(|| {
+static SELECTED_TARGET: LazyLock<Target> = LazyLock::new(|| {
     let name = std::env::var("FUZZ").unwrap_or_default();
     let known = || TARGETS.map(|target| target.name).join(", ");
     *TARGETS
@@ -39,4 +39,4 @@ static CHOSEN: LazyLock<Target> = LazyLock::new(|| {
         .unwrap_or_else(|| panic!("FUZZ={name:?}: choose one of {}", known()))
 });
 
-fuzz_target!(|input: &str| (CHOSEN.run)(input));
+fuzz_target!(|input: &str| (SELECTED_TARGET.run)(input));

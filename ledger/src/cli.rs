@@ -134,31 +134,31 @@ impl Cli {
     }
 
     async fn wait_for_end(&self, handle: &WriteCheckerHandle) -> Result<()> {
-        let end = Instant::now() + self.duration.unwrap_or(ENDLESS);
+        let deadline = Instant::now() + self.duration.unwrap_or(ENDLESS);
         let mut signals = [signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?];
         let mut commands = self.stdin.then(|| BufReader::new(tokio::io::stdin()).lines());
-        let mut second = interval(Duration::from_secs(1));
+        let mut status_tick = interval(Duration::from_secs(1));
         let mut has_started = false;
-        let mut waiting: FuturesUnordered<BoxFuture<'_, (String, Result<()>)>> = FuturesUnordered::new();
+        let mut flowing_waits: FuturesUnordered<BoxFuture<'_, (String, Result<()>)>> = FuturesUnordered::new();
         eprintln!("writing on {} plain and {} client lanes", self.lanes, self.client_lanes);
         loop {
             tokio::select! {
-                () = sleep_until(end) => break,
+                () = sleep_until(deadline) => break,
                 () = any_signal(&mut signals) => break,
-                _ = second.tick() => print_status(handle),
+                _ = status_tick.tick() => print_status(handle),
                 flowing = handle.wait_flowing_within(ENDLESS), if !has_started => {
                     flowing?;
                     has_started = true;
                     eprintln!("flowing: every plain lane has writes acknowledged");
                 }
-                Some((name, result)) = waiting.next() => print_flowing(&name, result),
+                Some((name, result)) = flowing_waits.next() => print_flowing(&name, result),
                 line = next_line(&mut commands) => match line.as_deref().map(str::trim) {
                     None => commands = None,
                     Some("stop") => break,
                     Some(line) => match line.split_once(' ') {
                         Some(("flowing", name)) => {
                             let name = name.trim().to_owned();
-                            waiting.push(Box::pin(async move { (name, handle.wait_flowing().await) }));
+                            flowing_waits.push(Box::pin(async move { (name, handle.wait_flowing().await) }));
                         }
                         _ => run_command(handle, line),
                     },

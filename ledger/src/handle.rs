@@ -28,7 +28,7 @@ const SLOT_MAP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for [`WriteCheckerHandle::wait_flowing`].
 const FLOWING_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval at which the progress counters are polled.
-const POLL: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// See [`WriteChecker::start`].
 #[derive(Debug)]
@@ -67,12 +67,12 @@ impl WriteChecker {
         let failure = topology.last_failure();
         let stop_topology = CancellationToken::new();
         tokio::spawn(topology.run(stop_topology.clone()));
-        let mut first = routes.hints.current.clone();
+        let mut first_hint = routes.hints.current.clone();
         let limit = SLOT_MAP_TIMEOUT + options.access.tunnel_setup;
-        if !matches!(timeout(limit, first.changed()).await, Ok(Ok(()))) {
+        if !matches!(timeout(limit, first_hint.changed()).await, Ok(Ok(()))) {
             stop_topology.cancel();
-            let why = failure.borrow().clone();
-            bail!("no seed returned a slot map within {limit:?}; last error: {why}");
+            let last_error = failure.borrow().clone();
+            bail!("no seed returned a slot map within {limit:?}; last error: {last_error}");
         }
         let mut handle = WriteCheckerHandle {
             run: format!("{:08x}", rand::random::<u32>()),
@@ -179,7 +179,7 @@ impl WriteCheckerHandle {
                 if let Some(message) = self.lanes.iter().find_map(LiveLane::first_refusal) {
                     bail!("the server rejects the writes: {message}");
                 }
-                sleep(POLL).await;
+                sleep(POLL_INTERVAL).await;
             }
         };
         tokio::select! {
@@ -206,7 +206,7 @@ impl WriteCheckerHandle {
                     stalled.join(", ")
                 );
             }
-            sleep(POLL).await;
+            sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
@@ -236,7 +236,7 @@ impl WriteCheckerHandle {
         let deadline = Instant::now() + self.options.read_back_timeout;
         let keep = self.options.keep_keys;
         let ended = join_all(ended.into_iter().map(|(lane, mut router, mut record)| async move {
-            let unread = match read_counters(&mut router, &lane.key, deadline).await {
+            let read_error = match read_counters(&mut router, &lane.key, deadline).await {
                 Ok(counters) => {
                     record.read_back(&counters);
                     if !keep {
@@ -246,7 +246,7 @@ impl WriteCheckerHandle {
                 }
                 Err(why) => Some(why.to_string()),
             };
-            EndedLane { lane, record, unread }
+            EndedLane { lane, record, unread: read_error }
         }))
         .await;
         let marks = self.marks.lock().map(|marks| marks.clone()).unwrap_or_default();

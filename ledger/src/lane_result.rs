@@ -18,7 +18,7 @@ use crate::errors::{ErrorKind, Errors};
 /// Maximum number of gaps stored. Later gaps only update the gap count and the longest gap.
 const MAX_GAPS: usize = 10_000;
 /// The latency histogram's upper bound, in microseconds (one hour).
-const MAX_LATENCY: u64 = 3_600_000_000;
+const MAX_LATENCY_US: u64 = 3_600_000_000;
 
 /// A gap in a lane's acknowledged writes. Times are relative to the start of the run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,7 +64,7 @@ struct ConnectionStats {
 pub(crate) struct LaneRecord {
     interval: Duration,
     min_gap: Duration,
-    segments: BTreeMap<u32, ConnectionStats>,
+    connections: BTreeMap<u32, ConnectionStats>,
     last_ack: Duration,
     acked: u64,
     errors_since_ack: Errors,
@@ -113,7 +113,7 @@ impl LaneRecord {
         Ok(Self {
             interval,
             min_gap,
-            segments: BTreeMap::new(),
+            connections: BTreeMap::new(),
             last_ack: start,
             acked: 0,
             errors_since_ack: Errors::default(),
@@ -123,7 +123,7 @@ impl LaneRecord {
             longest_gap: Duration::ZERO,
             errors: Errors::default(),
             regressions: Vec::new(),
-            latency: Histogram::new_with_bounds(1, MAX_LATENCY, 3)?,
+            latency: Histogram::new_with_bounds(1, MAX_LATENCY_US, 3)?,
             per_second: Vec::new(),
         })
     }
@@ -139,24 +139,24 @@ impl LaneRecord {
         self.acked += 1;
         self.latency.saturating_record(u64::try_from(latency.as_micros()).unwrap_or(u64::MAX));
         self.count_second(at);
-        let segment = self.segments.entry(field).or_default();
+        let stats = self.connections.entry(field).or_default();
         let before = value.saturating_sub(1);
-        if before < segment.last {
-            self.regressions.push(Regression { at, acknowledged: segment.last, found: before });
-            segment.record_rollback(before);
+        if before < stats.last {
+            self.regressions.push(Regression { at, acknowledged: stats.last, found: before });
+            stats.record_rollback(before);
         } else {
-            segment.unacknowledged += before - segment.last;
+            stats.unacknowledged += before - stats.last;
         }
-        segment.retained += 1;
-        segment.last = value;
+        stats.retained += 1;
+        stats.last = value;
     }
 
-    /// Records a failed write. If it may still have been applied, `sent` is its counter field.
-    pub(crate) fn failed(&mut self, kind: ErrorKind, message: &str, sent: Option<u32>) {
+    /// Records a failed write. If it may still have been applied, `sent_field` is its counter field.
+    pub(crate) fn failed(&mut self, kind: ErrorKind, message: &str, sent_field: Option<u32>) {
         self.errors.add(kind, message);
         self.errors_since_ack.add(kind, message);
-        if let Some(field) = sent {
-            self.segments.entry(field).or_default().uncertain += 1;
+        if let Some(field) = sent_field {
+            self.connections.entry(field).or_default().uncertain += 1;
         }
     }
 
@@ -164,7 +164,7 @@ impl LaneRecord {
     /// backwards. The writes are not counted as lost until the final read-back.
     pub(crate) fn observed_counter(&mut self, field: u32, found: u64, at: Duration) {
         if let Some(acknowledged) =
-            self.segments.get(&field).map(|segment| segment.last).filter(|last| found < *last)
+            self.connections.get(&field).map(|stats| stats.last).filter(|last| found < *last)
         {
             self.regressions.push(Regression { at, acknowledged, found });
         }
@@ -178,25 +178,25 @@ impl LaneRecord {
     /// Compares each counter's final value with its last acknowledged value. A missing counter is
     /// treated as 0.
     pub(crate) fn read_back(&mut self, counters: &BTreeMap<u32, u64>) {
-        for (field, segment) in &mut self.segments {
+        for (field, stats) in &mut self.connections {
             let found = counters.get(field).copied().unwrap_or_default();
-            if found < segment.last {
-                segment.record_rollback(found);
+            if found < stats.last {
+                stats.record_rollback(found);
             } else {
-                segment.unacknowledged += found - segment.last;
+                stats.unacknowledged += found - stats.last;
             }
-            segment.last = found;
+            stats.last = found;
         }
     }
 
     /// Returns the totals across all connections.
     pub(crate) fn sums(&self) -> LaneSums {
         let mut sums = LaneSums { acked: self.acked, ..LaneSums::default() };
-        for segment in self.segments.values() {
-            sums.lost += segment.lost;
-            sums.lost_at_most += segment.lost + if segment.lost > 0 { segment.uncertain } else { 0 };
-            sums.unacknowledged += segment.unacknowledged;
-            sums.uncertain += segment.uncertain;
+        for stats in self.connections.values() {
+            sums.lost += stats.lost;
+            sums.lost_at_most += stats.lost + if stats.lost > 0 { stats.uncertain } else { 0 };
+            sums.unacknowledged += stats.unacknowledged;
+            sums.uncertain += stats.uncertain;
         }
         sums
     }
@@ -254,99 +254,99 @@ mod tests {
 
     #[test]
     fn clean_run_loses_nothing() {
-        let mut a = record();
-        ack(&mut a, 1, 1..=100);
-        a.read_back(&BTreeMap::from([(1, 100)]));
-        assert_eq!(a.sums(), LaneSums { acked: 100, ..LaneSums::default() });
-        assert_eq!((a.longest_gap, a.gap_count, a.errors.failures()), (Duration::ZERO, 0, 0));
+        let mut lane = record();
+        ack(&mut lane, 1, 1..=100);
+        lane.read_back(&BTreeMap::from([(1, 100)]));
+        assert_eq!(lane.sums(), LaneSums { acked: 100, ..LaneSums::default() });
+        assert_eq!((lane.longest_gap, lane.gap_count, lane.errors.failures()), (Duration::ZERO, 0, 0));
     }
 
     #[test]
     fn detects_flush_immediately() {
-        let mut a = record();
-        ack(&mut a, 1, 1..=791);
-        ack(&mut a, 1, 1..=9);
-        let seen = &a.regressions[0];
-        assert_eq!((seen.acknowledged, seen.found), (791, 0));
-        a.read_back(&BTreeMap::from([(1, 9)]));
-        let b = a.sums();
-        assert_eq!((b.acked, b.lost, b.lost_at_most), (800, 791, 791));
+        let mut lane = record();
+        ack(&mut lane, 1, 1..=791);
+        ack(&mut lane, 1, 1..=9);
+        let regression = &lane.regressions[0];
+        assert_eq!((regression.acknowledged, regression.found), (791, 0));
+        lane.read_back(&BTreeMap::from([(1, 9)]));
+        let sums = lane.sums();
+        assert_eq!((sums.acked, sums.lost, sums.lost_at_most), (800, 791, 791));
     }
 
     #[test]
     fn counts_losses_on_earlier_connections() {
-        let mut a = record();
-        ack(&mut a, 1, 1..=10);
-        ack(&mut a, 2, 1..=5);
-        a.observed_counter(1, 0, ms(70));
-        assert_eq!(a.sums().lost, 0);
-        a.read_back(&BTreeMap::from([(2, 5)]));
-        assert_eq!(a.sums().lost, 10);
-        assert_eq!(a.regressions, vec![Regression { at: ms(70), acknowledged: 10, found: 0 }]);
+        let mut lane = record();
+        ack(&mut lane, 1, 1..=10);
+        ack(&mut lane, 2, 1..=5);
+        lane.observed_counter(1, 0, ms(70));
+        assert_eq!(lane.sums().lost, 0);
+        lane.read_back(&BTreeMap::from([(2, 5)]));
+        assert_eq!(lane.sums().lost, 10);
+        assert_eq!(lane.regressions, vec![Regression { at: ms(70), acknowledged: 10, found: 0 }]);
     }
 
     #[test]
     fn unacknowledged_write_does_not_mask_loss() {
-        let mut a = record();
-        ack(&mut a, 1, 1..=10);
-        a.failed(ErrorKind::Timeout, "", Some(1));
-        ack(&mut a, 2, 1..=5);
-        a.read_back(&BTreeMap::from([(1, 11), (2, 4)]));
+        let mut lane = record();
+        ack(&mut lane, 1, 1..=10);
+        lane.failed(ErrorKind::Timeout, "", Some(1));
+        ack(&mut lane, 2, 1..=5);
+        lane.read_back(&BTreeMap::from([(1, 11), (2, 4)]));
         let expected = LaneSums { acked: 15, lost: 1, lost_at_most: 1, unacknowledged: 1, uncertain: 1 };
-        assert_eq!(a.sums(), expected);
+        assert_eq!(lane.sums(), expected);
     }
 
     #[test]
     fn uncertain_write_raises_loss_upper_bound() {
-        let mut a = record();
-        ack(&mut a, 1, 1..=10);
-        a.failed(ErrorKind::Reset, "", Some(1));
-        a.read_back(&BTreeMap::from([(1, 7)]));
-        let b = a.sums();
-        assert_eq!((b.lost, b.lost_at_most), (3, 4));
+        let mut lane = record();
+        ack(&mut lane, 1, 1..=10);
+        lane.failed(ErrorKind::Reset, "", Some(1));
+        lane.read_back(&BTreeMap::from([(1, 7)]));
+        let sums = lane.sums();
+        assert_eq!((sums.lost, sums.lost_at_most), (3, 4));
     }
 
     #[test]
     fn duplicate_write_counts_as_unacknowledged() {
-        let mut a = record();
-        ack(&mut a, 1, 1..=10);
-        ack(&mut a, 1, 12..=20);
-        a.read_back(&BTreeMap::from([(1, 20)]));
-        let b = a.sums();
-        assert_eq!((b.acked, b.lost, b.unacknowledged), (19, 0, 1));
+        let mut lane = record();
+        ack(&mut lane, 1, 1..=10);
+        ack(&mut lane, 1, 12..=20);
+        lane.read_back(&BTreeMap::from([(1, 20)]));
+        let sums = lane.sums();
+        assert_eq!((sums.acked, sums.lost, sums.unacknowledged), (19, 0, 1));
     }
 
     #[test]
     fn startup_gap_is_optional() {
         for (counts_startup_gap, gap) in [(true, 996), (false, 0)] {
-            let mut a = LaneRecord { counts_startup_gap, ..record() };
-            a.acknowledged(1, 1, ms(1000), ms(1000));
-            assert_eq!(a.longest_gap, ms(gap));
+            let mut lane = LaneRecord { counts_startup_gap, ..record() };
+            lane.acknowledged(1, 1, ms(1000), ms(1000));
+            assert_eq!(lane.longest_gap, ms(gap));
         }
     }
 
     #[test]
     fn gaps_exclude_interval_and_record_errors() {
-        let mut a = record();
-        ack(&mut a, 1, 1..=1);
-        a.failed(ErrorKind::Refused, "", None);
-        a.failed(ErrorKind::ClusterDown, "", None);
-        a.acknowledged(1, 2, ms(108), ms(100));
-        a.acknowledged(1, 3, ms(115), ms(1));
-        assert_eq!(a.gaps.len(), 1, "a 3 ms delay should be too short to count as a gap");
-        let gap = &a.gaps[0];
+        let mut lane = record();
+        ack(&mut lane, 1, 1..=1);
+        lane.failed(ErrorKind::Refused, "", None);
+        lane.failed(ErrorKind::ClusterDown, "", None);
+        lane.acknowledged(1, 2, ms(108), ms(100));
+        lane.acknowledged(1, 3, ms(115), ms(1));
+        assert_eq!(lane.gaps.len(), 1, "a 3 ms delay should be too short to count as a gap");
+        let gap = &lane.gaps[0];
         assert_eq!((gap.start, gap.length, gap.open), (ms(4), ms(100), false));
         assert_eq!(gap.errors.summary(), "CLUSTERDOWN 1, refused 1");
-        a.ended(ms(1119));
-        assert_eq!((a.gaps[1].length, a.gaps[1].open, a.longest_gap), (ms(1000), true, ms(1000)));
+        lane.ended(ms(1119));
+        assert_eq!((lane.gaps[1].length, lane.gaps[1].open, lane.longest_gap), (ms(1000), true, ms(1000)));
     }
 
     #[test]
     fn counts_writes_per_second() {
-        let mut a = record();
-        a.acknowledged(1, 1, ms(10), ms(1));
-        a.acknowledged(1, 2, ms(990), ms(1));
-        a.acknowledged(1, 3, ms(2500), ms(1));
-        assert_eq!(a.per_second, vec![2, 0, 1]);
+        let mut lane = record();
+        lane.acknowledged(1, 1, ms(10), ms(1));
+        lane.acknowledged(1, 2, ms(990), ms(1));
+        lane.acknowledged(1, 3, ms(2500), ms(1));
+        assert_eq!(lane.per_second, vec![2, 0, 1]);
     }
 }

@@ -144,7 +144,7 @@ impl Lane {
         };
         (0..count)
             .map(|index| {
-                let slot = middle(index, count);
+                let slot = middle_slot(index, count);
                 let key = format!("{prefix}valkey-ledger:{run}:{name}:{index}:{{{}}}", tag_for(slot));
                 Self { kind, index, slot, key }
             })
@@ -152,9 +152,9 @@ impl Lane {
     }
 }
 
-fn middle(index: u16, count: u16) -> u16 {
-    let middle = (u32::from(index) * 2 + 1) * u32::from(SLOTS) / (u32::from(count) * 2);
-    u16::try_from(middle).unwrap_or(SLOTS - 1)
+fn middle_slot(index: u16, count: u16) -> u16 {
+    let slot = (u32::from(index) * 2 + 1) * u32::from(SLOTS) / (u32::from(count) * 2);
+    u16::try_from(slot).unwrap_or(SLOTS - 1)
 }
 
 #[cfg(test)]
@@ -170,21 +170,21 @@ mod tests {
             assert_eq!(lanes.iter().filter(|lane| range.contains(&lane.slot)).count(), 4);
         }
         assert!(lanes.iter().all(|lane| key_slot(&lane.key) == lane.slot && lane.key.starts_with("app:")));
-        assert_eq!((middle(0, 1), middle(SLOTS - 1, SLOTS)), (SLOTS / 2, SLOTS - 1));
+        assert_eq!((middle_slot(0, 1), middle_slot(SLOTS - 1, SLOTS)), (SLOTS / 2, SLOTS - 1));
     }
 
     #[test]
     fn rejects_invalid_options() {
-        let with = |change: fn(&mut Options)| {
+        let check_with = |change: fn(&mut Options)| {
             let mut options = Options::new(vec!["h:1".into()]);
             change(&mut options);
             options.check().map_err(|error| error.to_string())
         };
-        assert_eq!(with(|_| ()), Ok(()));
-        assert!(with(|o| o.seeds.clear()).unwrap_err().contains("host:port"));
-        assert!(with(|o| o.seeds = vec!["h".into()]).unwrap_err().contains("h:6379"));
-        assert!(with(|o| o.lanes = 0).is_err());
-        assert!(with(|o| o.rate = f64::NAN).is_err());
-        assert!(with(|o| o.timeout = Duration::ZERO).is_err());
+        assert_eq!(check_with(|_| ()), Ok(()));
+        assert!(check_with(|o| o.seeds.clear()).unwrap_err().contains("host:port"));
+        assert!(check_with(|o| o.seeds = vec!["h".into()]).unwrap_err().contains("h:6379"));
+        assert!(check_with(|o| o.lanes = 0).is_err());
+        assert!(check_with(|o| o.rate = f64::NAN).is_err());
+        assert!(check_with(|o| o.timeout = Duration::ZERO).is_err());
     }
 }

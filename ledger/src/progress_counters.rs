@@ -79,9 +79,9 @@ impl Recorder {
         self.publish();
     }
 
-    pub(crate) fn failed(&mut self, kind: ErrorKind, message: &str, sent: Option<u32>) {
-        self.record.failed(kind, message, sent);
-        if kind == ErrorKind::Other && sent.is_some() {
+    pub(crate) fn failed(&mut self, kind: ErrorKind, message: &str, sent_field: Option<u32>) {
+        self.record.failed(kind, message, sent_field);
+        if kind == ErrorKind::Other && sent_field.is_some() {
             self.counters.refusal.get_or_init(|| message.to_owned());
         }
         if !kind.is_redirect() {

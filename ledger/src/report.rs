@@ -187,8 +187,8 @@ impl WriteReport {
     /// Summarises the plain lanes between two offsets in milliseconds. Gaps below the minimum
     /// length are not included.
     pub fn window(&self, from_ms: f64, to_ms: f64) -> Window {
-        let inside = |gap: &&GapReport| gap.start_ms <= to_ms && gap.start_ms + gap.length_ms >= from_ms;
-        let gaps: Vec<_> = self.plain().flat_map(|lane| lane.gaps.iter().filter(inside)).collect();
+        let overlaps = |gap: &&GapReport| gap.start_ms <= to_ms && gap.start_ms + gap.length_ms >= from_ms;
+        let gaps: Vec<_> = self.plain().flat_map(|lane| lane.gaps.iter().filter(overlaps)).collect();
         let longest_gap_ms = gaps.iter().map(|gap| gap.length_ms).fold(0.0, f64::max);
         Window { longest_gap_ms, gaps: gaps.len() }
     }
@@ -312,9 +312,9 @@ impl From<&Regression> for RegressionReport {
 
 impl Latency {
     fn of(histogram: &Histogram<u64>) -> Self {
-        let at = |quantile| as_milliseconds(Duration::from_micros(histogram.value_at_quantile(quantile)));
+        let quantile_ms = |quantile| as_milliseconds(Duration::from_micros(histogram.value_at_quantile(quantile)));
         let max_ms = as_milliseconds(Duration::from_micros(histogram.max()));
-        Self { p50_ms: at(0.5), p99_ms: at(0.99), p999_ms: at(0.999), max_ms }
+        Self { p50_ms: quantile_ms(0.5), p99_ms: quantile_ms(0.99), p999_ms: quantile_ms(0.999), max_ms }
     }
 }
 

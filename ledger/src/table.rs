@@ -75,7 +75,7 @@ impl WriteReport {
             "P50 / P99.9 ms",
             "ERRORS",
         ]);
-        let mut row = |title: &str, totals: &Totals| {
+        let mut add_row = |title: &str, totals: &Totals| {
             builder.push_record([
                 title.to_owned(),
                 totals.lanes.to_string(),
@@ -88,9 +88,9 @@ impl WriteReport {
                 totals.errors.summary(),
             ]);
         };
-        row("plain (judged)", &self.judged);
+        add_row("plain (judged)", &self.judged);
         if let Some(client) = &self.client {
-            row("client library", client);
+            add_row("client library", client);
         }
         builder.build().with(Style::blank()).to_string()
     }
@@ -101,12 +101,12 @@ impl WriteReport {
         let mut gaps: Vec<(String, GapReport)> = self.lanes.iter().flat_map(lane_gaps).collect();
         gaps.sort_by(|(_, a), (_, b)| b.length_ms.total_cmp(&a.length_ms));
         gaps.truncate(MAX_LISTED_GAPS);
-        let line = |(lane, gap): &(String, GapReport)| {
+        let describe = |(lane, gap): &(String, GapReport)| {
             let GapReport { start_ms, length_ms, open, errors } = gap;
-            let end = if *open { ", ongoing" } else { "" };
-            format!("gap of {length_ms:.1} ms at {start_ms:.0} ms on {lane}{end} ({})", errors.summary())
+            let suffix = if *open { ", ongoing" } else { "" };
+            format!("gap of {length_ms:.1} ms at {start_ms:.0} ms on {lane}{suffix} ({})", errors.summary())
         };
-        gaps.iter().map(line).collect()
+        gaps.iter().map(describe).collect()
     }
 }
 
@@ -130,9 +130,9 @@ mod tests {
     #[test]
     fn summary_lists_losses_gaps_and_errors() {
         let text = crate::report::tests::sample().summary();
-        let words = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
+        let collapse_spaces = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(
-            text.lines().any(|line| words(line).starts_with("plain 0 8192 2 1 to 2 0 1 500.0")),
+            text.lines().any(|line| collapse_spaces(line).starts_with("plain 0 8192 2 1 to 2 0 1 500.0")),
             "{text}"
         );
         assert!(text.contains("gap of 500.0 ms at 4 ms on plain 0 (timeout 1)"), "{text}");

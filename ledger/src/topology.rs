@@ -67,14 +67,14 @@ impl Hint {
 #[derive(Debug, Default)]
 pub(crate) struct StalledLanes {
     lanes: AtomicUsize,
-    began: Notify,
+    stall_started: Notify,
 }
 
 impl StalledLanes {
     /// Registers a stalled lane until the guard is dropped.
     pub(crate) fn enter(self: &Arc<Self>) -> StallGuard {
         if self.lanes.fetch_add(1, Ordering::Relaxed) == 0 {
-            self.began.notify_one();
+            self.stall_started.notify_one();
         }
         StallGuard(Arc::clone(self))
     }
@@ -179,7 +179,7 @@ impl Topology {
             tokio::select! {
                 () = stop.cancelled() => return,
                 Some(finished) = self.running.next() => self.take(finished),
-                () = stalled.began.notified() => due = Instant::now(),
+                () = stalled.stall_started.notified() => due = Instant::now(),
                 Some(addr) = self.redirects.1.recv() => {
                     if self.add_nodes(&BTreeSet::from([addr])) {
                         due = Instant::now();
@@ -218,14 +218,14 @@ impl Topology {
         let seeds = self.seeds.clone();
         let failure = self.last_failure.clone();
         self.running.push(Box::pin(async move {
-            let mut found = BTreeSet::new();
+            let mut seed_addrs = BTreeSet::new();
             for seed in &seeds {
                 match tokio::net::lookup_host(seed.as_str()).await {
-                    Ok(addrs) => found.extend(addrs),
+                    Ok(addrs) => seed_addrs.extend(addrs),
                     Err(error) => drop(failure.send_replace(format!("{seed}: {error}"))),
                 }
             }
-            TaskResult::Resolved(found)
+            TaskResult::Resolved(seed_addrs)
         }));
     }
 
@@ -239,8 +239,8 @@ impl Topology {
                 self.in_slot_map = addrs;
                 self.last_reply_at = Some(Instant::now());
                 if hint.owners.is_empty() {
-                    let why = format!("{} reports no assigned slots: form the cluster first", node.addr);
-                    self.last_failure.send_replace(why);
+                    let reason = format!("{} reports no assigned slots: form the cluster first", node.addr);
+                    self.last_failure.send_replace(reason);
                 }
                 self.hints.send_if_modified(|current| {
                     let changed = *current != hint;
@@ -249,10 +249,10 @@ impl Topology {
                 });
                 self.idle.push_back(node);
             }
-            TaskResult::Queried(node, Err(why)) => {
-                self.last_failure.send_replace(format!("{}: {why}", node.addr));
-                let old = node.unreachable_since.is_some_and(|since| since.elapsed() > FORGET_AFTER);
-                if old && !self.in_slot_map.contains(&node.addr) {
+            TaskResult::Queried(node, Err(reason)) => {
+                self.last_failure.send_replace(format!("{}: {reason}", node.addr));
+                let expired = node.unreachable_since.is_some_and(|since| since.elapsed() > FORGET_AFTER);
+                if expired && !self.in_slot_map.contains(&node.addr) {
                     self.known.remove(&node.addr);
                 } else {
                     self.idle.push_back(node);
@@ -279,14 +279,14 @@ async fn query_node(
     resolver: Resolver,
     request_timeout: Duration,
 ) -> TaskResult {
-    let answer = fetch_slot_map(&mut node, &access, &resolver, request_timeout).await;
-    if answer.is_ok() {
+    let result = fetch_slot_map(&mut node, &access, &resolver, request_timeout).await;
+    if result.is_ok() {
         node.unreachable_since = None;
     } else {
         node.connection = None;
         node.unreachable_since.get_or_insert_with(Instant::now);
     }
-    TaskResult::Queried(node, answer)
+    TaskResult::Queried(node, result)
 }
 
 async fn fetch_slot_map(

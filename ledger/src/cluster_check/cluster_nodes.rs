@@ -61,17 +61,17 @@ impl View {
 impl ViewLine {
     /// Parses `id ip:port@bus[,hostname[,key=value…]] flags primary ping pong epoch link slot…`.
     fn read(line: &str) -> Option<Self> {
-        let mut words = line.split_whitespace();
-        let (id, endpoint, flags, primary) = (words.next()?, words.next()?, words.next()?, words.next()?);
-        let (_, _, epoch, bus) = (words.next()?, words.next()?, words.next()?, words.next()?);
+        let mut fields = line.split_whitespace();
+        let (id, endpoint, flags, primary) = (fields.next()?, fields.next()?, fields.next()?, fields.next()?);
+        let (_, _, epoch, link_state) = (fields.next()?, fields.next()?, fields.next()?, fields.next()?);
         let flags: Vec<_> = flags.split(',').collect();
-        let bad = ["fail?", "fail", "handshake", "noaddr"];
+        let known_problem_flags = ["fail?", "fail", "handshake", "noaddr"];
         let (mut slots, mut open) = (Vec::new(), Vec::new());
-        for word in words {
-            if word.starts_with('[') {
-                open.push(word.to_owned());
+        for field in fields {
+            if field.starts_with('[') {
+                open.push(field.to_owned());
             } else {
-                let (first, last) = word.split_once('-').unwrap_or((word, word));
+                let (first, last) = field.split_once('-').unwrap_or((field, field));
                 slots.push((first.parse().ok()?, last.parse().ok()?));
             }
         }
@@ -84,9 +84,9 @@ impl ViewLine {
             myself: flags.contains(&"myself"),
             primary: flags.contains(&"master"),
             replica_of: (primary != "-").then(|| primary.to_owned()),
-            problem_flags: flags.iter().filter(|flag| bad.contains(flag)).map(ToString::to_string).collect(),
+            problem_flags: flags.iter().filter(|flag| known_problem_flags.contains(flag)).map(ToString::to_string).collect(),
             epoch: epoch.parse().ok()?,
-            linked: bus == "connected",
+            linked: link_state == "connected",
             slots,
             open,
         })
@@ -104,7 +104,7 @@ mod tests {
 
     /// From a Valkey 9.1.2 cluster with 3 primaries and 3 replicas. The third primary was killed, and
     /// one slot is migrating.
-    const TEXT: &str = "\
+    const NODES_REPLY: &str = "\
 9e0f86d4 127.0.1.1:7000@17000,,shard-id=aa myself,master - 0 0 1 connected 0-5459 5460 [5460->-77a1]
 77a1 127.0.1.2:7000@17000,host-2 master - 0 1700000000 2 connected 5461-10922
 c3 127.0.1.3:7000@17000 master,fail? - 1700000001 1700000000 3 disconnected 10923-16383
@@ -114,7 +114,7 @@ e5 :0@0 slave,noaddr,fail 77a1 0 0 2 disconnected
 
     #[test]
     fn parses_flags_slots_and_migrations() {
-        let view = View::read(TEXT).unwrap();
+        let view = View::read(NODES_REPLY).unwrap();
         let me = view.myself().unwrap();
         assert_eq!((me.slot_count(), me.open.len(), me.primary), (5461, 1, true));
         assert_eq!(view.of("77a1").unwrap().endpoint.as_ref().unwrap().to_string(), "127.0.1.2:7000");

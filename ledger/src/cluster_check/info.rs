@@ -44,18 +44,18 @@ pub fn info_fields(text: &str) -> BTreeMap<&str, &str> {
 impl Replication {
     /// Parses an `INFO replication persistence` reply.
     pub fn read(text: &str) -> Self {
-        let lines = info_fields(text);
-        let is_set = |name: &str| lines.get(name).is_some_and(|value| *value != "0");
-        let primary = lines.get("role") == Some(&"master");
+        let fields = info_fields(text);
+        let is_set = |name: &str| fields.get(name).is_some_and(|value| *value != "0");
+        let primary = fields.get("role") == Some(&"master");
         let offset = if primary { "master_repl_offset" } else { "slave_repl_offset" };
         Self {
             primary,
-            primary_host: lines.get("master_host").map(|host| (*host).to_owned()),
-            link_up: lines.get("master_link_status") == Some(&"up"),
+            primary_host: fields.get("master_host").map(|host| (*host).to_owned()),
+            link_up: fields.get("master_link_status") == Some(&"up"),
             syncing: is_set("master_sync_in_progress"),
             loading: is_set("loading") || is_set("async_loading"),
-            replicas: lines.iter().filter_map(|(name, value)| listed(name, value)).collect(),
-            offset: lines.get(offset).and_then(|value| value.parse().ok()).unwrap_or_default(),
+            replicas: fields.iter().filter_map(|(name, value)| listed(name, value)).collect(),
+            offset: fields.get(offset).and_then(|value| value.parse().ok()).unwrap_or_default(),
         }
     }
 
@@ -102,17 +102,17 @@ mod tests {
 
     #[test]
     fn reports_out_of_sync_reason() {
-        let with = |change: &str| {
+        let reason_with = |change: &str| {
             let text = "role:slave\nmaster_link_status:up\nmaster_sync_in_progress:0\nloading:0\nslave_repl_offset:9\n";
             let (name, _) = change.split_once(':').unwrap();
             let edited: Vec<_> =
                 text.lines().filter(|line| !line.starts_with(name)).chain([change]).collect();
             Replication::read(&edited.join("\n")).behind()
         };
-        assert_eq!(with("x:0"), None);
-        assert_eq!(with("master_link_status:down"), Some("has no link to its primary"));
-        assert_eq!(with("master_sync_in_progress:1"), Some("is in a full sync"));
-        assert_eq!(with("loading:1"), Some("is loading its data set"));
-        assert_eq!(with("role:master"), Some("reports that it is a primary"));
+        assert_eq!(reason_with("x:0"), None);
+        assert_eq!(reason_with("master_link_status:down"), Some("has no link to its primary"));
+        assert_eq!(reason_with("master_sync_in_progress:1"), Some("is in a full sync"));
+        assert_eq!(reason_with("loading:1"), Some("is loading its data set"));
+        assert_eq!(reason_with("role:master"), Some("reports that it is a primary"));
     }
 }

@@ -28,7 +28,7 @@ pub use crate::cluster_check::verdict::{ClusterCheck, Expected, Replica, Shard};
 /// Per-node timeout in a single check.
 const REPLY_TIMEOUT: Duration = Duration::from_millis(500);
 /// Delay between checks while waiting.
-const PAUSE: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How many problems an error message lists.
 const MAX_LISTED_PROBLEMS: usize = 12;
 
@@ -59,10 +59,10 @@ impl ClusterCheck {
             }
             if started_at.elapsed() >= limit {
                 let more = problems.len().saturating_sub(MAX_LISTED_PROBLEMS);
-                let named = problems.into_iter().take(MAX_LISTED_PROBLEMS).collect::<Vec<_>>().join("\n  ");
-                bail!("after {limit:?} the cluster is still not healthy:\n  {named}\n  and {more} more");
+                let listed = problems.into_iter().take(MAX_LISTED_PROBLEMS).collect::<Vec<_>>().join("\n  ");
+                bail!("after {limit:?} the cluster is still not healthy:\n  {listed}\n  and {more} more");
             }
-            sleep(PAUSE).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 }

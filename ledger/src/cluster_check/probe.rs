@@ -63,18 +63,18 @@ impl Prober {
             let connection = cached.remove(addr);
             async move { (*addr, query_node(access, *addr, connection, limit).await) }
         });
-        let mut seen = BTreeMap::new();
+        let mut answers = BTreeMap::new();
         for (addr, answer) in join_all(queries).await {
             let answer = match answer {
                 Ok((facts, connection)) => {
                     self.connections.insert(addr, connection);
                     Answer::Answered(Box::new(facts))
                 }
-                Err(why) => Answer::Unresponsive(why),
+                Err(reason) => Answer::Unresponsive(reason),
             };
-            seen.insert(addr, answer);
+            answers.insert(addr, answer);
         }
-        seen
+        answers
     }
 }
 

@@ -93,17 +93,17 @@ impl Sampler {
         let (nodes, seeds) = watch::channel(nodes);
         let (latest_check, latest) = watch::channel(ClusterCheck::default());
         let (samples, stop, start_time) = (Arc::default(), CancellationToken::new(), Instant::now());
-        let work = Arc::new(SamplerTask {
+        let sampler = Arc::new(SamplerTask {
             access,
             limit,
-            idle: Mutex::default(),
+            idle_probers: Mutex::default(),
             seeds,
             follow,
             latest_check,
             samples: Arc::clone(&samples),
             start_time,
         });
-        let task = tokio::spawn(work.run(period, stop.clone()));
+        let task = tokio::spawn(sampler.run(period, stop.clone()));
         SamplerHandle { nodes, latest, samples, start_time, task, stop }
     }
 
@@ -117,7 +117,7 @@ struct SamplerTask {
     access: Access,
     limit: Duration,
     /// A pool of idle probers with their open connections.
-    idle: Mutex<Vec<Prober>>,
+    idle_probers: Mutex<Vec<Prober>>,
     seeds: watch::Receiver<Vec<SocketAddr>>,
     follow: Option<AddressMap>,
     latest_check: watch::Sender<ClusterCheck>,
@@ -127,12 +127,12 @@ struct SamplerTask {
 
 impl SamplerTask {
     async fn run(self: Arc<Self>, period: Duration, stop: CancellationToken) {
-        let mut due = interval(period);
-        due.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        let mut ticker = interval(period);
+        ticker.set_missed_tick_behavior(MissedTickBehavior::Skip);
         let mut checks = JoinSet::new();
         loop {
             tokio::select! {
-                _ = due.tick() => {}
+                _ = ticker.tick() => {}
                 () = stop.cancelled() => break,
             }
             while checks.try_join_next().is_some() {}
@@ -146,10 +146,10 @@ impl SamplerTask {
     async fn sample(self: Arc<Self>) {
         let at = self.start_time.elapsed();
         let nodes: Vec<_> = self.nodes().into_iter().collect();
-        let idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner).pop();
-        let mut prober = idle.unwrap_or_else(|| Prober::new(self.access.clone(), self.limit));
+        let pooled = self.idle_probers.lock().unwrap_or_else(PoisonError::into_inner).pop();
+        let mut prober = pooled.unwrap_or_else(|| Prober::new(self.access.clone(), self.limit));
         let check = ClusterCheck { seen: prober.ask(&nodes).await };
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner).push(prober);
+        self.idle_probers.lock().unwrap_or_else(PoisonError::into_inner).push(prober);
         if self.insert_sample(Sample::of(&check, at)) {
             self.latest_check.send_replace(check);
         }
@@ -249,12 +249,12 @@ impl History {
     /// Returns the longest uninterrupted time during which each shard had fewer than `desired`
     /// copies in sync. Shards that always had enough are left out.
     pub fn longest_below(&self, desired: usize) -> BTreeMap<String, Duration> {
-        let mut now: BTreeMap<&String, Duration> = BTreeMap::new();
+        let mut streaks: BTreeMap<&String, Duration> = BTreeMap::new();
         let mut longest: BTreeMap<String, Duration> = BTreeMap::new();
         for (sample, duration) in self.with_durations() {
-            now.retain(|shard, _| sample.copies.get(*shard).is_some_and(|copies| *copies < desired));
+            streaks.retain(|shard, _| sample.copies.get(*shard).is_some_and(|copies| *copies < desired));
             for (shard, _) in sample.copies.iter().filter(|(_, copies)| **copies < desired) {
-                let streak = now.entry(shard).or_default();
+                let streak = streaks.entry(shard).or_default();
                 *streak += duration;
                 let longest_streak = longest.entry(shard.clone()).or_default();
                 *longest_streak = (*longest_streak).max(*streak);
@@ -296,9 +296,9 @@ impl History {
         let mut builder = Builder::default();
         builder.push_record(["SECONDS", "FORMED", "SLOTS", "COPIES IN SYNC (fewest)"]);
         let seconds = self.by_second();
-        let same =
+        let same_values =
             |a: &Second, b: &Second| (&a.copies, a.covered, a.formed) == (&b.copies, b.covered, b.formed);
-        for run in seconds.chunk_by(same) {
+        for run in seconds.chunk_by(same_values) {
             if let (Some(first), Some(last)) = (run.first(), run.last()) {
                 let copies: Vec<_> =
                     first.copies.iter().map(|(id, n)| format!("{}={n}", short_id(id))).collect();

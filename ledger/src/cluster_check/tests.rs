@@ -60,7 +60,7 @@ fn problems(change: impl FnOnce(&mut BTreeMap<usize, NodeFacts>)) -> Vec<String>
 }
 
 /// Replaces text in one node's view.
-fn edit(nodes: &mut BTreeMap<usize, NodeFacts>, viewer: usize, from: &str, to: &str) {
+fn edit_view(nodes: &mut BTreeMap<usize, NodeFacts>, viewer: usize, from: &str, to: &str) {
     let text: String = (1..=4).map(|n| line(n, viewer)).collect();
     assert!(text.contains(from), "{text}");
     nodes.get_mut(&viewer).unwrap().view = View::read(&text.replace(from, to)).unwrap();
@@ -73,8 +73,8 @@ fn healthy_cluster_reports_topology_without_problems() {
     assert!(check.formed());
     assert_eq!(check.covered(), 16_384);
     let shards = check.shards();
-    let found: Vec<_> = shards.iter().map(|s| (s.id.as_str(), s.primary_addr, s.slots, s.copies())).collect();
-    assert_eq!(found, [("shard1", Some(addr(1)), 8192, 2), ("shard2", Some(addr(2)), 8192, 2)]);
+    let topology: Vec<_> = shards.iter().map(|s| (s.id.as_str(), s.primary_addr, s.slots, s.copies())).collect();
+    assert_eq!(topology, [("shard1", Some(addr(1)), 8192, 2), ("shard2", Some(addr(2)), 8192, 2)]);
     assert_eq!(shards[0].replicas[0].addr, addr(3));
     let expected = Expected { shards: Some(2), replicas: Some(1), node_timeout_ms: Some(2000) };
     assert_eq!(check.problems_against(&expected), Vec::<String>::new());
@@ -84,51 +84,51 @@ fn healthy_cluster_reports_topology_without_problems() {
 
 #[test]
 fn detects_disagreements_between_nodes() {
-    let seen = problems(|nodes| {
-        edit(nodes, 4, "id1 127.0.1.1:7000@17000 master", "id1 127.0.1.1:7000@17000 master,fail?");
+    let reported = problems(|nodes| {
+        edit_view(nodes, 4, "id1 127.0.1.1:7000@17000 master", "id1 127.0.1.1:7000@17000 master,fail?");
     });
-    assert_eq!(seen, ["127.0.1.4:7000 sees 127.0.1.1:7000 as fail?"]);
-    let seen = problems(|nodes| edit(nodes, 4, "slave id1", "master -"));
-    assert_eq!(seen, ["127.0.1.4:7000 and 127.0.1.3:7000 disagree on the role or primary of 127.0.1.3:7000"]);
-    let seen = problems(|nodes| edit(nodes, 3, " 8192-16383", " 8192-16000"));
-    assert_eq!(seen, ["127.0.1.3:7000 sees 7809 slots at 127.0.1.2:7000, it owns 8192"]);
-    let seen = problems(|nodes| edit(nodes, 2, "id4 127.0.1.4", "id9 127.0.1.9"));
-    assert_eq!(seen.len(), 2, "one missing and one unexpected node: {seen:?}");
-    assert!(seen[1].contains("id9 at 127.0.1.9:7000"), "{seen:?}");
+    assert_eq!(reported, ["127.0.1.4:7000 sees 127.0.1.1:7000 as fail?"]);
+    let reported = problems(|nodes| edit_view(nodes, 4, "slave id1", "master -"));
+    assert_eq!(reported, ["127.0.1.4:7000 and 127.0.1.3:7000 disagree on the role or primary of 127.0.1.3:7000"]);
+    let reported = problems(|nodes| edit_view(nodes, 3, " 8192-16383", " 8192-16000"));
+    assert_eq!(reported, ["127.0.1.3:7000 sees 7809 slots at 127.0.1.2:7000, it owns 8192"]);
+    let reported = problems(|nodes| edit_view(nodes, 2, "id4 127.0.1.4", "id9 127.0.1.9"));
+    assert_eq!(reported.len(), 2, "one missing and one unexpected node: {reported:?}");
+    assert!(reported[1].contains("id9 at 127.0.1.9:7000"), "{reported:?}");
 }
 
 #[test]
 fn detects_unowned_contested_and_migrating_slots() {
-    let seen = problems(|nodes| (1..=4).for_each(|viewer| edit(nodes, viewer, " 8192-16383", " 8193-16383")));
-    assert_eq!(seen, ["1 slots have no responsive owner"]);
-    let seen = problems(|nodes| (1..=4).for_each(|viewer| edit(nodes, viewer, " 8192-16383", " 8191-16383")));
-    assert_eq!(seen, ["1 slots have several owners, e.g. 8191: [127.0.1.1:7000, 127.0.1.2:7000]"]);
-    let seen = problems(|nodes| edit(nodes, 1, " 0-8191", " 0-8191 [7->-id2]"));
-    assert_eq!(seen, ["127.0.1.1:7000 has migrating slots: [7->-id2]"]);
+    let reported = problems(|nodes| (1..=4).for_each(|viewer| edit_view(nodes, viewer, " 8192-16383", " 8193-16383")));
+    assert_eq!(reported, ["1 slots have no responsive owner"]);
+    let reported = problems(|nodes| (1..=4).for_each(|viewer| edit_view(nodes, viewer, " 8192-16383", " 8191-16383")));
+    assert_eq!(reported, ["1 slots have several owners, e.g. 8191: [127.0.1.1:7000, 127.0.1.2:7000]"]);
+    let reported = problems(|nodes| edit_view(nodes, 1, " 0-8191", " 0-8191 [7->-id2]"));
+    assert_eq!(reported, ["127.0.1.1:7000 has migrating slots: [7->-id2]"]);
 }
 
 #[test]
 fn detects_epoch_collision_and_failed_state() {
-    let seen = problems(|nodes| {
+    let reported = problems(|nodes| {
         (1..=4).for_each(|viewer| {
             let myself = if viewer == 2 { "myself," } else { "" };
             let from = format!("{myself}master - 0 0 2");
-            edit(nodes, viewer, &from, &from.replace("0 0 2", "0 0 1"));
+            edit_view(nodes, viewer, &from, &from.replace("0 0 2", "0 0 1"));
         });
         nodes.get_mut(&3).unwrap().state_ok = false;
     });
-    assert_eq!(seen.len(), 2, "{seen:?}");
-    assert!(seen[0].starts_with("config epoch 1 is shared"), "{seen:?}");
-    assert_eq!(seen[1], "127.0.1.3:7000 reports that the cluster state is not ok");
+    assert_eq!(reported.len(), 2, "{reported:?}");
+    assert!(reported[0].starts_with("config epoch 1 is shared"), "{reported:?}");
+    assert_eq!(reported[1], "127.0.1.3:7000 reports that the cluster state is not ok");
 }
 
 #[test]
 fn in_sync_requires_both_sides_to_agree() {
-    let seen = problems(|nodes| nodes.get_mut(&3).unwrap().replication.link_up = false);
-    assert_eq!(seen, ["replica 127.0.1.3:7000 has no link to its primary"]);
-    let seen =
+    let reported = problems(|nodes| nodes.get_mut(&3).unwrap().replication.link_up = false);
+    assert_eq!(reported, ["replica 127.0.1.3:7000 has no link to its primary"]);
+    let reported =
         problems(|nodes| nodes.get_mut(&1).unwrap().replication.replicas[0].state = "wait_bgsave".into());
-    assert_eq!(seen, ["replica 127.0.1.3:7000 is not listed online by its primary"]);
+    assert_eq!(reported, ["replica 127.0.1.3:7000 is not listed online by its primary"]);
     let mut nodes = healthy_nodes();
     nodes.get_mut(&3).unwrap().replication.syncing = true;
     let copies: Vec<_> = check(&nodes).shards().iter().map(Shard::copies).collect();
@@ -140,8 +140,8 @@ fn unresponsive_primary_leaves_zero_copies() {
     let mut nodes = healthy_nodes();
     nodes.remove(&1);
     let check = check(&nodes);
-    let found: Vec<_> = check.shards().iter().map(|s| (s.id.clone(), s.primary_addr, s.copies())).collect();
-    assert_eq!(found, [("shard1".to_owned(), None, 0), ("shard2".to_owned(), Some(addr(2)), 2)]);
+    let topology: Vec<_> = check.shards().iter().map(|s| (s.id.clone(), s.primary_addr, s.copies())).collect();
+    assert_eq!(topology, [("shard1".to_owned(), None, 0), ("shard2".to_owned(), Some(addr(2)), 2)]);
     assert!(!check.formed());
     assert_eq!(check.covered(), 8192);
     assert!(check.problems()[0].contains("is not responding: connection refused"));

@@ -67,7 +67,7 @@ impl Shard {
 impl ClusterCheck {
     /// Returns the nodes that answered.
     pub fn answered(&self) -> impl Iterator<Item = (SocketAddr, &NodeFacts, &ViewLine)> {
-        self.seen.iter().filter_map(|(addr, seen)| match seen {
+        self.seen.iter().filter_map(|(addr, answer)| match answer {
             Answer::Answered(facts) => facts.view.myself().map(|me| (*addr, facts.as_ref(), me)),
             Answer::Unresponsive(_) => None,
         })
@@ -83,9 +83,9 @@ impl ClusterCheck {
         let responsive: BTreeSet<_> = self.answered().map(|(_, _, me)| me.id.as_str()).collect();
         for line in self.answered().flat_map(|(_, facts, _)| &facts.view.lines) {
             if line.primary && !line.slots.is_empty() && !responsive.contains(line.id.as_str()) {
-                let follower =
+                let replica =
                     self.answered().find(|(_, _, me)| me.replica_of.as_deref() == Some(line.id.as_str()));
-                let id = follower.map_or_else(|| line.id.clone(), |(_, facts, _)| facts.shard.clone());
+                let id = replica.map_or_else(|| line.id.clone(), |(_, facts, _)| facts.shard.clone());
                 shards.entry(&line.id).or_insert_with(|| self.shard(line, id, None));
             }
         }
@@ -95,18 +95,18 @@ impl ClusterCheck {
     }
 
     fn shard(&self, owner: &ViewLine, id: String, primary_addr: Option<SocketAddr>) -> Shard {
-        let listed = primary_addr.and_then(|addr| match self.seen.get(&addr) {
+        let primary_replication = primary_addr.and_then(|addr| match self.seen.get(&addr) {
             Some(Answer::Answered(facts)) => Some(&facts.replication),
             Some(Answer::Unresponsive(_)) | None => None,
         });
-        let followers =
+        let replica_nodes =
             self.answered().filter(|(_, _, me)| me.replica_of.as_deref() == Some(owner.id.as_str()));
-        let replicas = followers.map(|(addr, facts, me)| {
+        let replicas = replica_nodes.map(|(addr, facts, me)| {
             // A node that announces a Service address still replicates from its Pod address, which is
             // where we queried it.
             let queried = Endpoint { host: addr.ip().to_string(), port: addr.port() };
             let endpoints = [me.endpoint.as_ref(), Some(&queried)];
-            let online = listed.is_some_and(|primary| {
+            let online = primary_replication.is_some_and(|primary| {
                 endpoints.iter().any(|endpoint| is_online(*endpoint, &primary.replicas))
             });
             let self_reported = facts.replication.behind();
@@ -145,7 +145,7 @@ impl ClusterCheck {
 
     /// Returns a description of each problem. The list is empty for a healthy cluster.
     pub fn problems(&self) -> Vec<String> {
-        let parts = [
+        let by_category = [
             self.unreachable(),
             self.disagreements(),
             self.coverage_problems(),
@@ -153,7 +153,7 @@ impl ClusterCheck {
             self.epoch_collisions(),
             self.state_problems(),
         ];
-        parts.concat()
+        by_category.concat()
     }
 
     /// Returns [`ClusterCheck::problems`] and the differences from `expected`.
@@ -182,7 +182,7 @@ impl ClusterCheck {
     }
 
     fn unreachable(&self) -> Vec<String> {
-        let unreachable = self.seen.iter().filter_map(|(addr, seen)| match seen {
+        let unreachable = self.seen.iter().filter_map(|(addr, answer)| match answer {
             Answer::Unresponsive(why) => Some(format!("{addr} is not responding: {why}")),
             Answer::Answered(_) => None,
         });
@@ -191,16 +191,16 @@ impl ClusterCheck {
 
     fn disagreements(&self) -> Vec<String> {
         let mut problems = Vec::new();
-        let all: BTreeMap<&str, (SocketAddr, &ViewLine)> =
+        let own_lines: BTreeMap<&str, (SocketAddr, &ViewLine)> =
             self.answered().map(|(addr, _, me)| (me.id.as_str(), (addr, me))).collect();
         for (viewer, facts, _) in self.answered() {
-            for (id, (addr, me)) in &all {
+            for (id, (addr, me)) in &own_lines {
                 match facts.view.of(id) {
                     None => problems.push(format!("{viewer} does not know {addr}")),
                     Some(line) => problems.extend(differences(viewer, *addr, line, me)),
                 }
             }
-            for unmatched in facts.view.lines.iter().filter(|line| !all.contains_key(line.id.as_str())) {
+            for unmatched in facts.view.lines.iter().filter(|line| !own_lines.contains_key(line.id.as_str())) {
                 let endpoint =
                     unmatched.endpoint.as_ref().map_or_else(|| "no address".to_owned(), Endpoint::to_string);
                 let (id, flags) = (short_id(&unmatched.id), unmatched.problem_flags.join(","));
@@ -262,14 +262,14 @@ impl ClusterCheck {
     }
 
     fn state_problems(&self) -> Vec<String> {
-        let bad = self.answered().filter(|(_, facts, _)| !facts.state_ok);
-        bad.map(|(addr, _, _)| format!("{addr} reports that the cluster state is not ok")).collect()
+        let not_ok = self.answered().filter(|(_, facts, _)| !facts.state_ok);
+        not_ok.map(|(addr, _, _)| format!("{addr} reports that the cluster state is not ok")).collect()
     }
 }
 
 /// Compares `viewer`'s entry for the node at `addr` with that node's own entry, and returns the
 /// differences.
-fn differences(viewer: SocketAddr, addr: SocketAddr, line: &ViewLine, me: &ViewLine) -> Vec<String> {
+fn differences(viewer: SocketAddr, addr: SocketAddr, line: &ViewLine, own_line: &ViewLine) -> Vec<String> {
     let mut differences = Vec::new();
     if !line.problem_flags.is_empty() {
         differences.push(format!("{viewer} sees {addr} as {}", line.problem_flags.join(",")));
@@ -277,18 +277,18 @@ fn differences(viewer: SocketAddr, addr: SocketAddr, line: &ViewLine, me: &ViewL
     if !line.myself && !line.linked {
         differences.push(format!("{viewer} has no bus link to {addr}"));
     }
-    if line.primary != me.primary || line.replica_of != me.replica_of {
+    if line.primary != own_line.primary || line.replica_of != own_line.replica_of {
         differences.push(format!("{viewer} and {addr} disagree on the role or primary of {addr}"));
     }
-    if line.slots != me.slots {
+    if line.slots != own_line.slots {
         differences.push(format!(
             "{viewer} sees {} slots at {addr}, it owns {}",
             line.slot_count(),
-            me.slot_count()
+            own_line.slot_count()
         ));
     }
-    if line.primary && line.epoch != me.epoch {
-        differences.push(format!("{viewer} sees config epoch {} at {addr}, it has {}", line.epoch, me.epoch));
+    if line.primary && line.epoch != own_line.epoch {
+        differences.push(format!("{viewer} sees config epoch {} at {addr}, it has {}", line.epoch, own_line.epoch));
     }
     differences
 }

@@ -50,8 +50,8 @@ pub enum Redirect {
 impl Redirect {
     /// Parses `MOVED 3999 127.0.0.1:6381` and `ASK 3999 127.0.0.1:6381`.
     pub fn read(error: &str, sender_host: &str) -> Option<Self> {
-        let mut words = error.split(' ');
-        let (kind, _slot, endpoint) = (words.next()?, words.next()?, words.next()?);
+        let mut tokens = error.split(' ');
+        let (kind, _slot, endpoint) = (tokens.next()?, tokens.next()?, tokens.next()?);
         let endpoint = Endpoint::read(endpoint, sender_host)?;
         match kind {
             "MOVED" => Some(Self::Moved(endpoint)),

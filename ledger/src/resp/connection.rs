@@ -197,7 +197,7 @@ impl Connection {
     /// # Errors
     /// A [`Fault`] if a reply is missing.
     pub async fn pipeline(&mut self, commands: &[&[&str]], limit: Duration) -> Result<Vec<Reply>, Fault> {
-        let work = async {
+        let round_trip = async {
             let mut out = Vec::new();
             for command in commands {
                 encode_command(command, &mut out);
@@ -209,7 +209,7 @@ impl Connection {
             }
             Ok(replies)
         };
-        timeout(limit, work).await.unwrap_or(Err(Fault::Timeout(limit)))
+        timeout(limit, round_trip).await.unwrap_or(Err(Fault::Timeout(limit)))
     }
 
     /// Writes and flushes `bytes`. Without the flush, TLS could leave data buffered.
@@ -227,8 +227,8 @@ impl Connection {
 
     async fn read(&mut self) -> Result<Reply, Fault> {
         loop {
-            if let Some((reply, used)) = parse_reply(&self.received).map_err(Fault::Protocol)? {
-                self.received.drain(..used);
+            if let Some((reply, consumed)) = parse_reply(&self.received).map_err(Fault::Protocol)? {
+                self.received.drain(..consumed);
                 return Ok(reply);
             }
             if self.stream.read_buf(&mut self.received).await? == 0 {
@@ -252,19 +252,19 @@ mod tests {
         Arc::new(move |_| {
             Box::pin(async move {
                 tokio::time::sleep(delay).await;
-                let (near, far) = tokio::io::duplex(1 << 10);
+                let (client, server) = tokio::io::duplex(1 << 10);
                 tokio::spawn(async move {
                     tokio::time::sleep(delay).await;
-                    let (read, mut write) = tokio::io::split(far);
+                    let (read, mut write) = tokio::io::split(server);
                     let mut lines = tokio::io::BufReader::new(read).lines();
                     // Each command is a one-element array, which takes three lines.
-                    while let (Ok(Some(_)), Ok(Some(_)), Ok(Some(word))) =
+                    while let (Ok(Some(_)), Ok(Some(_)), Ok(Some(command))) =
                         (lines.next_line().await, lines.next_line().await, lines.next_line().await)
                     {
-                        write.write_all(format!("+{word}\r\n").as_bytes()).await.unwrap();
+                        write.write_all(format!("+{command}\r\n").as_bytes()).await.unwrap();
                     }
                 });
-                Ok(Box::new(tokio::io::BufStream::new(near)) as Socket)
+                Ok(Box::new(tokio::io::BufStream::new(client)) as Socket)
             })
         })
     }
@@ -284,7 +284,7 @@ mod tests {
         let (access, limit) = (Access::through(echo(Duration::ZERO)), Duration::from_secs(5));
         let mut node = Connection::open(&access, ADDRESS, limit).await.unwrap();
         assert!(matches!(node.call(&["PING"], limit).await, Ok(Reply::Simple(word)) if word == "PING"));
-        let both = node.pipeline(&[&["A"], &["B"]], limit).await.unwrap();
-        assert_eq!(both.len(), 2);
+        let replies = node.pipeline(&[&["A"], &["B"]], limit).await.unwrap();
+        assert_eq!(replies.len(), 2);
     }
 }

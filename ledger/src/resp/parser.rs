@@ -66,8 +66,8 @@ impl Reply {
 /// # Errors
 /// If the input is not valid RESP2 or exceeds a size limit.
 pub fn parse_reply(bytes: &[u8]) -> Result<Option<(Reply, usize)>, String> {
-    let mut cursor = Cursor { bytes, at: 0 };
-    Ok(cursor.reply(0)?.map(|reply| (reply, cursor.at)))
+    let mut cursor = Cursor { bytes, offset: 0 };
+    Ok(cursor.reply(0)?.map(|reply| (reply, cursor.offset)))
 }
 
 /// Encodes one command as RESP2: an array of bulk strings.
@@ -83,7 +83,7 @@ pub fn encode_command<A: AsRef<str>>(args: &[A], out: &mut Vec<u8>) {
 
 struct Cursor<'a> {
     bytes: &'a [u8],
-    at: usize,
+    offset: usize,
 }
 
 impl Cursor<'_> {
@@ -112,7 +112,7 @@ impl Cursor<'_> {
     }
 
     fn line(&mut self) -> Result<Option<String>, String> {
-        let rest = self.bytes.get(self.at..).unwrap_or_default();
+        let rest = self.bytes.get(self.offset..).unwrap_or_default();
         let Some(end) = rest.windows(2).position(|pair| pair == b"\r\n") else {
             return if rest.len() > MAX_LINE {
                 Err(format!("a line longer than {MAX_LINE} bytes"))
@@ -125,19 +125,19 @@ impl Cursor<'_> {
         }
         let line = rest.get(..end).unwrap_or_default();
         let text = std::str::from_utf8(line).map_err(|_| "a line that is not UTF-8".to_owned())?;
-        self.at += end + 2;
+        self.offset += end + 2;
         Ok(Some(text.to_owned()))
     }
 
     fn bulk(&mut self, length: usize) -> Result<Option<Reply>, String> {
-        let rest = self.bytes.get(self.at..).unwrap_or_default();
+        let rest = self.bytes.get(self.offset..).unwrap_or_default();
         let (Some(body), Some(end)) = (rest.get(..length), rest.get(length..length + 2)) else {
             return Ok(None);
         };
         if end != b"\r\n" {
             return Err("a bulk string that does not end where its length says".to_owned());
         }
-        self.at += length + 2;
+        self.offset += length + 2;
         Ok(Some(Reply::Bulk(body.to_vec())))
     }
 

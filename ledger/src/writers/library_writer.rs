@@ -84,7 +84,7 @@ impl ClientLane {
                     started_at = None;
                     due = (due + self.interval).max(Instant::now());
                 }
-                Err(Attempt { kind, message, sent }) => {
+                Err(AttemptError { kind, message, sent }) => {
                     self.recorder.failed(kind, &message, sent.then_some(field));
                     field += u32::from(sent);
                     due = Instant::now() + Duration::from_millis(1);
@@ -95,14 +95,14 @@ impl ClientLane {
         self
     }
 
-    async fn attempt(&self, slot: &mut Option<ClusterConnection>, field: u32) -> Result<i64, Attempt> {
-        let mut connection = match slot.take() {
+    async fn attempt(&self, cached: &mut Option<ClusterConnection>, field: u32) -> Result<i64, AttemptError> {
+        let mut connection = match cached.take() {
             Some(connection) => connection,
             None => match self.factory.connect().await {
                 Ok(connection) => connection,
                 Err(error) => {
                     sleep(RECONNECT_DELAY).await;
-                    return Err(Attempt::failed(&error, false));
+                    return Err(AttemptError::failed(&error, false));
                 }
             },
         };
@@ -112,10 +112,10 @@ impl ClientLane {
         else {
             // The library is stuck. Drop the client, so that the next attempt recreates it.
             let message = format!("the library did not respond within {CALL_TIMEOUT:?}");
-            return Err(Attempt { kind: ErrorKind::Timeout, message, sent: true });
+            return Err(AttemptError { kind: ErrorKind::Timeout, message, sent: true });
         };
-        *slot = Some(connection);
-        result.map_err(|error| Attempt::failed(&error, true))
+        *cached = Some(connection);
+        result.map_err(|error| AttemptError::failed(&error, true))
     }
 }
 
@@ -126,13 +126,13 @@ async fn grace_period_expired(stop: &CancellationToken) {
     sleep(STOP_GRACE_PERIOD).await;
 }
 
-struct Attempt {
+struct AttemptError {
     kind: ErrorKind,
     message: String,
     sent: bool,
 }
 
-impl Attempt {
+impl AttemptError {
     fn failed(error: &RedisError, sent: bool) -> Self {
         let kind = match error.kind() {
             _ if error.is_timeout() => ErrorKind::Timeout,

@@ -31,7 +31,7 @@ pub(crate) struct PlainLane {
 impl PlainLane {
     /// Writes until `stop` is cancelled. The first write is due at `due`.
     pub(crate) async fn run(mut self, mut due: Instant, stop: CancellationToken) -> Self {
-        let (mut started_at, mut field) = (None, None);
+        let (mut started_at, mut last_field) = (None, None);
         while !stop.is_cancelled() {
             tokio::select! {
                 () = sleep_until(due) => {}
@@ -39,12 +39,12 @@ impl PlainLane {
             }
             let first_attempt = *started_at.get_or_insert_with(Instant::now);
             match self.increment().await {
-                Ok((number, value)) => {
-                    self.recorder.acknowledged(number, value, first_attempt.elapsed());
+                Ok((field, value)) => {
+                    self.recorder.acknowledged(field, value, first_attempt.elapsed());
                     started_at = None;
                     due = (due + self.interval).max(Instant::now());
-                    if let Some(before) = field.replace(number).filter(|before| *before != number) {
-                        self.check_earlier_field(before).await;
+                    if let Some(previous) = last_field.replace(field).filter(|previous| *previous != field) {
+                        self.check_earlier_field(previous).await;
                     }
                 }
                 Err(failure) => {
@@ -61,10 +61,10 @@ impl PlainLane {
     async fn increment(&mut self) -> Result<(u32, i64), FailedAttempt> {
         let key = &self.lane.key;
         let command = |field: u32| vec!["HINCRBY".into(), key.clone(), field.to_string(), "1".into()];
-        let (number, reply) = self.router.write(&command, self.copies).await?;
+        let (connection_number, reply) = self.router.write(&command, self.copies).await?;
         match reply.number() {
-            Some(value) => Ok((number, value)),
-            None => Err(unexpected(&reply, Some(number))),
+            Some(value) => Ok((connection_number, value)),
+            None => Err(unexpected(&reply, Some(connection_number))),
         }
     }
 
@@ -74,9 +74,9 @@ impl PlainLane {
         let key = &self.lane.key;
         let command = |_| vec!["HGET".into(), key.clone(), field.to_string()];
         let Ok((_, reply)) = self.router.call(&command).await else { return };
-        let found = reply.number().and_then(|value| u64::try_from(value).ok());
-        if let Some(found) = found.or((reply == Reply::Nil).then_some(0)) {
-            self.recorder.observed_counter(field, found);
+        let counter = reply.number().and_then(|value| u64::try_from(value).ok());
+        if let Some(counter) = counter.or((reply == Reply::Nil).then_some(0)) {
+            self.recorder.observed_counter(field, counter);
         }
     }
 }
@@ -91,15 +91,15 @@ pub(crate) async fn read_counters(
     deadline: Instant,
 ) -> Result<BTreeMap<u32, u64>> {
     loop {
-        let why = match router.call(&|_| vec!["HGETALL".into(), key.to_owned()]).await {
-            Ok((_, reply)) => match counters(&reply) {
-                Some(found) => return Ok(found),
+        let last_error = match router.call(&|_| vec!["HGETALL".into(), key.to_owned()]).await {
+            Ok((_, reply)) => match parse_counters(&reply) {
+                Some(values) => return Ok(values),
                 None => unexpected(&reply, None).message,
             },
             Err(failure) => failure.message,
         };
         if Instant::now() >= deadline {
-            bail!("{why}");
+            bail!("{last_error}");
         }
         sleep(RETRY_DELAY).await;
     }
@@ -114,7 +114,7 @@ pub(crate) async fn remove_key(router: &mut Router, key: &str) {
     }
 }
 
-fn counters(reply: &Reply) -> Option<BTreeMap<u32, u64>> {
+fn parse_counters(reply: &Reply) -> Option<BTreeMap<u32, u64>> {
     let pairs = reply.items()?.chunks(2).map(|pair| match pair {
         [field, value] => Some((field.text()?.parse().ok()?, value.text()?.parse().ok()?)),
         _ => None,
@@ -139,9 +139,9 @@ mod tests {
     fn parses_counters_only_from_hashes() {
         let bulk = |text: &str| Reply::Bulk(text.as_bytes().to_vec());
         let reply = Reply::Array(vec![bulk("1"), bulk("791"), bulk("2"), bulk("9")]);
-        assert_eq!(counters(&reply), Some(BTreeMap::from([(1, 791), (2, 9)])));
-        assert_eq!(counters(&Reply::Array(vec![])), Some(BTreeMap::new()));
-        assert_eq!(counters(&Reply::Array(vec![bulk("1")])), None);
-        assert_eq!(counters(&Reply::Simple("QUEUED".into())), None);
+        assert_eq!(parse_counters(&reply), Some(BTreeMap::from([(1, 791), (2, 9)])));
+        assert_eq!(parse_counters(&Reply::Array(vec![])), Some(BTreeMap::new()));
+        assert_eq!(parse_counters(&Reply::Array(vec![bulk("1")])), None);
+        assert_eq!(parse_counters(&Reply::Simple("QUEUED".into())), None);
     }
 }

@@ -75,7 +75,7 @@ pub(crate) struct Router {
     /// How many connections have been opened.
     opened: u32,
     /// Held while this lane is stalled.
-    guard: Option<StallGuard>,
+    stall_guard: Option<StallGuard>,
     /// How many replicas must confirm the current write.
     copies: u16,
 }
@@ -91,7 +91,7 @@ impl Router {
             ask_target: None,
             failed_attempts: 0,
             opened: 0,
-            guard: None,
+            stall_guard: None,
             copies: 0,
         }
     }
@@ -103,9 +103,9 @@ impl Router {
         copies: u16,
     ) -> Result<(u32, Reply), FailedAttempt> {
         self.copies = copies;
-        let answer = self.call(command).await;
+        let result = self.call(command).await;
         self.copies = 0;
-        answer
+        result
     }
 
     /// Attempts a command once.
@@ -116,13 +116,13 @@ impl Router {
         };
         match result {
             Ok(answer) => {
-                self.guard = None;
+                self.stall_guard = None;
                 self.failed_attempts = 0;
                 Ok(answer)
             }
             Err(failure) => {
-                if !failure.kind.is_redirect() && self.guard.is_none() {
-                    self.guard = Some(self.routes.hints.stalled.enter());
+                if !failure.kind.is_redirect() && self.stall_guard.is_none() {
+                    self.stall_guard = Some(self.routes.hints.stalled.enter());
                 }
                 self.failed_attempts += 1;
                 Err(FailedAttempt {
@@ -142,13 +142,13 @@ impl Router {
         let args = command(number);
         let args: Vec<&str> = args.iter().map(String::as_str).collect();
         let commands = [args.as_slice()];
-        let work = exchange(&mut conn.connection, &commands, self.copies, limit);
+        let request = exchange(&mut conn.connection, &commands, self.copies, limit);
         // During a planned failover, the primary pauses writes and then replies MOVED. Abandoning the
         // write early would leave its outcome unknown, so the first attempt waits for the full timeout,
         // as any client would.
-        let answer =
-            if self.guard.is_some() { self.unless_owner_changes(addr, work).await } else { work.await };
-        match answer {
+        let result =
+            if self.stall_guard.is_some() { self.unless_owner_changes(addr, request).await } else { request.await };
+        match result {
             Ok(Reply::Error(text)) => {
                 let failure = self.handle_error_reply(addr, text).await;
                 if failure.kind != ErrorKind::Moved && !self.adopt_new_owner(addr) {
@@ -237,8 +237,8 @@ impl Router {
             done = &mut work => return done,
             () = sleep(HINT_DELAY) => {}
         }
-        if self.guard.is_none() {
-            self.guard = Some(self.routes.hints.stalled.enter());
+        if self.stall_guard.is_none() {
+            self.stall_guard = Some(self.routes.hints.stalled.enter());
         }
         loop {
             if self.adopt_new_owner(addr) {
@@ -294,16 +294,16 @@ async fn exchange(
 ) -> Result<Reply, Fault> {
     let (required, wait_ms) = (copies.to_string(), (limit / 2).as_millis().to_string());
     let wait = ["WAIT", required.as_str(), wait_ms.as_str()];
-    let mut all = commands.to_vec();
+    let mut batch = commands.to_vec();
     if copies > 0 {
-        all.push(&wait);
+        batch.push(&wait);
     }
-    let replies = connection.pipeline(&all, limit).await?;
-    let mut last = replies.into_iter().skip(commands.len() - 1);
-    let answer = last.next().ok_or(Fault::Reset)?;
-    let confirmed = last.next().and_then(|reply| reply.number()).unwrap_or(0);
-    if matches!(answer, Reply::Error(_)) || confirmed >= i64::from(copies) {
-        return Ok(answer);
+    let replies = connection.pipeline(&batch, limit).await?;
+    let mut last_replies = replies.into_iter().skip(commands.len() - 1);
+    let command_reply = last_replies.next().ok_or(Fault::Reset)?;
+    let confirmed = last_replies.next().and_then(|reply| reply.number()).unwrap_or(0);
+    if matches!(command_reply, Reply::Error(_)) || confirmed >= i64::from(copies) {
+        return Ok(command_reply);
     }
     Ok(Reply::Error(format!("{UNCONFIRMED} {confirmed} of {copies} replicas have it")))
 }
