@@ -115,10 +115,10 @@ impl Addresses {
 
     /// Returns the address of a worker.
     pub fn worker(&self, worker: Worker) -> IpAddr {
-        let after = 9 + worker.number();
+        let offset = 9 + worker.number();
         match self.control {
-            IpAddr::V4(first) => Ipv4Addr::from(u32::from(first) + u32::from(after)).into(),
-            IpAddr::V6(first) => Ipv6Addr::from(u128::from(first) + u128::from(after)).into(),
+            IpAddr::V4(first) => Ipv4Addr::from(u32::from(first) + u32::from(offset)).into(),
+            IpAddr::V6(first) => Ipv6Addr::from(u128::from(first) + u128::from(offset)).into(),
         }
     }
 

@@ -62,7 +62,7 @@ impl Cache {
         let entry = parent.join(key);
         if !entry.is_dir() {
             let staging = parent.join(".half");
-            clear(&staging)?;
+            remove_if_exists(&staging)?;
             fs::create_dir(&staging)?;
             make(&staging)?;
             fs::rename(&staging, &entry)?;
@@ -77,7 +77,7 @@ impl Cache {
     /// # Errors
     /// If the entries cannot be removed.
     pub fn forget(&self, kind: &str) -> Result<()> {
-        clear(&self.dir.join(kind))
+        remove_if_exists(&self.dir.join(kind))
     }
 }
 
@@ -110,7 +110,7 @@ pub fn copy_compiled_libraries(target: &Path) -> Result<()> {
     run_for_stdout(copy.current_dir(own_target), Duration::from_mins(10)).map(drop)
 }
 
-fn clear(dir: &Path) -> Result<()> {
+fn remove_if_exists(dir: &Path) -> Result<()> {
     match fs::remove_dir_all(dir) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
             Err(error).with_context(|| format!("cannot remove {}", dir.display()))
@@ -127,7 +127,7 @@ fn prune(parent: &Path) -> Result<()> {
     }
     entries.sort();
     for (_, old) in entries.iter().rev().skip(MAX_ENTRIES) {
-        clear(old)?;
+        remove_if_exists(old)?;
     }
     Ok(())
 }
@@ -135,25 +135,25 @@ fn prune(parent: &Path) -> Result<()> {
 /// Returns the directory for build results: `$SANDBOX_CACHE`, or `valkey-sandbox` in
 /// `$XDG_CACHE_HOME` or `~/.cache`. `None` if none of the three variables is set.
 fn default_dir() -> Option<PathBuf> {
-    let set = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-    set("SANDBOX_CACHE")
-        .or_else(|| set("XDG_CACHE_HOME").map(|base| base.join("valkey-sandbox")))
-        .or_else(|| set("HOME").map(|home| home.join(".cache/valkey-sandbox")))
+    let env_path = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+    env_path("SANDBOX_CACHE")
+        .or_else(|| env_path("XDG_CACHE_HOME").map(|base| base.join("valkey-sandbox")))
+        .or_else(|| env_path("HOME").map(|home| home.join(".cache/valkey-sandbox")))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn scratch(name: &str) -> Cache {
+    fn temp_cache(name: &str) -> Cache {
         let dir = std::env::temp_dir().join(format!("cache-test-{name}-{}", std::process::id()));
-        clear(&dir).unwrap();
+        remove_if_exists(&dir).unwrap();
         Cache::at(&dir).unwrap()
     }
 
     #[test]
     fn creates_entries_once_and_atomically() {
-        let cache = scratch("once");
+        let cache = temp_cache("once");
         let failed = cache.entry("thing", "k", |dir| {
             fs::write(dir.join("half"), "")?;
             anyhow::bail!("crash")
@@ -163,19 +163,19 @@ mod tests {
         assert!(made.join("whole").is_file() && !made.join("half").exists());
         let again = cache.entry("thing", "k", |_| anyhow::bail!("entry should be cached")).unwrap();
         assert_eq!(made, again);
-        clear(cache.dir()).unwrap();
+        remove_if_exists(cache.dir()).unwrap();
     }
 
     #[test]
     fn evicts_least_recently_used() {
-        let cache = scratch("prune");
+        let cache = temp_cache("prune");
         for number in 0..MAX_ENTRIES + 2 {
             cache.entry("thing", &number.to_string(), |_| Ok(())).unwrap();
         }
-        let left: Vec<bool> =
+        let remaining: Vec<bool> =
             (0..MAX_ENTRIES + 2).map(|n| cache.dir().join(format!("thing/{n}")).exists()).collect();
-        assert_eq!(left, [false, false, true, true, true, true]);
-        clear(cache.dir()).unwrap();
+        assert_eq!(remaining, [false, false, true, true, true, true]);
+        remove_if_exists(cache.dir()).unwrap();
     }
 
     #[test]

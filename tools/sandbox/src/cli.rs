@@ -32,14 +32,14 @@ impl ClusterOptions {
     /// # Errors
     /// If an image is given without a cluster.
     pub fn selects_external_cluster(&self) -> Result<bool> {
-        let named = self.context.is_some() || self.kubeconfig.is_some();
-        let image = self.operator_image.is_some() || self.ledger_image.is_some();
+        let has_cluster = self.context.is_some() || self.kubeconfig.is_some();
+        let has_image = self.operator_image.is_some() || self.ledger_image.is_some();
         ensure!(
-            named || !image,
+            has_cluster || !has_image,
             "--operator-image and --ledger-image require an external cluster: select it with --context or --kubeconfig \
              (the sandbox always runs locally built images)"
         );
-        Ok(named)
+        Ok(has_cluster)
     }
 }
 

@@ -17,7 +17,7 @@ use crate::progress::Step;
 /// How long to keep reading output after a command exits. A background child may hold the pipe open.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Number of output lines included in an error.
-const TAIL: usize = 15;
+const TAIL_LINES: usize = 15;
 
 /// Returns a `cargo` command that runs in the repository root, using the cargo that launched this
 /// process.
@@ -57,7 +57,7 @@ pub fn succeeds_within(command: &mut Command, timeout: Duration) -> bool {
 /// If the program cannot be started, or takes longer than `timeout`.
 pub fn run_for_output(command: &mut Command, timeout: Duration, step: Option<&Step>) -> Result<Output> {
     let line = command_line(command);
-    let begun = Instant::now();
+    let started_at = Instant::now();
     let mut child = command
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
@@ -73,14 +73,14 @@ pub fn run_for_output(command: &mut Command, timeout: Duration, step: Option<&St
         let _ = sender.send(child.wait());
     });
     loop {
-        let left = timeout.saturating_sub(begun.elapsed());
-        match receiver.recv_timeout(left.min(Duration::from_secs(1))) {
+        let remaining = timeout.saturating_sub(started_at.elapsed());
+        match receiver.recv_timeout(remaining.min(Duration::from_secs(1))) {
             Ok(status) => {
                 let status = status.with_context(|| format!("cannot wait for `{line}`"))?;
-                return Ok(Output { status, stdout: stdout.end(), stderr: stderr.end() });
+                return Ok(Output { status, stdout: stdout.into_bytes(), stderr: stderr.into_bytes() });
             }
             Err(RecvTimeoutError::Disconnected) => bail!("cannot get the exit status of `{line}`"),
-            Err(RecvTimeoutError::Timeout) if begun.elapsed() >= timeout => {
+            Err(RecvTimeoutError::Timeout) if started_at.elapsed() >= timeout => {
                 // Ignore the error: the process may have just exited.
                 let _ = kill(pid, Signal::SIGKILL);
                 bail!("`{line}` timed out after {} s and was killed", timeout.as_secs());
@@ -105,13 +105,13 @@ impl OutputCollector {
     fn new(source: Option<impl Read + Send + 'static>) -> Self {
         let text = Arc::new(Mutex::new(Vec::new()));
         let (sender, finished) = channel();
-        let all = Arc::clone(&text);
+        let collected = Arc::clone(&text);
         std::thread::spawn(move || {
             let mut buffer = vec![0; 1 << 16];
             let mut source = source;
             while let Some(Ok(count @ 1..)) = source.as_mut().map(|source| source.read(&mut buffer)) {
                 let read = buffer.get(..count).unwrap_or_default();
-                all.lock().unwrap_or_else(PoisonError::into_inner).extend_from_slice(read);
+                collected.lock().unwrap_or_else(PoisonError::into_inner).extend_from_slice(read);
             }
             drop(sender);
         });
@@ -119,7 +119,7 @@ impl OutputCollector {
     }
 
     /// Returns the collected output. Call this after the command has exited.
-    fn end(self) -> Vec<u8> {
+    fn into_bytes(self) -> Vec<u8> {
         // Wait until the reader drops the sender at EOF, or until the timeout.
         let _ = self.finished.recv_timeout(DRAIN_TIMEOUT);
         std::mem::take(&mut *self.text.lock().unwrap_or_else(PoisonError::into_inner))
@@ -136,7 +136,7 @@ pub fn stdout_of_success(command: &Command, output: &Output) -> Result<String> {
     }
     let mut message = format!("`{}` failed ({})", command_line(command), output.status);
     for stream in [&output.stdout, &output.stderr] {
-        for line in last_lines(&String::from_utf8_lossy(stream), TAIL) {
+        for line in last_lines(&String::from_utf8_lossy(stream), TAIL_LINES) {
             let _ = write!(message, "\n  | {line}");
         }
     }
@@ -152,13 +152,13 @@ pub fn last_lines(text: &str, count: usize) -> Vec<&str> {
 /// Returns the command line as a user would type it.
 pub fn command_line(command: &Command) -> String {
     let mut line = command.get_program().to_string_lossy().into_owned();
-    for word in command.get_args() {
-        let word = word.to_string_lossy();
-        let plain =
-            !word.is_empty() && !word.contains(|c: char| c.is_whitespace() || "'\"$*(){};&|<>".contains(c));
-        let quoted = format!("'{}'", word.replace('\'', r"'\''"));
+    for arg in command.get_args() {
+        let arg = arg.to_string_lossy();
+        let needs_no_quotes =
+            !arg.is_empty() && !arg.contains(|c: char| c.is_whitespace() || "'\"$*(){};&|<>".contains(c));
+        let quoted = format!("'{}'", arg.replace('\'', r"'\''"));
         line.push(' ');
-        line.push_str(if plain { &word } else { &quoted });
+        line.push_str(if needs_no_quotes { &arg } else { &quoted });
     }
     line
 }
@@ -174,20 +174,20 @@ mod tests {
 
     #[test]
     fn kills_command_on_timeout() {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         let error = run_for_stdout(Command::new("sleep").arg("60"), Duration::from_millis(100)).unwrap_err();
-        assert!(begun.elapsed() < Duration::from_secs(30));
+        assert!(started_at.elapsed() < Duration::from_secs(30));
         assert!(error.to_string().starts_with("`sleep 60` timed out"), "{error}");
     }
 
     #[test]
     fn background_child_does_not_block() {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         let text =
             run_for_stdout(Command::new("sh").args(["-c", "sleep 60 & echo said"]), Duration::from_secs(50))
                 .unwrap();
         assert_eq!(text, "said\n");
-        assert!(begun.elapsed() < Duration::from_secs(30));
+        assert!(started_at.elapsed() < Duration::from_secs(30));
     }
 
     #[test]

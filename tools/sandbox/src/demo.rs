@@ -19,14 +19,14 @@ const VALUE: &str = "written-through-one-node-and-read-through-another";
 pub fn run_on_sandbox(name: &str, progress: &Progress) -> Result<()> {
     let began = Instant::now();
     let sandbox = Sandbox::up(name, UpOptions { for_demo: true, ..UpOptions::default() }, progress)?;
-    let up = ("operator compiled, sandbox up", began.elapsed());
+    let startup_phase = ("operator compiled, sandbox up", began.elapsed());
     let (began, step) = (Instant::now(), progress.step("operator"));
     operator::deploy(&sandbox)?;
     step.done("Ready");
     let kubectl_display = &sandbox.kubectl_display();
     let demo =
         Demo { kubectl: &|arguments| sandbox.kubectl(arguments), kubectl_display, namespace: "default" };
-    demo.run(&[up, ("operator installed and Ready", began.elapsed())], progress)?;
+    demo.run(&[startup_phase, ("operator installed and Ready", began.elapsed())], progress)?;
     println!("                KUBECONFIG={} kubectl get pods -A", sandbox.kubeconfig().display());
     println!("Remove it all:  {}", kubectl_display.replace("kubectl", "down"));
     Ok(())
@@ -54,7 +54,7 @@ impl Demo<'_> {
         self.kubectl(&["wait", "--for=condition=Ready", "--timeout=4m", "vkc", SAMPLE]).with_context(
             || format!("the cluster is not Ready: see `{kubectl} describe vkc -n {namespace}`"),
         )?;
-        let ready = ("apply: Ready", began.elapsed());
+        let ready_phase = ("apply: Ready", began.elapsed());
         step.done("Ready");
 
         let selector = format!("valkey.io/cluster={SAMPLE}");
@@ -69,9 +69,9 @@ impl Demo<'_> {
         }
 
         println!("{:<42}{:>8}", "PHASE", "SECONDS");
-        let compiled = ("sandbox compiled", progress.compile_time());
+        let compile_phase = ("sandbox compiled", progress.compile_time());
         for (phase, took) in
-            [&[compiled], setup, &[ready, ("the whole command", progress.elapsed())]].concat()
+            [&[compile_phase], setup, &[ready_phase, ("the whole command", progress.elapsed())]].concat()
         {
             println!("{phase:<42}{:>8.2}", took.as_secs_f64());
         }

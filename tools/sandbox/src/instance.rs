@@ -70,8 +70,8 @@ impl Instance {
     /// If the name is empty, too long, or contains anything but lower-case letters, digits and
     /// dashes.
     pub fn named(name: &str) -> Result<Self> {
-        let fits = (1..=MAX_NAME_LENGTH).contains(&name.len());
-        if !fits || !name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-') {
+        let has_valid_length = (1..=MAX_NAME_LENGTH).contains(&name.len());
+        if !has_valid_length || !name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-') {
             bail!(
                 "`{name}` is not a valid name: use 1 to {MAX_NAME_LENGTH} lowercase letters, digits and dashes"
             );

@@ -134,8 +134,8 @@ fn run_action(arguments: Arguments) -> Result<ExitCode> {
         }
         Action::Down => {
             suite::end_leftover_run(&arguments.name)?;
-            let ended = Sandbox::down(&arguments.name, &progress)?;
-            print_line(if ended { "the sandbox is gone" } else { "there is no such sandbox" })?;
+            let removed = Sandbox::down(&arguments.name, &progress)?;
+            print_line(if removed { "the sandbox is gone" } else { "there is no such sandbox" })?;
         }
         Action::Status => {
             let status = open()?.status();
@@ -194,8 +194,8 @@ fn show_images(refresh: bool, progress: &Progress) -> Result<()> {
     Ok(())
 }
 
-fn show_logs(sandbox: &Sandbox, follow: bool, what: Option<&str>) -> Result<()> {
-    let Some(name) = what else {
+fn show_logs(sandbox: &Sandbox, follow: bool, component_or_pod: Option<&str>) -> Result<()> {
+    let Some(name) = component_or_pod else {
         return print_line(logs::log_names(sandbox.instance())?.join("\n"));
     };
     if let Some(path) = sandbox.log(name) {
@@ -216,8 +216,8 @@ fn show_logs(sandbox: &Sandbox, follow: bool, what: Option<&str>) -> Result<()> 
 fn find_pod_namespace(sandbox: &Sandbox, pod: &str) -> Result<String> {
     let selector = format!("--field-selector=metadata.name={pod}");
     let format = "-ojsonpath={.items[*].metadata.namespace}";
-    let found = sandbox.kubectl(["get", "pods", "--all-namespaces", &selector, format])?;
-    match found.split_whitespace().collect::<Vec<_>>().as_slice() {
+    let namespaces = sandbox.kubectl(["get", "pods", "--all-namespaces", &selector, format])?;
+    match namespaces.split_whitespace().collect::<Vec<_>>().as_slice() {
         [namespace] => Ok((*namespace).to_owned()),
         [] => {
             bail!("no component or Pod is named {pod}: `cargo sandbox logs` lists the components")

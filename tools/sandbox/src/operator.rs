@@ -16,7 +16,7 @@ pub const SELECTOR: &str = "app.kubernetes.io/name=valkey-cluster-operator";
 /// The manifest that installs the operator.
 pub const MANIFEST: &str = "manifests/install.yaml";
 /// The admission policy that enforces `spec.deletionProtection`. It needs Kubernetes 1.30.
-const PROTECTION: &str = "manifests/deletion-protection.yaml";
+const PROTECTION_MANIFEST: &str = "manifests/deletion-protection.yaml";
 /// The CRD's default image. It is repeated here so that the sandbox compiles without the operator.
 pub const DEFAULT_IMAGE: &str = "docker.io/valkey/valkey:9.1.4";
 /// Replaces [`DEFAULT_IMAGE`], which the sandbox does not have.
@@ -34,7 +34,7 @@ pub fn install(sandbox: &Sandbox) -> Result<()> {
     let manifest = fs::read_to_string(root().join(MANIFEST))?;
     apply_manifest(sandbox, &manifest.replace(CPU_REQUEST.0, CPU_REQUEST.1))?;
     if sandbox.shape().kubernetes != Kubernetes::V1_29 {
-        apply_manifest(sandbox, &fs::read_to_string(root().join(PROTECTION))?)?;
+        apply_manifest(sandbox, &fs::read_to_string(root().join(PROTECTION_MANIFEST))?)?;
     }
     Ok(())
 }

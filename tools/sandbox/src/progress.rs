@@ -23,7 +23,7 @@ pub struct Progress {
 
 struct Inner {
     started: Instant,
-    compiled: Duration,
+    compile_duration: Duration,
     quiet: bool,
     terminal: Option<MultiProgress>,
     done: Mutex<Vec<(String, Duration)>>,
@@ -50,7 +50,7 @@ impl Progress {
     fn with(terminal: Option<MultiProgress>, quiet: bool) -> Self {
         let inner = Inner {
             started: Instant::now(),
-            compiled: start::compile_time(),
+            compile_duration: start::compile_time(),
             quiet,
             terminal,
             done: Mutex::default(),
@@ -60,8 +60,8 @@ impl Progress {
 
     /// Starts a step. If it is dropped before [`Step::done`] is called, it is shown as failed.
     pub fn step(&self, name: &str) -> Step {
-        let bar = self.inner.terminal.as_ref().map(|all| {
-            let bar = all.add(ProgressBar::new_spinner());
+        let bar = self.inner.terminal.as_ref().map(|spinners| {
+            let bar = spinners.add(ProgressBar::new_spinner());
             if let Ok(style) = ProgressStyle::with_template("{spinner} {prefix} {msg:.dim} {elapsed:.dim}") {
                 bar.set_style(style);
             }
@@ -84,19 +84,19 @@ impl Progress {
     pub fn line(&self, text: impl Display) {
         match &self.inner.terminal {
             _ if self.inner.quiet => {}
-            Some(all) => all.suspend(|| eprintln!("{text}")),
+            Some(spinners) => spinners.suspend(|| eprintln!("{text}")),
             None => eprintln!("[{:6.1}s] {text}", self.elapsed().as_secs_f64()),
         }
     }
 
     /// Returns how long the launcher spent compiling before this process started.
     pub fn compile_time(&self) -> Duration {
-        self.inner.compiled
+        self.inner.compile_duration
     }
 
     /// Returns the time since the command was launched, including compile time.
     pub fn elapsed(&self) -> Duration {
-        self.inner.compiled + self.inner.started.elapsed()
+        self.inner.compile_duration + self.inner.started.elapsed()
     }
 
     /// Returns the successful steps and their durations, in order of completion.
@@ -151,13 +151,13 @@ impl Step {
         self.close("✓", &detail.to_string(), took);
     }
 
-    fn close(&self, mark: &str, detail: &str, took: Duration) {
-        if let (Some(bar), Some(all)) = (&self.bar, &self.progress.inner.terminal) {
+    fn close(&self, symbol: &str, detail: &str, took: Duration) {
+        if let (Some(bar), Some(spinners)) = (&self.bar, &self.progress.inner.terminal) {
             bar.finish_and_clear();
-            all.remove(bar);
+            spinners.remove(bar);
         }
         let colon = if detail.is_empty() { "" } else { ": " };
-        self.progress.line(format_args!("{mark} {}{colon}{detail}  {:.1} s", self.name, took.as_secs_f64()));
+        self.progress.line(format_args!("{symbol} {}{colon}{detail}  {:.1} s", self.name, took.as_secs_f64()));
     }
 }
 

@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result};
 use crate::progress::Step;
 
 /// The polling interval. Checks are cheap: at most a system call or a loopback request.
-const POLL: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Waits until `ready` succeeds.
 ///
@@ -36,11 +36,11 @@ fn wait<T>(
     step: Option<&Step>,
     mut ready: impl FnMut() -> Result<T>,
 ) -> Result<T> {
-    let begun = Instant::now();
+    let started_at = Instant::now();
     loop {
         match ready() {
             Ok(value) => return Ok(value),
-            Err(error) if begun.elapsed() >= timeout => {
+            Err(error) if started_at.elapsed() >= timeout => {
                 return Err(error)
                     .with_context(|| format!("timed out after {} s waiting for {what}", timeout.as_secs()));
             }
@@ -50,7 +50,7 @@ fn wait<T>(
                 }
             }
         }
-        std::thread::sleep(POLL);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 

@@ -17,10 +17,10 @@ pub const TEST_COMMANDS: [(&str, &str); 5] = [
 /// The compile-time path is only a fallback, because clones that share a target directory can share a
 /// binary.
 pub fn root() -> PathBuf {
-    let built = env!("CARGO_MANIFEST_DIR");
-    let package_dir = std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| built.into());
-    let here = Path::new(&package_dir);
-    here.ancestors().find(|folder| folder.join("Cargo.lock").is_file()).unwrap_or(here).to_owned()
+    let compile_time_dir = env!("CARGO_MANIFEST_DIR");
+    let package_dir = std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| compile_time_dir.into());
+    let package_path = Path::new(&package_dir);
+    package_path.ancestors().find(|folder| folder.join("Cargo.lock").is_file()).unwrap_or(package_path).to_owned()
 }
 
 /// Environment variable that makes [`cargo`] optimise this repository's packages. It is set for

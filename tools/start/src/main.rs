@@ -10,9 +10,9 @@ use std::time::Instant;
 fn main() -> ExitCode {
     let began = Instant::now();
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let words: Vec<&str> = arguments.iter().flat_map(|word| word.split('=')).collect();
-    let optimised = is_long_run(&words) || std::env::var_os(start::OPTIMISED).is_some();
-    let binary = if needs_scenarios(&words) { "sandbox-tests" } else { "sandbox" };
+    let args: Vec<&str> = arguments.iter().flat_map(|argument| argument.split('=')).collect();
+    let optimised = is_long_run(&args) || std::env::var_os(start::OPTIMISED).is_some();
+    let binary = if needs_scenarios(&args) { "sandbox-tests" } else { "sandbox" };
     let error = match build(binary, optimised).and_then(|()| std::env::current_exe()) {
         Ok(own_path) => {
             let mut command = Command::new(own_path.with_file_name(binary));
@@ -45,26 +45,26 @@ fn build(binary: &str, optimised: bool) -> io::Result<()> {
 }
 
 /// Whether the command needs the `e2e` package, which takes minutes to compile.
-fn needs_scenarios(words: &[&str]) -> bool {
-    match subcommand(words) {
-        Some("demo") => words.contains(&"--context") || words.contains(&"--kubeconfig"),
+fn needs_scenarios(args: &[&str]) -> bool {
+    match subcommand(args) {
+        Some("demo") => args.contains(&"--context") || args.contains(&"--kubeconfig"),
         other => start::TEST_COMMANDS.iter().any(|(name, _)| other == Some(name)),
     }
 }
 
 /// Whether the command runs long enough for an optimised build to pay off: `ci`, or the full suite.
-fn is_long_run(words: &[&str]) -> bool {
-    match subcommand(words) {
-        Some("ci") => !words.contains(&"--quick"),
-        Some("test") => words.windows(2).any(|pair| pair == ["--suite", "full"]),
+fn is_long_run(args: &[&str]) -> bool {
+    match subcommand(args) {
+        Some("ci") => !args.contains(&"--quick"),
+        Some("test") => args.windows(2).any(|pair| pair == ["--suite", "full"]),
         _ => false,
     }
 }
 
-fn subcommand<'a>(words: &[&'a str]) -> Option<&'a str> {
-    match words {
+fn subcommand<'a>(args: &[&'a str]) -> Option<&'a str> {
+    match args {
         ["--name", _, rest @ ..] | ["help", rest @ ..] => subcommand(rest),
-        _ => words.first().copied(),
+        _ => args.first().copied(),
     }
 }
 
@@ -72,27 +72,27 @@ fn subcommand<'a>(words: &[&'a str]) -> Option<&'a str> {
 mod tests {
     use super::*;
 
-    fn words(line: &str) -> Vec<&str> {
+    fn split_args(line: &str) -> Vec<&str> {
         line.split([' ', '=']).collect()
     }
 
     #[test]
     fn demo_does_not_compile_scenarios() {
         for line in ["demo", "--help", "--name test down", "kubectl get pod test --context a"] {
-            assert!(!needs_scenarios(&words(line)), "{line}");
+            assert!(!needs_scenarios(&split_args(line)), "{line}");
         }
         for line in ["test", "--name=b ci", "help chaos", "demo --context=kind-a"] {
-            assert!(needs_scenarios(&words(line)), "{line}");
+            assert!(needs_scenarios(&split_args(line)), "{line}");
         }
     }
 
     #[test]
     fn only_complete_suites_are_optimised() {
         for line in ["ci", "--name b ci", "test --suite full", "test --suite=full"] {
-            assert!(is_long_run(&words(line)), "{line}");
+            assert!(is_long_run(&split_args(line)), "{line}");
         }
         for line in ["demo", "test full", "test --suite ci create", "ci --quick", "--name ci up"] {
-            assert!(!is_long_run(&words(line)), "{line}");
+            assert!(!is_long_run(&split_args(line)), "{line}");
         }
     }
 }

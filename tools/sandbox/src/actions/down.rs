@@ -79,22 +79,22 @@ fn processes(instance: &Instance) -> Vec<i32> {
         return marked.into_iter().map(|process| process.pid).collect();
     }
     let namespaces = network::list_namespaces(instance);
-    let mut found = procfs::in_netns(namespaces.iter().map(PathBuf::as_path));
-    found.extend(cgroup::container_processes(instance));
-    found
+    let mut pids = procfs::in_netns(namespaces.iter().map(PathBuf::as_path));
+    pids.extend(cgroup::container_processes(instance));
+    pids
 }
 
 /// Returns the mounts under the sandbox directory, innermost first. The machines' own mounts disappear
 /// with their mount namespaces.
 fn mounts(instance: &Instance) -> Vec<PathBuf> {
     let table = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
-    let mut found: Vec<PathBuf> = table
+    let mut mount_points: Vec<PathBuf> = table
         .lines()
         .filter_map(|line| line.split(' ').nth(4))
         .map(Path::new)
         .filter(|path| path.starts_with(instance.dir()))
         .map(Path::to_owned)
         .collect();
-    found.reverse();
-    found
+    mount_points.reverse();
+    mount_points
 }

@@ -65,12 +65,12 @@ pub(crate) fn power_on(instance: &Instance, worker: Worker, family: IpFamily, st
 /// # Errors
 /// If the allocator's state file cannot be written.
 pub(crate) fn set_next_pod_ip(instance: &Instance, worker: Worker, address: IpAddr) -> Result<()> {
-    let before: IpAddr = match address {
+    let previous_ip: IpAddr = match address {
         IpAddr::V4(ip) => Ipv4Addr::from(u32::from(ip).saturating_sub(1)).into(),
         IpAddr::V6(ip) => Ipv6Addr::from(u128::from(ip).saturating_sub(1)).into(),
     };
     let file = instance.worker(worker).join("addresses/pods/last_reserved_ip.0");
-    std::fs::write(&file, before.to_string()).with_context(|| format!("cannot write {}", file.display()))
+    std::fs::write(&file, previous_ip.to_string()).with_context(|| format!("cannot write {}", file.display()))
 }
 
 /// A running container, identified by its containerd ID.
@@ -91,8 +91,8 @@ impl Running {
     }
 
     fn init_process(&self) -> Result<i32> {
-        let found = procfs::container_init(&self.id);
-        found.with_context(|| format!("container {} is no longer running", self.id))
+        let pid = procfs::container_init(&self.id);
+        pid.with_context(|| format!("container {} is no longer running", self.id))
     }
 }
 
@@ -102,8 +102,8 @@ impl Running {
 /// If it is not running.
 pub(crate) async fn find_container(client: Client, container: &Container<'_>) -> Result<Running> {
     let Container { namespace, pod, name } = container;
-    let found = Api::<Pod>::namespaced(client, namespace).get(pod).await?;
-    let containers = found.status.and_then(|status| status.container_statuses).unwrap_or_default();
+    let pod_object = Api::<Pod>::namespaced(client, namespace).get(pod).await?;
+    let containers = pod_object.status.and_then(|status| status.container_statuses).unwrap_or_default();
     let id = containers
         .iter()
         .find(|status| status.name == *name)
@@ -129,12 +129,12 @@ pub(crate) fn signal_container(container: &Running, signal: Signal) -> Result<()
 /// If the component is not running.
 pub(crate) fn set_suspended(instance: &Instance, component: &str, suspend: bool) -> Result<()> {
     let netns = instance.netns_path(Machine::Control);
-    let all = procfs::in_netns([netns.as_path()]);
-    let found: Vec<i32> = all.into_iter().filter(|pid| procfs::program_name(*pid) == component).collect();
-    ensure!(!found.is_empty(), "{component} is not running on the control plane");
-    for pid in found {
-        let to_send = if suspend { Signal::SIGSTOP } else { Signal::SIGCONT };
-        nix::sys::signal::kill(Pid::from_raw(pid), to_send)
+    let control_pids = procfs::in_netns([netns.as_path()]);
+    let component_pids: Vec<i32> = control_pids.into_iter().filter(|pid| procfs::program_name(*pid) == component).collect();
+    ensure!(!component_pids.is_empty(), "{component} is not running on the control plane");
+    for pid in component_pids {
+        let signal = if suspend { Signal::SIGSTOP } else { Signal::SIGCONT };
+        nix::sys::signal::kill(Pid::from_raw(pid), signal)
             .with_context(|| format!("cannot signal {component}"))?;
     }
     Ok(())

@@ -29,27 +29,27 @@ pub(crate) fn imitate(
     platform: Platform,
     progress: &Progress,
 ) -> Result<()> {
-    if let Some(why) = platform.obstacle() {
-        bail!("{why}");
+    if let Some(reason) = platform.obstacle() {
+        bail!("{reason}");
     }
     if platform == Platform::Nftables && !Path::new("/usr/sbin/nft").exists() {
         packages::install(&["nftables"], progress)?;
     }
-    let before = Platform::of(instance);
+    let previous = Platform::of(instance);
     write_atomically(&Platform::file(instance), &serde_json::to_vec(&platform)?)?;
     let kubectl =
         |line: &str| run_for_stdout(kubectl::admin_command(instance).args(line.split(' ')), TIMEOUT);
-    if before.proxy_flag() != platform.proxy_flag() {
+    if previous.proxy_flag() != platform.proxy_flag() {
         restart_proxies(instance, shape, platform.proxy_flag())?;
     }
-    if [before, platform].contains(&Platform::KubeDns) {
+    if [previous, platform].contains(&Platform::KubeDns) {
         addons::apply_dns(instance, shape.ip_family.primary().dns_service)?;
         kubectl("rollout restart -n kube-system daemonset/coredns")?;
         kubectl("rollout status -n kube-system daemonset/coredns")?;
     }
     if platform == Platform::RestrictedSlices {
         addons::restrict_slices(instance)?;
-    } else if before == Platform::RestrictedSlices {
+    } else if previous == Platform::RestrictedSlices {
         kubectl("delete validatingadmissionpolicybinding,validatingadmissionpolicy restricted-slices")?;
     }
     Ok(())
@@ -100,7 +100,7 @@ fn count_starts(instance: &Instance, machine: Machine) -> Result<usize> {
 /// # Errors
 /// If it is not running.
 pub(crate) fn proxy_process(instance: &Instance, machine: Machine) -> Result<Pid> {
-    let mut all = procfs::in_netns([instance.netns_path(machine).as_path()]).into_iter();
-    let found = all.find(|pid| procfs::program_name(*pid) == "kube-proxy");
-    found.map(Pid::from_raw).with_context(|| format!("kube-proxy is not running on {machine}"))
+    let mut pids = procfs::in_netns([instance.netns_path(machine).as_path()]).into_iter();
+    let proxy_pid = pids.find(|pid| procfs::program_name(*pid) == "kube-proxy");
+    proxy_pid.map(Pid::from_raw).with_context(|| format!("kube-proxy is not running on {machine}"))
 }

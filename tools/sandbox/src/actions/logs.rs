@@ -33,8 +33,8 @@ pub fn log_names(instance: &Instance) -> Result<Vec<String>> {
 pub fn find_log(instance: &Instance, name: &str) -> Option<PathBuf> {
     let names = log_names(instance).ok()?;
     let candidate = [name.to_owned(), format!("ctl-{name}"), format!("ctl-kube-{name}")];
-    let found = candidate.into_iter().find(|candidate| names.contains(candidate))?;
-    Some(instance.path("log").join(format!("{found}.log")))
+    let log_name = candidate.into_iter().find(|candidate| names.contains(candidate))?;
+    Some(instance.path("log").join(format!("{log_name}.log")))
 }
 
 /// Returns the last lines of a file.

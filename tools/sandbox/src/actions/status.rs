@@ -93,12 +93,12 @@ fn worker_status(instance: &Instance, worker: Worker, states: &BTreeMap<String, 
 
 impl fmt::Display for Status {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let word = |part| match part {
+        let label = |state| match state {
             ComponentState::Ready => "ready",
             ComponentState::Running => "running",
             ComponentState::Down => "down",
         };
-        writeln!(f, "sandbox {}: API server {}, relay {}", self.name, word(self.control), word(self.relay))?;
+        writeln!(f, "sandbox {}: API server {}, relay {}", self.name, label(self.control), label(self.relay))?;
         writeln!(f, "Kubernetes {}", self.shape.kubernetes)?;
         writeln!(f, "kubeconfig {} (https://127.0.0.1:{})", self.kubeconfig, self.shape.port)?;
         let mut table = Builder::default();

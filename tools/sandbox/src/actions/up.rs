@@ -70,7 +70,7 @@ pub(crate) fn start_sandbox(instance: &Instance, options: UpOptions, progress: &
     })?;
     std::thread::scope(|scope| {
         let own_images = scope.spawn(|| import_images(instance, &workers, &own_images?, progress));
-        finish(instance, &shape, &started, progress)?;
+        wait_for_workers_and_dns(instance, &shape, &started, progress)?;
         let own_images = own_images.join().unwrap_or_else(|_| bail!("the image import thread panicked"));
         own_images.context(
             "Kubernetes is up, but this repository's images are missing: run `cargo sandbox load` to retry",
@@ -127,10 +127,10 @@ fn resolve_shape(instance: &Instance, options: UpOptions) -> Result<Shape> {
             saved.workers
         );
     }
-    let running = saved.as_ref().map(|shape| shape.kubernetes);
-    let kubernetes = resolve_immutable("Kubernetes", running, options.kubernetes)?;
-    let running = saved.as_ref().map(|shape| shape.ip_family);
-    let ip_family = resolve_immutable("the IP family", running, options.ip_family)?;
+    let existing = saved.as_ref().map(|shape| shape.kubernetes);
+    let kubernetes = resolve_immutable("Kubernetes", existing, options.kubernetes)?;
+    let existing = saved.as_ref().map(|shape| shape.ip_family);
+    let ip_family = resolve_immutable("the IP family", existing, options.ip_family)?;
     let port = saved.map_or(0, |shape| shape.port);
     Ok(Shape { workers, zones, port, kubernetes, ip_family })
 }
@@ -152,10 +152,10 @@ fn resolve_immutable<T: Copy + Default + PartialEq + Display>(
 }
 
 /// Each worker, with its start time if it was just started.
-type Started = Vec<(Worker, Option<Timestamp>)>;
+type WorkerStartTimes = Vec<(Worker, Option<Timestamp>)>;
 
 /// Starts the relay and every machine that is not running.
-fn start(instance: &Instance, shape: &Shape) -> Result<Started> {
+fn start(instance: &Instance, shape: &Shape) -> Result<WorkerStartTimes> {
     if !machine::is_running(instance, Machine::Control) {
         match fs::remove_file(instance.api_ready()) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error.into()),
@@ -220,7 +220,7 @@ fn import_images(
     Ok(())
 }
 
-fn finish(
+fn wait_for_workers_and_dns(
     instance: &Instance,
     shape: &Shape,
     workers: &[(Worker, Option<Timestamp>)],

@@ -46,19 +46,19 @@ pub(crate) fn service_accounts(instance: &Instance) -> Identity {
 /// # Errors
 /// If a key cannot be created or read, or a file cannot be written.
 pub(crate) fn issue_missing(instance: &Instance, shape: &Shape) -> Result<()> {
-    let authority = authority(instance, "ca")?;
+    let ca = ensure_ca(instance, "ca")?;
     for subject in subjects(shape) {
-        issue(instance, &authority, &subject)?;
+        issue(instance, &ca, &subject)?;
     }
     // The front proxy certificate, which the API server presents to extension API servers, needs a
     // separate CA.
-    let front = self::authority(instance, "front-proxy-ca")?;
-    issue(instance, &front, &subject("front-proxy", "front-proxy-client", "sandbox"))?;
-    let tokens = service_accounts(instance);
-    if !tokens.certificate.exists() {
+    let front_proxy_ca = self::ensure_ca(instance, "front-proxy-ca")?;
+    issue(instance, &front_proxy_ca, &subject("front-proxy", "front-proxy-client", "sandbox"))?;
+    let token_keys = service_accounts(instance);
+    if !token_keys.certificate.exists() {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
-        write_atomically(&tokens.key, key.serialize_pem().as_bytes())?;
-        write_atomically(&tokens.certificate, key.public_key_pem().as_bytes())?;
+        write_atomically(&token_keys.key, key.serialize_pem().as_bytes())?;
+        write_atomically(&token_keys.certificate, key.public_key_pem().as_bytes())?;
     }
     Ok(())
 }
@@ -95,7 +95,7 @@ fn subjects(shape: &Shape) -> Vec<Subject<'static>> {
     all
 }
 
-fn authority(instance: &Instance, name: &str) -> Result<Issuer<'static, KeyPair>> {
+fn ensure_ca(instance: &Instance, name: &str) -> Result<Issuer<'static, KeyPair>> {
     let files = identity_files(instance, name);
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -115,7 +115,7 @@ fn authority(instance: &Instance, name: &str) -> Result<Issuer<'static, KeyPair>
     Ok(Issuer::new(params, key))
 }
 
-fn issue(instance: &Instance, authority: &Issuer<'_, KeyPair>, subject: &Subject<'_>) -> Result<()> {
+fn issue(instance: &Instance, ca: &Issuer<'_, KeyPair>, subject: &Subject<'_>) -> Result<()> {
     let files = identity_files(instance, &subject.file);
     if files.certificate.exists() {
         return Ok(());
@@ -129,5 +129,5 @@ fn issue(instance: &Instance, authority: &Issuer<'_, KeyPair>, subject: &Subject
     params.use_authority_key_identifier_extension = true;
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
     write_atomically(&files.key, key.serialize_pem().as_bytes())?;
-    write_atomically(&files.certificate, params.signed_by(&key, authority)?.pem().as_bytes())
+    write_atomically(&files.certificate, params.signed_by(&key, ca)?.pem().as_bytes())
 }

@@ -29,7 +29,7 @@ const SERVICE_ACCOUNT_TIMEOUT: Duration = Duration::from_mins(1);
 const DNS_TIMEOUT: Duration = Duration::from_secs(90);
 /// Per-request timeout, so that a hung request cannot stall a polling loop.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-const ZONE: &str = "topology.kubernetes.io/zone";
+const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 
 /// Creates a client that connects through the relay, with no retries or response timeout.
 ///
@@ -75,9 +75,9 @@ pub(crate) fn is_ready(instance: &Instance) -> bool {
 
 async fn ready(instance: &Instance) -> Result<()> {
     let request = http::Request::get("/readyz").body(Vec::new())?;
-    let answer = admin_client(instance).await?.request_text(request).await.context("no answer")?;
-    if answer != "ok" {
-        bail!("/readyz returned {answer}");
+    let body = admin_client(instance).await?.request_text(request).await.context("no answer")?;
+    if body != "ok" {
+        bail!("/readyz returned {body}");
     }
     Ok(())
 }
@@ -158,7 +158,7 @@ pub(crate) fn set_zones(instance: &Instance, shape: &Shape) -> Result<()> {
         let nodes: Api<Node> = Api::all(admin_client(instance).await?);
         for worker in Worker::first(shape.workers) {
             let zone = (shape.zones > 0).then(|| worker.zone(shape.zones));
-            let patch = json!({ "metadata": { "labels": { ZONE: zone } } });
+            let patch = json!({ "metadata": { "labels": { ZONE_LABEL: zone } } });
             nodes.patch(&worker.to_string(), &PatchParams::default(), &Patch::Merge(patch)).await?;
         }
         Ok(())
@@ -185,8 +185,8 @@ pub(crate) fn wait_default_account(instance: &Instance, step: &Step) -> Result<(
 pub(crate) fn wait_dns(instance: &Instance, workers: u8, step: &Step) -> Result<()> {
     wait_with_progress("cluster DNS", DNS_TIMEOUT, step, || {
         block_on(with_timeout(async {
-            let sets: Api<DaemonSet> = Api::namespaced(admin_client(instance).await?, "kube-system");
-            let status = sets.get("coredns").await?.status.unwrap_or_default();
+            let daemon_sets: Api<DaemonSet> = Api::namespaced(admin_client(instance).await?, "kube-system");
+            let status = daemon_sets.get("coredns").await?.status.unwrap_or_default();
             if status.number_ready < i32::from(workers) {
                 bail!("ready on {} of {workers} workers", status.number_ready);
             }

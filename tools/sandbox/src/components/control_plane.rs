@@ -10,7 +10,7 @@ use crate::host::machine::{MachineConfig, Service};
 use crate::instance::{Instance, Machine, write_atomically};
 
 /// etcd's address inside the control plane's network namespace.
-const ETCD: &str = "http://127.0.0.1:2379";
+const ETCD_URL: &str = "http://127.0.0.1:2379";
 
 /// Logs each request once on completion, with its user, verb, object and result, but no body.
 fn audit_policy() -> serde_json::Value {
@@ -32,17 +32,17 @@ pub(crate) fn write_files(instance: &Instance) -> Result<()> {
 
 /// Returns the services of the control plane.
 pub(crate) fn machine_config(instance: &Instance, family: IpFamily) -> MachineConfig {
-    let service = |name: &str, when, flags: Vec<String>| {
+    let service = |name: &str, required_files, flags: Vec<String>| {
         let mut command = vec![instance.path(format!("bin/{name}")).display().to_string()];
         command.extend(flags);
-        Service { name: name.to_owned(), command, log: instance.log(Machine::Control, name), when }
+        Service { name: name.to_owned(), command, log: instance.log(Machine::Control, name), when: required_files }
     };
-    let ready = || vec![instance.api_ready()];
+    let after_api_ready = || vec![instance.api_ready()];
     let services = vec![
         service("etcd", Vec::new(), etcd(instance)),
         service("kube-apiserver", Vec::new(), api_server(instance, family)),
-        service("kube-controller-manager", ready(), controller_manager(instance, family)),
-        service("kube-scheduler", ready(), scheduler(instance)),
+        service("kube-controller-manager", after_api_ready(), controller_manager(instance, family)),
+        service("kube-scheduler", after_api_ready(), scheduler(instance)),
         kube_proxy::service(instance, Machine::Control, family),
     ];
     MachineConfig { empty: Vec::new(), binds: Vec::new(), stale: Vec::new(), services }
@@ -51,8 +51,8 @@ pub(crate) fn machine_config(instance: &Instance, family: IpFamily) -> MachineCo
 fn etcd(instance: &Instance) -> Vec<String> {
     vec![
         format!("--data-dir={}", instance.path("etcd").display()),
-        format!("--listen-client-urls={ETCD}"),
-        format!("--advertise-client-urls={ETCD}"),
+        format!("--listen-client-urls={ETCD_URL}"),
+        format!("--advertise-client-urls={ETCD_URL}"),
         "--listen-peer-urls=http://127.0.0.1:2380".to_owned(),
         "--unsafe-no-fsync".to_owned(),
         "--log-level=warn".to_owned(),
@@ -62,18 +62,18 @@ fn etcd(instance: &Instance) -> Vec<String> {
 fn api_server(instance: &Instance, family: IpFamily) -> Vec<String> {
     let pki = |name: &str| identity_files(instance, name);
     let file = |path: &std::path::Path| path.display().to_string();
-    let (identity, kubelet, front) = (pki("apiserver"), pki("kubelet-client"), pki("front-proxy"));
-    let tokens = service_accounts(instance);
+    let (identity, kubelet, front_proxy) = (pki("apiserver"), pki("kubelet-client"), pki("front-proxy"));
+    let token_keys = service_accounts(instance);
     let mut flags = vec![
-        format!("--etcd-servers={ETCD}"),
+        format!("--etcd-servers={ETCD_URL}"),
         format!("--advertise-address={}", family.primary().control),
         format!("--secure-port={API_PORT}"),
         format!("--service-cluster-ip-range={}", family.comma_separated(|addresses| addresses.services)),
         format!("--tls-cert-file={}", file(&identity.certificate)),
         format!("--tls-private-key-file={}", file(&identity.key)),
         format!("--client-ca-file={}", file(&pki("ca").certificate)),
-        format!("--service-account-key-file={}", file(&tokens.certificate)),
-        format!("--service-account-signing-key-file={}", file(&tokens.key)),
+        format!("--service-account-key-file={}", file(&token_keys.certificate)),
+        format!("--service-account-signing-key-file={}", file(&token_keys.key)),
         "--service-account-issuer=https://kubernetes.default.svc".to_owned(),
         format!("--kubelet-client-certificate={}", file(&kubelet.certificate)),
         format!("--kubelet-client-key={}", file(&kubelet.key)),
@@ -98,8 +98,8 @@ fn api_server(instance: &Instance, family: IpFamily) -> Vec<String> {
         "--requestheader-username-headers=X-Remote-User".to_owned(),
         "--requestheader-group-headers=X-Remote-Group".to_owned(),
         "--requestheader-extra-headers-prefix=X-Remote-Extra-".to_owned(),
-        format!("--proxy-client-cert-file={}", file(&front.certificate)),
-        format!("--proxy-client-key-file={}", file(&front.key)),
+        format!("--proxy-client-cert-file={}", file(&front_proxy.certificate)),
+        format!("--proxy-client-key-file={}", file(&front_proxy.key)),
         // Route requests for extension API servers directly to their Pods, without relying on
         // kube-proxy.
         "--enable-aggregator-routing=true".to_owned(),

@@ -63,19 +63,19 @@ pub(crate) fn kubeconfig_path(instance: &Instance, name: &str) -> std::path::Pat
 /// If a certificate cannot be read, or a file cannot be written.
 pub(crate) fn write_all(instance: &Instance, shape: &Shape) -> Result<()> {
     let authority = identity_files(instance, "ca").certificate;
-    let inside = format!("https://{}", shape.ip_family.primary().api());
+    let internal_url = format!("https://{}", shape.ip_family.primary().api());
     let components = ["admin", "controller-manager", "scheduler", "proxy"].map(str::to_owned);
     for name in components.into_iter().chain(Worker::first(shape.workers).map(|worker| worker.to_string())) {
-        let config = with_certificate_paths("sandbox", &inside, &authority, &identity_files(instance, &name));
+        let config = with_certificate_paths("sandbox", &internal_url, &authority, &identity_files(instance, &name));
         write_atomically(&kubeconfig_path(instance, &name), &serde_json::to_vec_pretty(&config)?)?;
     }
     let admin = identity_files(instance, "admin");
     let read = |path: &Path| fs::read(path).with_context(|| format!("cannot read {}", path.display()));
     let name = format!("valkey-sandbox-{}", instance.name());
-    let outside = format!("https://127.0.0.1:{}", shape.port);
+    let relay_url = format!("https://127.0.0.1:{}", shape.port);
     let config = with_embedded_certificates(
         &name,
-        &outside,
+        &relay_url,
         &read(&authority)?,
         &read(&admin.certificate)?,
         &read(&admin.key)?,

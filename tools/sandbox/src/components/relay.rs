@@ -13,7 +13,7 @@ use crate::instance::{Instance, Machine, Shape};
 use crate::wait::wait_for;
 
 /// The relay's name in the marker environment variable.
-pub(crate) const PART: &str = "relay";
+pub(crate) const MARKER_NAME: &str = "relay";
 /// Timeout for the relay to start listening.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -29,7 +29,7 @@ pub(crate) fn ensure_running(instance: &Instance, shape: &Shape) -> Result<()> {
     let log = instance.dir().join("log/relay.log");
     let mut command = Command::new("setsid");
     command.arg(machine::sandbox_binary()?).args(["--name", instance.name(), "relay"]);
-    machine::spawn_detached(&mut command, instance, PART, &log)?;
+    machine::spawn_detached(&mut command, instance, MARKER_NAME, &log)?;
     wait_for("the relay to listen", START_TIMEOUT, || {
         std::net::TcpStream::connect((Ipv4Addr::LOCALHOST, shape.port))
             .map(drop)
@@ -42,9 +42,9 @@ pub(crate) fn is_running(instance: &Instance) -> bool {
     let Some(netns) = procfs::namespace_identity(&instance.netns_path(Machine::Control)) else {
         return false;
     };
-    let inside =
+    let in_control_netns =
         |pid| procfs::namespace_identity(std::path::Path::new(&format!("/proc/{pid}/ns/net"))) == Some(netns);
-    procfs::marked_processes(&instance.mark(PART)).iter().any(|process| inside(process.pid))
+    procfs::marked_processes(&instance.mark(MARKER_NAME)).iter().any(|process| in_control_netns(process.pid))
 }
 
 /// Stops the relay.
@@ -53,7 +53,7 @@ pub(crate) fn is_running(instance: &Instance) -> bool {
 /// If it survives SIGKILL.
 pub(crate) fn stop_relay(instance: &Instance) -> Result<()> {
     let find =
-        || procfs::marked_processes(&instance.mark(PART)).into_iter().map(|process| process.pid).collect();
+        || procfs::marked_processes(&instance.mark(MARKER_NAME)).into_iter().map(|process| process.pid).collect();
     procfs::kill_all("the relay", START_TIMEOUT, find).map(drop)
 }
 
@@ -81,15 +81,15 @@ pub(crate) fn forward_connections(instance: &Instance) -> Result<()> {
     runtime.block_on(async {
         let listener = tokio::net::TcpListener::from_std(listener)?;
         loop {
-            let (mut outside, _) = listener.accept().await?;
+            let (mut client, _) = listener.accept().await?;
             tokio::spawn(async move {
                 // Any upstream error just closes the client's connection.
-                let Ok(mut inside) = tokio::net::TcpStream::connect(api).await else {
+                let Ok(mut upstream) = tokio::net::TcpStream::connect(api).await else {
                     return;
                 };
-                let _ = outside.set_nodelay(true);
-                let _ = inside.set_nodelay(true);
-                let _ = tokio::io::copy_bidirectional(&mut outside, &mut inside).await;
+                let _ = client.set_nodelay(true);
+                let _ = upstream.set_nodelay(true);
+                let _ = tokio::io::copy_bidirectional(&mut client, &mut upstream).await;
             });
         }
     })
@@ -108,9 +108,9 @@ pub(crate) async fn connect_inside(
     // Create the socket inside the namespace, but connect asynchronously. Blocking connects to deleted
     // Pods would exhaust the thread pool.
     let create = if address.is_ipv4() { TcpSocket::new_v4 } else { TcpSocket::new_v6 };
-    let inside = move || network::on_thread_inside(&instance, machine, create);
-    let socket = tokio::task::spawn_blocking(inside).await???;
+    let create_in_netns = move || network::on_thread_inside(&instance, machine, create);
+    let socket = tokio::task::spawn_blocking(create_in_netns).await???;
     let stream =
-        tokio::time::timeout(limit, socket.connect(address)).await.unwrap_or_else(|late| Err(late.into()));
+        tokio::time::timeout(limit, socket.connect(address)).await.unwrap_or_else(|elapsed| Err(elapsed.into()));
     stream.with_context(|| format!("cannot connect to {address} from inside the sandbox"))
 }

@@ -59,11 +59,11 @@ pub(crate) fn machine_config(instance: &Instance, worker: Worker, family: IpFami
         PRIVATE_DIRS.map(|(subdir, path)| (dir.join(subdir), PathBuf::from(path))).into();
     binds.push((dir.join("resolv.conf"), "/etc/resolv.conf".into()));
     binds.push((dir.join("hosts"), "/etc/hosts".into()));
-    let service = |name: &str, when, command| Service {
+    let service = |name: &str, required_files, command| Service {
         name: name.to_owned(),
         command,
         log: instance.log(Machine::Worker(worker), name),
-        when,
+        when: required_files,
     };
     let services = vec![
         service(
@@ -80,9 +80,9 @@ pub(crate) fn machine_config(instance: &Instance, worker: Worker, family: IpFami
     ];
     // /run is private and vanishes with the machine. containerd's socket lives in the worker's
     // directory instead, where the host can reach it.
-    let mut empty = vec![PathBuf::from("/run")];
-    empty.extend(Some(PathBuf::from(HYBRID_CGROUPS)).filter(|path| path.is_dir()));
-    MachineConfig { empty, binds, stale: vec![containerd_socket(instance, worker)], services }
+    let mut tmpfs_dirs = vec![PathBuf::from("/run")];
+    tmpfs_dirs.extend(Some(PathBuf::from(HYBRID_CGROUPS)).filter(|path| path.is_dir()));
+    MachineConfig { empty: tmpfs_dirs, binds, stale: vec![containerd_socket(instance, worker)], services }
 }
 
 fn path(dir: &Path, relative_path: &str) -> String {
@@ -122,8 +122,8 @@ state = "/run/containerd"
 /// Returns the containerd snapshotter to use in `dir`. overlayfs cannot be nested, so inside a
 /// container this falls back to `native`, which copies files.
 pub(crate) fn snapshotter_for(dir: &Path) -> &'static str {
-    let layered = statfs(dir).is_ok_and(|found| found.filesystem_type() == OVERLAYFS_SUPER_MAGIC);
-    if layered { "native" } else { "overlayfs" }
+    let on_overlayfs = statfs(dir).is_ok_and(|stats| stats.filesystem_type() == OVERLAYFS_SUPER_MAGIC);
+    if on_overlayfs { "native" } else { "overlayfs" }
 }
 
 /// Returns the CNI configuration, which gives each Pod a point-to-point link to its worker. Avoiding a

@@ -12,7 +12,7 @@ pub(crate) const GROUP: &str = "valkey-sandbox-background";
 /// later, for cgroup v2, and for cgroup v1. If none exists, the hierarchy has no CPU controller.
 const LOWEST_PRIORITY: [(&str, &str); 3] = [("cpu.idle", "1"), ("cpu.weight", "1"), ("cpu.shares", "2")];
 /// A shell script that joins the cgroup and then execs the command.
-const JOIN: &str = r#"echo $$ > "$0" && exec "$@""#;
+const JOIN_SCRIPT: &str = r#"echo $$ > "$0" && exec "$@""#;
 
 /// A low-priority cgroup. It is removed on drop if its commands have exited.
 pub struct Background {
@@ -31,7 +31,7 @@ impl Background {
     pub fn command(&self, command: Command) -> Command {
         let Some(group) = &self.group else { return command };
         let mut wrapped = Command::new("sh");
-        wrapped.args(["-c", JOIN]).arg(group.join("cgroup.procs"));
+        wrapped.args(["-c", JOIN_SCRIPT]).arg(group.join("cgroup.procs"));
         wrapped.arg(command.get_program()).args(command.get_args());
         for (name, value) in command.get_envs() {
             match value {

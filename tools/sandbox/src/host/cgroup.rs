@@ -80,21 +80,21 @@ pub(crate) fn existing_cgroups(instance: &Instance) -> Vec<PathBuf> {
 
 /// Returns the sandbox's container processes, whichever network namespace they are in.
 pub(crate) fn container_processes(instance: &Instance) -> Vec<i32> {
-    let mut found: Vec<i32> = Vec::new();
+    let mut pids: Vec<i32> = Vec::new();
     for hierarchy in hierarchy_roots() {
-        collect(&hierarchy.join(instance.cgroup()), &mut found);
+        collect(&hierarchy.join(instance.cgroup()), &mut pids);
     }
-    found.sort_unstable();
-    found.dedup();
-    found
+    pids.sort_unstable();
+    pids.dedup();
+    pids
 }
 
 /// Returns the UID and cgroup path of each Pod on a worker.
 pub(crate) fn pod_cgroups(instance: &Instance, worker: Worker) -> Vec<(String, PathBuf)> {
     let relative_path = instance.cgroup().join(worker.to_string()).join("kubepods");
-    let classes =
+    let qos_dirs =
         |root: PathBuf| ["burstable", "besteffort", ""].map(|class| root.join(&relative_path).join(class));
-    let groups = hierarchy_roots().into_iter().flat_map(classes).flat_map(|class| children(&class));
+    let groups = hierarchy_roots().into_iter().flat_map(qos_dirs).flat_map(|class| children(&class));
     groups.filter_map(|dir| Some((dir.file_name()?.to_str()?.strip_prefix("pod")?.to_owned(), dir))).collect()
 }
 
@@ -104,18 +104,18 @@ pub(crate) fn pod_cgroups(instance: &Instance, worker: Worker) -> Vec<(String, P
 /// If a process survives.
 pub(crate) fn kill_all(what: &str, dir: &Path) -> Result<()> {
     let find = || {
-        let mut found = Vec::new();
-        collect(dir, &mut found);
-        found
+        let mut pids = Vec::new();
+        collect(dir, &mut pids);
+        pids
     };
     procfs::kill_all(what, KILL_TIMEOUT, find).map(drop)
 }
 
-fn collect(dir: &Path, found: &mut Vec<i32>) {
+fn collect(dir: &Path, pids: &mut Vec<i32>) {
     let text = fs::read_to_string(dir.join("cgroup.procs")).unwrap_or_default();
-    found.extend(text.lines().filter_map(|line| line.parse::<i32>().ok()));
+    pids.extend(text.lines().filter_map(|line| line.parse::<i32>().ok()));
     for child in children(dir) {
-        collect(&child, found);
+        collect(&child, pids);
     }
 }
 
@@ -145,12 +145,12 @@ pub(crate) fn remove_tree(dir: &Path) -> Result<usize> {
 /// # Errors
 /// If the Pod has no cgroup on this worker.
 pub(crate) fn pod_cpu_seconds(instance: &Instance, worker: Worker, uid: &str) -> Result<f64> {
-    for (_, pod) in pod_cgroups(instance, worker).into_iter().filter(|(found, _)| found == uid) {
-        let used = |file: &str| fs::read_to_string(pod.join(file)).ok();
-        if let Some(ns) = used("cpuacct.usage") {
+    for (_, pod) in pod_cgroups(instance, worker).into_iter().filter(|(pod_uid, _)| pod_uid == uid) {
+        let read_file = |file: &str| fs::read_to_string(pod.join(file)).ok();
+        if let Some(ns) = read_file("cpuacct.usage") {
             return Ok(Duration::from_nanos(ns.trim().parse()?).as_secs_f64());
         }
-        let stat = used("cpu.stat").unwrap_or_default();
+        let stat = read_file("cpu.stat").unwrap_or_default();
         if let Some(us) = stat.lines().find_map(|line| line.strip_prefix("usage_usec ")) {
             return Ok(Duration::from_micros(us.trim().parse()?).as_secs_f64());
         }
@@ -173,7 +173,7 @@ pub struct PodMemory {
 pub(crate) fn pod_memory(instance: &Instance, worker: Worker, uid: &str) -> Option<PodMemory> {
     /// cgroup v1 reports "unlimited" as a number near 2^63.
     const UNLIMITED: u64 = 1 << 62;
-    let mut groups = pod_cgroups(instance, worker).into_iter().filter(|(found, _)| found == uid);
+    let mut groups = pod_cgroups(instance, worker).into_iter().filter(|(pod_uid, _)| pod_uid == uid);
     let (own_kills, pod) = groups.find_map(|(_, dir)| Some((oom_kills(&dir)?, dir)))?;
     let limit = read_bytes(&pod, ["memory.limit_in_bytes", "memory.max"])
         .filter(|limit| (1..UNLIMITED).contains(limit));
@@ -212,10 +212,10 @@ pub(crate) fn hierarchy_roots() -> Vec<PathBuf> {
         return vec![PathBuf::from(ROOT)];
     }
     // `children` skips symlinks, so a hierarchy shared by several controllers is listed once.
-    let mut found = children(Path::new(ROOT));
-    found.retain(|path| path.join("cgroup.procs").exists());
-    found.sort();
-    found
+    let mut roots = children(Path::new(ROOT));
+    roots.retain(|path| path.join("cgroup.procs").exists());
+    roots.sort();
+    roots
 }
 
 fn is_v2(dir: &Path) -> bool {
@@ -227,9 +227,9 @@ fn delegate_controllers(dir: &Path) -> Result<()> {
     if !is_v2(dir) {
         return Ok(());
     }
-    let all = fs::read_to_string(dir.join("cgroup.controllers"))?;
-    let words: Vec<String> = all.split_whitespace().map(|name| format!("+{name}")).collect();
-    fs::write(dir.join("cgroup.subtree_control"), words.join(" "))
+    let controllers = fs::read_to_string(dir.join("cgroup.controllers"))?;
+    let enable_list: Vec<String> = controllers.split_whitespace().map(|name| format!("+{name}")).collect();
+    fs::write(dir.join("cgroup.subtree_control"), enable_list.join(" "))
         .with_context(|| format!("cannot delegate cgroup controllers in {}", dir.display()))
 }
 

@@ -18,9 +18,9 @@ use crate::host::machine::{MachineConfig, Service};
 /// The delay before a service is restarted.
 const RESTART_DELAY: Duration = Duration::from_secs(1);
 /// The polling interval while a service is still waiting to be started.
-const POLL: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The polling interval while all services are running.
-const SLOW_POLL: Duration = Duration::from_millis(200);
+const SLOW_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Runs a machine forever.
 ///
@@ -31,50 +31,50 @@ pub fn run_machine(file: &Path) -> Result<()> {
         bail!("`machine` is an internal command that must run as a machine's init process");
     }
     let text = fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
-    let description: MachineConfig = serde_json::from_slice(&text)?;
-    prepare(&description)?;
+    let config: MachineConfig = serde_json::from_slice(&text)?;
+    prepare(&config)?;
     // Lower this session's priority, if the kernel supports autogroups, so that Kubernetes yields to
     // the Valkey nodes and the write load. In a real cluster, they would have their own CPUs.
     let _ = fs::write("/proc/self/autogroup", "6");
-    let mut start_times: BTreeMap<usize, Instant> =
-        (0..description.services.len()).map(|index| (index, Instant::now())).collect();
+    let mut pending_starts: BTreeMap<usize, Instant> =
+        (0..config.services.len()).map(|index| (index, Instant::now())).collect();
     let mut running: BTreeMap<i32, usize> = BTreeMap::new();
     loop {
-        for (index, service) in description.services.iter().enumerate() {
-            let ready = start_times.get(&index).is_some_and(|at| *at <= Instant::now());
-            if !ready || !service.when.iter().all(|path| path.exists()) {
+        for (index, service) in config.services.iter().enumerate() {
+            let is_due = pending_starts.get(&index).is_some_and(|at| *at <= Instant::now());
+            if !is_due || !service.when.iter().all(|path| path.exists()) {
                 continue;
             }
             match spawn(service) {
                 Ok(pid) => {
                     eprintln!("started {}", service.name);
-                    start_times.remove(&index);
+                    pending_starts.remove(&index);
                     running.insert(pid, index);
                 }
                 Err(error) => {
                     eprintln!("{error:#}");
-                    start_times.insert(index, Instant::now() + RESTART_DELAY);
+                    pending_starts.insert(index, Instant::now() + RESTART_DELAY);
                 }
             }
         }
         while let Some((pid, exit_reason)) = reap_child()? {
             if let Some(index) = running.remove(&pid) {
-                let name = description.services.get(index).map_or("?", |service| service.name.as_str());
+                let name = config.services.get(index).map_or("?", |service| service.name.as_str());
                 eprintln!("{name} exited ({exit_reason}), restarting in {} s", RESTART_DELAY.as_secs());
-                start_times.insert(index, Instant::now() + RESTART_DELAY);
+                pending_starts.insert(index, Instant::now() + RESTART_DELAY);
             }
         }
-        std::thread::sleep(if start_times.is_empty() { SLOW_POLL } else { POLL });
+        std::thread::sleep(if pending_starts.is_empty() { SLOW_POLL_INTERVAL } else { POLL_INTERVAL });
     }
 }
 
-fn prepare(description: &MachineConfig) -> Result<()> {
+fn prepare(config: &MachineConfig) -> Result<()> {
     let none: Option<&str> = None;
-    for target in &description.empty {
+    for target in &config.empty {
         mount(Some("tmpfs"), target, Some("tmpfs"), MsFlags::empty(), Some("mode=755"))
             .with_context(|| format!("cannot mount on {}", target.display()))?;
     }
-    for (source, target) in &description.binds {
+    for (source, target) in &config.binds {
         if !target.exists() {
             if !source.is_dir() {
                 // The target is a symlink into a directory that is now hidden, as /etc/resolv.conf can
@@ -88,7 +88,7 @@ fn prepare(description: &MachineConfig) -> Result<()> {
     }
     // containerd and the containers must see the volumes that the kubelet mounts.
     mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_SHARED, none).context("cannot share the mounts")?;
-    for path in &description.stale {
+    for path in &config.stale {
         if let Err(error) = fs::remove_file(path)
             && error.kind() != std::io::ErrorKind::NotFound
         {

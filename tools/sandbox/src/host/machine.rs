@@ -56,10 +56,10 @@ pub(crate) fn is_running(instance: &Instance, machine: Machine) -> bool {
 pub(crate) fn start_machine(
     instance: &Instance,
     machine: Machine,
-    description: &MachineConfig,
+    config: &MachineConfig,
 ) -> Result<()> {
     let file = instance.path(format!("{machine}.json"));
-    write_atomically(&file, &serde_json::to_vec_pretty(description)?)?;
+    write_atomically(&file, &serde_json::to_vec_pretty(config)?)?;
     let log = instance.log(machine, "init");
     let mut command = Command::new("setsid");
     command
@@ -132,8 +132,8 @@ pub(crate) fn search_path() -> String {
 /// # Errors
 /// If it is not in the current executable's directory or the two directories above.
 pub(crate) fn sandbox_binary() -> Result<PathBuf> {
-    let running = std::env::current_exe()?;
-    running
+    let current_exe = std::env::current_exe()?;
+    current_exe
         .ancestors()
         .skip(1)
         .take(3)
@@ -142,7 +142,7 @@ pub(crate) fn sandbox_binary() -> Result<PathBuf> {
         .with_context(|| {
             format!(
                 "no `sandbox` binary next to {}: run cargo build --workspace --bin sandbox",
-                running.display()
+                current_exe.display()
             )
         })
 }

@@ -30,7 +30,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 pub(crate) fn create_missing(instance: &Instance, shape: &Shape) -> Result<()> {
     let family = shape.ip_family;
     if ensure_netns(instance, Machine::Control)? {
-        configure(instance, Machine::Control, family)?;
+        apply_sysctls(instance, Machine::Control, family)?;
         let mut script = "link set lo up\nlink add br0 type bridge\n".to_owned();
         for subnet in family.all() {
             let _ = writeln!(script, "addr add {}/{} dev br0", subnet.control, subnet.prefix);
@@ -57,7 +57,7 @@ pub(crate) fn create_missing(instance: &Instance, shape: &Shape) -> Result<()> {
 fn ensure_worker(instance: &Instance, worker: Worker, family: IpFamily) -> Result<()> {
     let machine = Machine::Worker(worker);
     if ensure_netns(instance, machine)? {
-        configure(instance, machine, family)?;
+        apply_sysctls(instance, machine, family)?;
     }
     if !veth_exists(instance, &worker.veth()) {
         let (veth, netns) = (worker.veth(), instance.netns(machine));
@@ -222,12 +222,12 @@ pub(crate) fn enter_namespace(path: &Path) -> Result<()> {
 pub(crate) fn list_namespaces(instance: &Instance) -> Vec<PathBuf> {
     let Ok(entries) = fs::read_dir(netns_dir()) else { return Vec::new() };
     let prefix = instance.netns_prefix();
-    let ours = |path: &PathBuf| {
+    let belongs_to_sandbox = |path: &PathBuf| {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let is_machine = |rest: &str| matches!(rest, "ctl" | "out") || rest.parse::<Worker>().is_ok();
         name.strip_prefix(&prefix).is_some_and(is_machine)
     };
-    entries.flatten().map(|entry| entry.path()).filter(ours).collect()
+    entries.flatten().map(|entry| entry.path()).filter(belongs_to_sandbox).collect()
 }
 
 /// Removes a named network namespace. The kernel deletes it once its last process has exited.
@@ -257,7 +257,7 @@ fn ensure_netns(instance: &Instance, machine: Machine) -> Result<bool> {
 }
 
 /// Applies a new machine's sysctls, most importantly IP forwarding.
-fn configure(instance: &Instance, machine: Machine, family: IpFamily) -> Result<()> {
+fn apply_sysctls(instance: &Instance, machine: Machine, family: IpFamily) -> Result<()> {
     // /proc/sys/net refers to the calling thread's network namespace.
     let write = |(name, value): &(&str, &str)| {
         fs::write(Path::new("/proc/sys/net").join(name), value)
@@ -292,8 +292,8 @@ fn run_ip_batch(instance: &Instance, machine: Machine, script: &str) -> Result<(
     }
     let output = child.wait_with_output()?;
     if !output.status.success() {
-        let why = String::from_utf8_lossy(&output.stderr);
-        bail!("ip failed in {machine}: {}\n{script}", why.trim());
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        bail!("ip failed in {machine}: {}\n{script}", stderr.trim());
     }
     Ok(())
 }

@@ -16,7 +16,7 @@ use nix::unistd::Pid;
 use crate::instance::MARK;
 
 /// The polling interval while waiting for killed processes to exit.
-const POLL: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A running process.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,14 +32,14 @@ pub(crate) struct Process {
 /// Returns all processes whose mark starts with `prefix`. Zombies are excluded, because they no longer
 /// have an environment.
 pub(crate) fn marked_processes(prefix: &str) -> Vec<Process> {
-    let mut found = Vec::new();
+    let mut processes = Vec::new();
     for pid in pids() {
         let Ok(environment) = fs::read(format!("/proc/{pid}/environ")) else { continue };
         if let Some(mark) = parse_marker(&environment).filter(|mark| mark.starts_with(prefix)) {
-            found.push(Process { pid, mark, is_init: is_init(pid) });
+            processes.push(Process { pid, mark, is_init: is_init(pid) });
         }
     }
-    found
+    processes
 }
 
 /// Returns the init process of the machine with this mark.
@@ -52,28 +52,28 @@ pub(crate) fn machine_init(mark: &str) -> Option<i32> {
 
 /// Returns a container's init process, found by the container ID in its cgroup path.
 pub(crate) fn container_init(id: &str) -> Option<i32> {
-    let inside = |pid: &i32| {
+    let is_container_init = |pid: &i32| {
         let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap_or_default();
         groups.contains(id) && is_init(*pid)
     };
-    pids().into_iter().find(inside)
+    pids().into_iter().find(is_container_init)
 }
 
 /// Returns all processes in the network namespaces that are mounted at `paths`.
 pub(crate) fn in_netns<'a>(paths: impl IntoIterator<Item = &'a Path>) -> Vec<i32> {
     let namespaces: BTreeSet<(u64, u64)> = paths.into_iter().filter_map(namespace_identity).collect();
-    let inside = |pid: &i32| {
+    let is_member = |pid: &i32| {
         namespace_identity(Path::new(&format!("/proc/{pid}/ns/net")))
             .is_some_and(|id| namespaces.contains(&id))
     };
-    if namespaces.is_empty() { Vec::new() } else { pids().into_iter().filter(inside).collect() }
+    if namespaces.is_empty() { Vec::new() } else { pids().into_iter().filter(is_member).collect() }
 }
 
 /// Returns a process's executable name, or an empty string if it has exited.
 pub(crate) fn program_name(pid: i32) -> String {
     let line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-    let first = line.split(|byte| *byte == 0).next().unwrap_or_default();
-    let path = String::from_utf8_lossy(first);
+    let argv0 = line.split(|byte| *byte == 0).next().unwrap_or_default();
+    let path = String::from_utf8_lossy(argv0);
     path.rsplit('/').next().unwrap_or_default().to_owned()
 }
 
@@ -88,22 +88,22 @@ pub(crate) fn namespace_identity(path: &Path) -> Option<(u64, u64)> {
 /// If `find` still returns processes after `timeout`. The error contains their ids.
 pub(crate) fn kill_all(what: &str, timeout: Duration, find: impl Fn() -> Vec<i32>) -> Result<usize> {
     let protected_pids = ancestors();
-    let begun = Instant::now();
+    let started_at = Instant::now();
     let mut killed = BTreeSet::new();
     loop {
-        let found: Vec<i32> = find().into_iter().filter(|pid| !protected_pids.contains(pid)).collect();
-        if found.is_empty() {
+        let remaining: Vec<i32> = find().into_iter().filter(|pid| !protected_pids.contains(pid)).collect();
+        if remaining.is_empty() {
             return Ok(killed.len());
         }
-        if begun.elapsed() > timeout {
-            bail!("{what} did not exit within {} s of SIGKILL: processes {found:?}", timeout.as_secs());
+        if started_at.elapsed() > timeout {
+            bail!("{what} did not exit within {} s of SIGKILL: processes {remaining:?}", timeout.as_secs());
         }
-        for pid in found {
+        for pid in remaining {
             // Ignore the error: the process may have just exited, and the next iteration checks again.
             let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
             killed.insert(pid);
         }
-        std::thread::sleep(POLL);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -122,21 +122,21 @@ fn parse_marker(environment: &[u8]) -> Option<String> {
 /// Returns whether the process is PID 1 in a nested PID namespace.
 fn is_init(pid: i32) -> bool {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-    let numbers = status.lines().find_map(|line| line.strip_prefix("NSpid:")).unwrap_or_default();
-    let numbers: Vec<&str> = numbers.split_whitespace().collect();
-    numbers.len() > 1 && numbers.last() == Some(&"1")
+    let namespace_pids = status.lines().find_map(|line| line.strip_prefix("NSpid:")).unwrap_or_default();
+    let namespace_pids: Vec<&str> = namespace_pids.split_whitespace().collect();
+    namespace_pids.len() > 1 && namespace_pids.last() == Some(&"1")
 }
 
 /// Returns this process and its ancestors, which must never be killed.
 fn ancestors() -> BTreeSet<i32> {
-    let mut found = BTreeSet::new();
+    let mut chain = BTreeSet::new();
     let mut pid = i32::try_from(std::process::id()).unwrap_or(1);
-    while pid > 1 && found.insert(pid) {
+    while pid > 1 && chain.insert(pid) {
         let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
         let parent = status.lines().find_map(|line| line.strip_prefix("PPid:"));
         pid = parent.and_then(|text| text.trim().parse().ok()).unwrap_or(1);
     }
-    found
+    chain
 }
 
 #[cfg(test)]

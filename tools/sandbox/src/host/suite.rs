@@ -41,13 +41,13 @@ impl Drop for Run {
 
 /// Moves a process into the run's cgroup and returns its path. With cgroup v1, this uses the `pids`
 /// hierarchy, which does not affect scheduling.
-fn join(name: &str, process: u32) -> Result<PathBuf> {
-    let all = cgroup::hierarchy_roots();
+fn join(name: &str, pid: u32) -> Result<PathBuf> {
+    let roots = cgroup::hierarchy_roots();
     let root =
-        all.iter().find(|root| root.ends_with("pids")).or(all.last()).context("there are no cgroups")?;
+        roots.iter().find(|root| root.ends_with("pids")).or(roots.last()).context("there are no cgroups")?;
     let group = root.join(format!("{GROUP}-{name}"));
     fs::create_dir_all(&group)
-        .and_then(|()| fs::write(group.join("cgroup.procs"), process.to_string()))
+        .and_then(|()| fs::write(group.join("cgroup.procs"), pid.to_string()))
         .with_context(|| format!("cannot use the cgroup {}: run this as root", group.display()))?;
     Ok(group)
 }

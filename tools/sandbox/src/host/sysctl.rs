@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result};
 use crate::instance::{Instance, write_atomically};
 
 /// The sysctls that a kubelet changes at startup.
-const CHANGED: [&str; 6] = [
+const KUBELET_SYSCTLS: [&str; 6] = [
     "vm/overcommit_memory",
     "vm/panic_on_oom",
     "kernel/panic",
@@ -29,7 +29,7 @@ pub(crate) fn save_values(instance: &Instance) -> Result<()> {
     if file.exists() {
         return Ok(());
     }
-    let values: BTreeMap<&str, String> = CHANGED
+    let values: BTreeMap<&str, String> = KUBELET_SYSCTLS
         .into_iter()
         .filter_map(|name| Some((name, fs::read_to_string(path(name)).ok()?.trim().to_owned())))
         .collect();
@@ -44,15 +44,15 @@ pub(crate) fn restore_values(instance: &Instance) -> Result<()> {
     let file = file(instance)?;
     let Ok(text) = fs::read(&file) else { return Ok(()) };
     let base = file.parent().context("the state directory has no parent")?;
-    let others =
+    let has_other_sandboxes =
         fs::read_dir(base)?.flatten().any(|entry| entry.path().is_dir() && entry.path() != instance.dir());
-    if others {
+    if has_other_sandboxes {
         return Ok(());
     }
     let values: BTreeMap<String, String> = serde_json::from_slice(&text)?;
     for (name, value) in values {
         // Unchanged values are not written, because some are read-only in containers.
-        if fs::read_to_string(path(&name)).is_ok_and(|now| now.trim() != value) {
+        if fs::read_to_string(path(&name)).is_ok_and(|current| current.trim() != value) {
             fs::write(path(&name), &value).with_context(|| format!("cannot set {name} back to {value}"))?;
         }
     }

@@ -65,8 +65,8 @@ fn patch_vendor(vendor: &Path) -> Result<()> {
             fs::remove_file(file.path())?;
         }
     }
-    let account = vendor.with_file_name(SERVICE_ACCOUNT_STUB);
-    fs::copy(account, server.join("authentication/serviceaccount/util.go"))?;
+    let stub = vendor.with_file_name(SERVICE_ACCOUNT_STUB);
+    fs::copy(stub, server.join("authentication/serviceaccount/util.go"))?;
     Ok(())
 }
 

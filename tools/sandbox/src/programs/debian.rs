@@ -16,7 +16,7 @@ use crate::progress::Step;
 /// Debian's archive signing keys. Ubuntu also ships them in `debian-archive-keyring`.
 pub(super) const KEYRING: &str = "/usr/share/keyrings/debian-archive-keyring.gpg";
 /// The environment variable that overrides the Debian mirror URL.
-const MIRROR: &str = "SANDBOX_DEBIAN_MIRROR";
+const MIRROR_VARIABLE: &str = "SANDBOX_DEBIAN_MIRROR";
 /// The fallback mirror, for hosts with no Debian source configured.
 const PUBLIC_MIRROR: &str = "http://ftp.debian.org/debian";
 /// Long enough to update the package lists and download about 60 MB over a slow connection.
@@ -62,7 +62,7 @@ impl FileTree<'_> {
 
     /// Returns the tree's library directories.
     pub(super) fn library_dirs(self) -> Result<Vec<PathBuf>> {
-        let mut found = Vec::new();
+        let mut dirs = Vec::new();
         for parent in ["lib", "usr/lib"] {
             let parent = self.0.join(parent);
             if !parent.is_dir() {
@@ -71,12 +71,12 @@ impl FileTree<'_> {
             for entry in fs::read_dir(&parent)? {
                 let path = entry?.path();
                 if path.is_dir() && path.to_string_lossy().ends_with("-linux-gnu") {
-                    found.push(path);
+                    dirs.push(path);
                 }
             }
         }
-        found.sort();
-        Ok(found)
+        dirs.sort();
+        Ok(dirs)
     }
 
     /// Returns a binary's shared libraries, as reported by the tree's dynamic linker.
@@ -85,7 +85,7 @@ impl FileTree<'_> {
         list.arg("--library-path").arg(std::env::join_paths(self.library_dirs()?)?);
         list.arg("--list").arg(self.program(program)?);
         let text = run_for_stdout(&mut list, UNPACK_TIMEOUT)?;
-        let mut found = BTreeSet::new();
+        let mut libraries = BTreeSet::new();
         for line in text.lines() {
             let Some((name, rest)) = line.trim().split_once(" => ") else { continue };
             let path = rest.split(" (").next().unwrap_or(rest);
@@ -94,9 +94,9 @@ impl FileTree<'_> {
             }
             // Keep the name that the binary links against rather than the symlink's target. Reading the
             // file follows the symlink anyway.
-            found.insert(Path::new(path).to_owned());
+            libraries.insert(Path::new(path).to_owned());
         }
-        Ok(found)
+        Ok(libraries)
     }
 }
 
@@ -152,7 +152,7 @@ fn read_package_lists(apt: &Path, suites: &[&str], step: &Step) -> Result<()> {
     fs::write(apt.join("etc/apt/sources.list"), suites.iter().map(source).collect::<String>())?;
     step.note("reading the package lists");
     run_with_progress(apt_get(apt).args(["update", "-qq"]), DOWNLOAD_TIMEOUT, step)
-        .with_context(|| format!("cannot read {site}: set {MIRROR} to a Debian mirror"))?;
+        .with_context(|| format!("cannot read {site}: set {MIRROR_VARIABLE} to a Debian mirror"))?;
     Ok(())
 }
 
@@ -174,10 +174,10 @@ fn apt_get(apt: &Path) -> Command {
     command
 }
 
-/// Returns the mirror set in [`MIRROR`], falling back to the host's mirror and then the public mirror.
+/// Returns the mirror set in [`MIRROR_VARIABLE`], falling back to the host's mirror and then the public mirror.
 fn chosen_mirror() -> Result<String> {
-    if let Some(named) = std::env::var(MIRROR).ok().filter(|named| !named.is_empty()) {
-        return Ok(named);
+    if let Some(mirror) = std::env::var(MIRROR_VARIABLE).ok().filter(|mirror| !mirror.is_empty()) {
+        return Ok(mirror);
     }
     let mut list = Command::new("apt-get");
     list.args(["indextargets", "--format", "$(LABEL)|$(SITE)"]);

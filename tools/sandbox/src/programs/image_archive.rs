@@ -132,15 +132,15 @@ impl Image {
 
     /// Returns the tree with any missing parent directories added.
     fn with_parents(&self) -> BTreeMap<String, Item> {
-        let mut all = self.tree.clone();
+        let mut tree = self.tree.clone();
         for path in self.tree.keys() {
-            for (at, _) in path.match_indices('/') {
-                if let Some(parent) = path.get(..at) {
-                    all.entry(parent.to_owned()).or_insert(Item::Directory(0o755, 0));
+            for (slash, _) in path.match_indices('/') {
+                if let Some(parent) = path.get(..slash) {
+                    tree.entry(parent.to_owned()).or_insert(Item::Directory(0o755, 0));
                 }
             }
         }
-        all
+        tree
     }
 }
 

@@ -78,14 +78,14 @@ fn images_with_valkey(roots: &[ValkeyRoot], cache: &Cache, progress: &Progress) 
         Some(dir) => dir.join("coredns"),
         None => golang::build_program(&golang::COREDNS, cache, progress)?,
     };
-    let mut all = vec![
+    let mut archives = vec![
         static_image("pause", &["-P"], &pause, PAUSE, "", cache)?,
         static_image("coredns", &[], &dns, DNS, "", cache)?,
     ];
     for root in roots {
-        all.push(valkey(root, cache, progress)?);
+        archives.push(valkey(root, cache, progress)?);
     }
-    Ok(all)
+    Ok(archives)
 }
 
 /// Returns the metrics server image, which is only installed on request.
@@ -343,12 +343,12 @@ fn run_cargo_build(binary: &str, options: &[&str], step: &Step) -> Result<PathBu
 /// If the messages do not contain it.
 pub fn executable_path(messages: &str, bin: &str) -> Result<PathBuf> {
     let messages = messages.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
-    let mut found = messages.filter_map(|message| {
-        let named = message.pointer("/target/name").is_some_and(|name| name == bin);
+    let mut paths = messages.filter_map(|message| {
+        let is_target = message.pointer("/target/name").is_some_and(|name| name == bin);
         let path = message.get("executable").and_then(Value::as_str);
-        path.filter(|_| named).map(PathBuf::from)
+        path.filter(|_| is_target).map(PathBuf::from)
     });
-    found.next().with_context(|| format!("cargo did not report the path of {bin}"))
+    paths.next().with_context(|| format!("cargo did not report the path of {bin}"))
 }
 
 #[cfg(test)]

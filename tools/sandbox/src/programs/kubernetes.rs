@@ -134,7 +134,7 @@ const OLDEST_PACKAGES: Packages = Packages {
     ],
 };
 
-const HINT: &str = "about five minutes on two cores if Go has not built it before";
+const BUILD_TIME_HINT: &str = "about five minutes on two cores if Go has not built it before";
 
 const V1_34: GoProgram = GoProgram {
     name: "kube",
@@ -148,15 +148,15 @@ const V1_34: GoProgram = GoProgram {
     tags: "",
     linker_flags: "-s -w -X k8s.io/component-base/version.gitVersion=v1.34.4 \
                    -X k8s.io/component-base/version.gitMajor=1 -X k8s.io/component-base/version.gitMinor=34",
-    hint: HINT,
+    hint: BUILD_TIME_HINT,
     patch_vendor: None,
 };
 
 /// Patches newer features out of Kubernetes 1.29's dependencies. Three of its modules are only
 /// published for later versions, and these patches restore the 1.29 behaviour.
 fn remove_newer_features(vendor: &Path) -> Result<()> {
-    let close = "package v1\n\nconst ServiceTrafficDistributionPreferClose = \"PreferClose\"\n";
-    fs::write(vendor.join("k8s.io/api/core/v1/later.go"), close)?;
+    let missing_constant = "package v1\n\nconst ServiceTrafficDistributionPreferClose = \"PreferClose\"\n";
+    fs::write(vendor.join("k8s.io/api/core/v1/later.go"), missing_constant)?;
     let patch = |file: &str, pattern: &str, replacement: &str| -> Result<()> {
         let path = vendor.join("k8s.io").join(file);
         let text = fs::read_to_string(&path)?;
@@ -182,6 +182,6 @@ const V1_29: GoProgram = GoProgram {
     tags: "providerless",
     linker_flags: "-s -w -X k8s.io/component-base/version.gitVersion=v1.29.6 \
                    -X k8s.io/component-base/version.gitMajor=1 -X k8s.io/component-base/version.gitMinor=29",
-    hint: HINT,
+    hint: BUILD_TIME_HINT,
     patch_vendor: Some(remove_newer_features),
 };

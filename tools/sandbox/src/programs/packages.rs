@@ -14,7 +14,7 @@ use crate::programs::debian::KEYRING;
 use crate::progress::Progress;
 
 /// Each required binary or file, and the package that provides it.
-const NEEDED: [(&str, &str); 10] = [
+const REQUIRED_PACKAGES: [(&str, &str); 10] = [
     (KEYRING, "debian-archive-keyring"),
     ("containerd", "containerd"),
     ("ctr", "containerd"),
@@ -37,20 +37,20 @@ const APT_TIMEOUT: Duration = Duration::from_mins(10);
 pub(crate) fn install_missing(progress: &Progress) -> Result<()> {
     let missing = missing_packages();
     if !geteuid().is_root() {
-        let also = if missing.is_empty() {
+        let install_note = if missing.is_empty() {
             String::new()
         } else {
             format!(" (it will also install the missing packages {})", missing.join(" "))
         };
-        bail!("the sandbox creates network namespaces and cgroups: run this as root{also}");
+        bail!("the sandbox creates network namespaces and cgroups: run this as root{install_note}");
     }
     if missing.is_empty() {
         return Ok(());
     }
     install(&missing, progress)?;
-    let left = self::missing_packages();
-    if !left.is_empty() {
-        bail!("still missing after installation: {}", left.join(" "));
+    let still_missing = self::missing_packages();
+    if !still_missing.is_empty() {
+        bail!("still missing after installation: {}", still_missing.join(" "));
     }
     Ok(())
 }
@@ -71,7 +71,7 @@ pub(crate) fn missing_packages() -> Vec<&'static str> {
     let path = search_path();
     let is_on_path = |program: &str| std::env::split_paths(&path).any(|dir| dir.join(program).is_file());
     let mut packages: Vec<&str> =
-        NEEDED
+        REQUIRED_PACKAGES
             .iter()
             .filter(|(program, _)| {
                 if program.starts_with('/') { !Path::new(program).exists() } else { !is_on_path(program) }

@@ -92,13 +92,13 @@ pub fn cert_manager(cache: &Cache, progress: &Progress) -> Result<(PathBuf, Path
 fn unpack_debian(
     suite: &str,
     package: &str,
-    needed: &[&str],
+    dependencies: &[&str],
     cache: &Cache,
     progress: &Progress,
 ) -> Result<PathBuf> {
     let entry = cache.entry(package, &content_key(&[CACHE_VERSION.as_bytes()]), |dir| {
         let step = progress.step(&format!("{package} from Debian"));
-        unpack_packages(&[suite], &[&[package], needed].concat(), Dependencies::None, dir, &step)?;
+        unpack_packages(&[suite], &[&[package], dependencies].concat(), Dependencies::None, dir, &step)?;
         step.done("");
         Ok(())
     });

@@ -116,10 +116,10 @@ pub(crate) fn newest_valkey_root(cache: &Cache, progress: &Progress) -> Result<V
 /// # Errors
 /// If they cannot be removed.
 pub fn forget_versions(cache: &Cache) -> Result<()> {
-    RELEASE_LINES.iter().try_for_each(|line| cache.forget(&kind(line)))
+    RELEASE_LINES.iter().try_for_each(|line| cache.forget(&cache_kind(line)))
 }
 
-fn kind(line: &ReleaseLine) -> String {
+fn cache_kind(line: &ReleaseLine) -> String {
     format!("valkey-{}", line.name)
 }
 
@@ -130,7 +130,7 @@ fn valkey_root(line: &ReleaseLine, cache: &Cache, progress: &Progress) -> Result
         PACKAGES.join(",").as_bytes(),
     ]);
     let entry = cache
-        .entry(&kind(line), &id, |dir| {
+        .entry(&cache_kind(line), &id, |dir| {
             let step =
                 progress.step(&format!("Valkey {} from Debian {}", line.name, line.suites.join(" + ")));
             let version = fetch(line, dir, &step)?;
