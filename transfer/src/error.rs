@@ -86,7 +86,7 @@ impl From<std::io::Error> for Error {
 /// Returns an OS error message without the `(os error 113)` suffix that Rust adds.
 pub(crate) fn without_os_code(error: impl std::fmt::Display) -> String {
     let text = error.to_string();
-    text.rsplit_once(" (os error ").map_or(text.as_str(), |(words, _)| words).to_owned()
+    text.rsplit_once(" (os error ").map_or(text.as_str(), |(message, _)| message).to_owned()
 }
 
 impl From<RdbError> for Error {
@@ -106,7 +106,7 @@ pub(crate) fn with_retries<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<
     loop {
         let why = match attempt() {
             Err(Error::Interrupted(why)) => why,
-            ended => return ended,
+            result => return result,
         };
         let Some(pause) = pauses.next() else { return Err(Error::Refused(why)) };
         tracing::warn!(why, ?pause, "interrupted, starting again");

@@ -93,12 +93,12 @@ impl Mounts {
     }
 
     fn secret_for<'a>(&self, storage: &'a Storage, purpose: SecretUse) -> Result<Option<Secret<'a>>> {
-        let Some(need) = storage.secrets().into_iter().find(|need| need.purpose == purpose) else {
+        let Some(required) = storage.secrets().into_iter().find(|required| required.purpose == purpose) else {
             return Ok(None);
         };
-        let secret = self.secret(secret_directory(purpose), need.name);
+        let secret = self.secret(secret_directory(purpose), required.name);
         if secret.entries.is_empty() {
-            return Err(Error::Refused(secret.describe_absence(&need.describe_keys())));
+            return Err(Error::Refused(secret.describe_absence(&required.describe_keys())));
         }
         Ok(Some(secret))
     }

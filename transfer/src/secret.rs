@@ -64,13 +64,13 @@ impl Secret<'_> {
     }
 
     pub(crate) fn authorities(&self) -> Result<Vec<CertificateDer<'static>>> {
-        let all: Vec<_> = CertificateDer::pem_slice_iter(self.bytes(CA)?).flatten().collect();
-        if all.is_empty() {
+        let certificates: Vec<_> = CertificateDer::pem_slice_iter(self.bytes(CA)?).flatten().collect();
+        if certificates.is_empty() {
             return Err(Error::Refused(format!(
                 "{CA} in the Secret {} contains no PEM certificate; correct it",
                 self.name
             )));
         }
-        Ok(all)
+        Ok(certificates)
     }
 }

@@ -111,9 +111,9 @@ impl Environment for JournalPod {
         {
             return Ok(Arc::clone(&open.archive));
         }
-        let needs = self.storage.secrets();
+        let required_secrets = self.storage.secrets();
         let secrets: Vec<_> =
-            needs.iter().map(|need| self.mounts.files(secret_directory(need.purpose))).collect();
+            required_secrets.iter().map(|required| self.mounts.files(secret_directory(required.purpose))).collect();
         let archive = match opened.take().filter(|open| open.secrets == secrets) {
             Some(unchanged) => unchanged.archive,
             None => Arc::new(self.mounts.archive(&self.storage)?),
@@ -130,7 +130,7 @@ impl Environment for JournalPod {
 /// Converts a load's result. Requesting a different slot layout is not a failure.
 fn to_transfer_result(load: Result<Loaded>) -> Result<TransferResult> {
     match load {
-        Err(Error::NeedsLayout(division)) => Ok(TransferResult::NeedsLayout(division)),
+        Err(Error::NeedsLayout(encoded_layout)) => Ok(TransferResult::NeedsLayout(encoded_layout)),
         load => load.map(TransferResult::Loaded),
     }
 }

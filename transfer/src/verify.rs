@@ -41,10 +41,10 @@ fn verify_backup(archive: &Archive, name: &str, progress: &Progress) -> Result<V
         Verified { name: name.to_owned(), keys: ShardFile::count_keys(&files), ..Verified::default() };
     if let Some(start) = &manifest.journal {
         let scan = archive.scan((&manifest, start), (&Slots::all(), None), progress)?;
-        let snapshot = Moment(manifest.finished_at.as_millisecond());
+        let snapshot_time = Moment(manifest.finished_at.as_millisecond());
         let Some(last) = &scan.last else { return Err(Error::Damaged(scan.damage.unwrap_or_default())) };
-        let window = last.timeline.window_of(start, snapshot, None);
-        verified.journal = Some((scan.segments(), window.map_or(snapshot, |window| window.until)));
+        let window = last.timeline.window_of(start, snapshot_time, None);
+        verified.journal = Some((scan.segments(), window.map_or(snapshot_time, |window| window.until)));
         // A recorded gap is not damage. It only ends the recovery window.
         let has_gap = last.timeline.has_gap_after(start);
         let behind = Some(&scan.replay.behind).filter(|behind| !behind.is_empty() && !has_gap);

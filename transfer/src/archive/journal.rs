@@ -149,35 +149,35 @@ impl Journal<'_> {
 
     /// Reads a segment and verifies its integrity.
     pub(crate) fn read(&self, id: &SegmentId) -> Result<Segment> {
-        let segment = self.unpack(id, |packed| {
+        let segment = self.unpack(id, |frame| {
             let size =
-                get_frame_content_size(packed).ok().flatten().filter(|size| *size <= MAX_DECOMPRESSED_BYTES);
+                get_frame_content_size(frame).ok().flatten().filter(|size| *size <= MAX_DECOMPRESSED_BYTES);
             let size = size.and_then(|size| usize::try_from(size).ok()).ok_or("its size is invalid")?;
-            Segment::parse(zstd::bulk::decompress(packed, size).map_err(|error| error.to_string())?)
+            Segment::parse(zstd::bulk::decompress(frame, size).map_err(|error| error.to_string())?)
         })?;
         self.check_name(id, &segment.header).map(|()| segment)
     }
 
     /// Like [`Self::read`], but discards the stream data to save memory.
     pub(crate) fn read_header(&self, id: &SegmentId) -> Result<Header> {
-        let header = self.unpack(id, |packed| {
+        let header = self.unpack(id, |frame| {
             let mut line = Vec::new();
-            let rest = zstd::Decoder::with_buffer(packed).and_then(|decoder| {
+            let data_len = zstd::Decoder::with_buffer(frame).and_then(|decoder| {
                 let mut content = BufReader::with_capacity(1 << 17, decoder.take(MAX_DECOMPRESSED_BYTES));
                 content.read_until(b'\n', &mut line)?;
                 io::copy(&mut content, &mut io::sink())
             });
-            parse_header(&line, rest.map_err(|error| error.to_string())?)
+            parse_header(&line, data_len.map_err(|error| error.to_string())?)
         })?;
         self.check_name(id, &header).map(|()| header)
     }
 
     fn check_name(&self, id: &SegmentId, header: &Header) -> Result<()> {
-        let found = &header.bookmark.segment;
-        if found == id {
+        let actual = &header.bookmark.segment;
+        if actual == id {
             Ok(())
         } else {
-            Err(Error::Damaged(format!("{} is damaged: it contains {found}", self.segment_path(id))))
+            Err(Error::Damaged(format!("{} is damaged: it contains {actual}", self.segment_path(id))))
         }
     }
 
@@ -189,10 +189,10 @@ impl Journal<'_> {
         parse: impl FnOnce(&[u8]) -> std::result::Result<T, String>,
     ) -> Result<T> {
         let path = self.segment_path(id);
-        let damaged = |why: &dyn std::fmt::Display| Error::Damaged(format!("{path} is damaged: {why}"));
+        let damaged = |reason: &dyn std::fmt::Display| Error::Damaged(format!("{path} is damaged: {reason}"));
         let file = self.archive.storage.get(&path)?;
         let mut file = file.ok_or_else(|| Error::Damaged(format!("{path} is missing")))?.bytes;
-        let (envelope, size): (Envelope, _) = parse_first_line(&file).map_err(|why| damaged(&why))?;
+        let (envelope, size): (Envelope, _) = parse_first_line(&file).map_err(|reason| damaged(&reason))?;
         if envelope.format > FORMAT {
             return Err(Error::Refused(format!(
                 "{path} was written in format {} by a newer release; upgrade the operator",
@@ -200,7 +200,7 @@ impl Journal<'_> {
             )));
         }
         let stored = file.get_mut(size..).unwrap_or_default();
-        let packed = match envelope.key_id {
+        let frame = match envelope.key_id {
             None => &*stored,
             Some(key_id) => {
                 let (keys, salt) = (self.archive.keys.as_ref(), envelope.salt.unwrap_or_default());
@@ -210,7 +210,7 @@ impl Journal<'_> {
                 cipher.open(0, &segment_name(id), stored).ok_or_else(|| damaged(&"it cannot be decrypted"))?
             }
         };
-        parse(packed).map_err(|why| damaged(&why))
+        parse(frame).map_err(|reason| damaged(&reason))
     }
 
     /// Returns the segment ranges expected from `first` to `last`, or to the end of the journal if
@@ -225,21 +225,21 @@ impl Journal<'_> {
             _ => self.last_sequence(run),
         };
         let end = end_of(&first.run)?.unwrap_or(0).max(first.sequence);
-        let mut all = vec![(first.run.clone(), first.sequence..=end)];
+        let mut ranges = vec![(first.run.clone(), first.sequence..=end)];
         for run in self.runs()? {
             if run > first.run && last.is_none_or(|last| run <= last.run) {
-                all.extend(end_of(&run)?.map(|end| (run, 0..=end)));
+                ranges.extend(end_of(&run)?.map(|end| (run, 0..=end)));
             }
         }
-        Ok(all)
+        Ok(ranges)
     }
 
-    /// Passes segments to `take` in order until it returns `Break`, prefetching in the background.
+    /// Passes segments to `on_segment` in order until it returns `Break`, prefetching in the background.
     pub(crate) fn read_all<T: Send>(
         &self,
         segment_ranges: &[SegmentRange],
         read: fn(&Self, &SegmentId) -> Result<T>,
-        mut take: impl FnMut(&T) -> Result<ControlFlow<()>>,
+        mut on_segment: impl FnMut(&T) -> Result<ControlFlow<()>>,
     ) -> Result<()> {
         let concurrency =
             usize::try_from(self.archive.memory_limit / MEMORY_PER_READ).unwrap_or(0).clamp(1, 16);
@@ -260,7 +260,7 @@ impl Journal<'_> {
             });
             for batch in batches {
                 for segment in batch? {
-                    if take(&segment?)?.is_break() {
+                    if on_segment(&segment?)?.is_break() {
                         return Ok(());
                     }
                 }

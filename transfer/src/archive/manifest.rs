@@ -126,7 +126,7 @@ impl Manifest {
         struct Versioned {
             format: u32,
         }
-        let damaged = |why: &dyn std::fmt::Display| Error::Damaged(format!("its manifest is damaged: {why}"));
+        let damaged = |reason: &dyn std::fmt::Display| Error::Damaged(format!("its manifest is damaged: {reason}"));
         let Versioned { format } = serde_json::from_slice(json).map_err(|error| damaged(&error))?;
         if format > Self::FORMAT {
             return Err(Error::Refused(format!(
@@ -136,8 +136,8 @@ impl Manifest {
         let manifest: Self = serde_json::from_slice(json).map_err(|error| damaged(&error))?;
         let slots = manifest.shards.iter().map(|shard| &shard.slots);
         let count: usize = slots.clone().map(|slots| usize::from(slots.len())).sum();
-        let all = slots.fold(Slots::none(), |all, slots| all.or(slots));
-        if !all.is_all() || count != usize::from(all.len()) {
+        let covered = slots.fold(Slots::none(), |covered, slots| covered.or(slots));
+        if !covered.is_all() || count != usize::from(covered.len()) {
             return Err(damaged(&"its shards do not cover every slot exactly once"));
         }
         Ok(manifest)
@@ -145,7 +145,7 @@ impl Manifest {
 
     /// Returns the backup's catalog entry. `stored_at` is the manifest file's timestamp.
     pub(crate) fn as_backup(&self, name: String, stored_at: Moment) -> Backup {
-        let sum = |of: fn(&ShardFile) -> u64| self.shards.iter().map(of).fold(0, u64::saturating_add);
+        let sum = |field: fn(&ShardFile) -> u64| self.shards.iter().map(field).fold(0, u64::saturating_add);
         Backup {
             name,
             cluster: self.cluster.clone(),
@@ -204,8 +204,8 @@ impl ShardFile {
 
     /// Estimates the memory needed for each owned or imported slot, in bytes.
     pub(crate) fn memory_by_slot(&self) -> Vec<(u16, u64)> {
-        let all = self.slot_bytes.iter().copied().fold(0, u64::saturating_add);
-        let memory = self.slot_bytes.iter().map(|bytes| mul_div(self.dataset_bytes, *bytes, all));
+        let total_bytes = self.slot_bytes.iter().copied().fold(0, u64::saturating_add);
+        let memory = self.slot_bytes.iter().map(|bytes| mul_div(self.dataset_bytes, *bytes, total_bytes));
         self.slots_with_keys().iter().zip(memory).collect()
     }
 }

@@ -36,7 +36,7 @@ const MANIFEST: &str = "manifest.json";
 /// Maximum number of concurrent manifest reads.
 const MANIFEST_READERS: usize = 16;
 /// Maximum number of snapshots to verify concurrently.
-const VERIFIED_STREAMS: usize = 4;
+const VERIFY_CONCURRENCY: usize = 4;
 
 /// The backups in one storage directory.
 pub struct Archive {
@@ -79,7 +79,7 @@ impl Archive {
     /// Fails if the storage is unreachable. An unreadable manifest is recorded in the catalog instead.
     pub fn catalog(&self) -> Result<Catalog> {
         let ledger = Mutex::new(Ledger::default());
-        let read = map_parallel(self.names()?, MANIFEST_READERS, |name, _| {
+        let results = map_parallel(self.names()?, MANIFEST_READERS, |name, _| {
             let name = name.to_string();
             match self.stored_manifest(&name) {
                 Ok(Some((manifest, stored_at))) => {
@@ -93,10 +93,10 @@ impl Archive {
             }
         })?;
         let (mut backups, mut unreadable) = (Vec::new(), BTreeMap::new());
-        for result in read.into_iter().flatten() {
+        for result in results.into_iter().flatten() {
             match result {
                 Ok(backup) => backups.push(backup),
-                Err((name, why)) => drop(unreadable.insert(name, why)),
+                Err((name, reason)) => drop(unreadable.insert(name, reason)),
             }
         }
         Ok(Catalog::new(backups, ledger.into_inner().unwrap_or_else(PoisonError::into_inner), unreadable))
@@ -133,11 +133,11 @@ impl Archive {
         progress: &Progress,
     ) -> Result<()> {
         progress.begin(TransferPhase::Verifying, ShardFile::count_keys(files));
-        let streams = VERIFIED_STREAMS.min(files.len());
+        let streams = VERIFY_CONCURRENCY.min(files.len());
         let window = Window::for_copying(self.memory_limit, streams);
         let verified = map_parallel(files, streams, |file, stop| {
-            let share = file.keys / file.stored.parts.max(1);
-            self.open_parts(name, manifest, file, window)?.verify(stop, || progress.add_keys(share))
+            let keys_per_part = file.keys / file.stored.parts.max(1);
+            self.open_parts(name, manifest, file, window)?.verify(stop, || progress.add_keys(keys_per_part))
         });
         verified.map(drop)
     }
@@ -155,9 +155,9 @@ impl Archive {
 
     /// Deletes the incomplete backups left behind by the cluster with this UID.
     pub(crate) fn delete_leftovers(&self, names: &[BackupName], uid: &str, catalog: &Catalog) -> Result<()> {
-        let own = names.iter().filter(|name| name.belongs_to(uid)).map(BackupName::to_string);
+        let own_names = names.iter().filter(|name| name.belongs_to(uid)).map(BackupName::to_string);
         let mut incomplete =
-            own.filter(|name| catalog.find(name).is_none() && !catalog.unreadable().contains_key(name));
+            own_names.filter(|name| catalog.find(name).is_none() && !catalog.unreadable().contains_key(name));
         incomplete.try_for_each(|name| self.delete(&name))
     }
 

@@ -7,11 +7,11 @@ use jiff::civil::DateTime;
 use jiff::tz::Offset;
 
 /// The format of the time in a name.
-const TIME: &str = "%Y%m%dT%H%M%SZ";
+const TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 /// Length of the cluster UID prefix in a name.
 pub(super) const UID_PREFIX_LEN: usize = 8;
 /// Tolerated clock skew between workers, in seconds.
-const SKEW_S: i64 = 60;
+const MAX_SKEW_S: i64 = 60;
 
 /// A backup name. Names sort by timestamp.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -27,7 +27,7 @@ impl BackupName {
     pub(crate) fn next(existing: &[Self], uid: &str, now: Timestamp) -> Self {
         let mut second = now.as_second();
         for other in existing.iter().map(|name| name.time.as_second()) {
-            if (second..=second + SKEW_S).contains(&other) {
+            if (second..=second + MAX_SKEW_S).contains(&other) {
                 second = other + 1;
             }
         }
@@ -40,7 +40,7 @@ impl BackupName {
     /// Parses a directory name. Returns `None` if it is not a backup name.
     pub(crate) fn parse(folder: &str) -> Option<Self> {
         let (time, uid) = folder.split_once('-')?;
-        let time = Offset::UTC.to_timestamp(DateTime::strptime(TIME, time).ok()?).ok()?;
+        let time = Offset::UTC.to_timestamp(DateTime::strptime(TIME_FORMAT, time).ok()?).ok()?;
         Some(Self { time, uid: uid.to_owned() })
             .filter(|name| uid.len() <= UID_PREFIX_LEN && name.to_string() == folder)
     }
@@ -57,7 +57,7 @@ impl BackupName {
 
 impl fmt::Display for BackupName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}-{}", self.time.strftime(TIME), self.uid)
+        write!(f, "{}-{}", self.time.strftime(TIME_FORMAT), self.uid)
     }
 }
 

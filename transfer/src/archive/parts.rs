@@ -118,7 +118,7 @@ impl<'a> Parts<'a> {
     fn upload(self, parts: Receiver<Vec<u8>>) -> Result<StoredParts> {
         let (mut compressor, mut hash) = (Compressor::new(ZSTD_LEVEL)?, Context::new(&SHA256));
         compressor.include_checksum(true)?;
-        let (report, results) = channel::<Result<()>>();
+        let (result_sender, results) = channel::<Result<()>>();
         let (storage, mut stored) = (self.storage, self.stored.clone());
         std::thread::scope(|scope| {
             for plain in parts {
@@ -133,11 +133,11 @@ impl<'a> Parts<'a> {
                 }
                 hash.update(&bytes);
                 (stored.parts, stored.bytes) = (number + 1, stored.bytes + bytes.len() as u64);
-                let (path, report) = (self.part_path(number), report.clone());
+                let (path, result_sender) = (self.part_path(number), result_sender.clone());
                 scope.spawn(move || {
                     // Report panics as errors, or the loop would wait forever for the result.
                     let result = catch_unwind(AssertUnwindSafe(|| storage.put(&path, bytes)));
-                    drop(report.send(
+                    drop(result_sender.send(
                         result.unwrap_or_else(|_| Err(Error::Refused("an upload panicked".to_owned()))),
                     ));
                 });
@@ -161,13 +161,13 @@ impl<'a> Parts<'a> {
     /// Passes each part to `on_part` in order, while the next ones are downloaded.
     fn download_all(&self, mut on_part: impl FnMut(u64, Vec<u8>) -> Result<()>) -> Result<()> {
         std::thread::scope(|scope| {
-            let (mut running, mut started) = (VecDeque::new(), 0);
+            let (mut downloads, mut next_part) = (VecDeque::new(), 0);
             for number in 0..self.stored.parts {
-                while started < self.stored.parts.min(number + self.window.0) {
-                    running.push_back(scope.spawn(move || self.download(started)));
-                    started += 1;
+                while next_part < self.stored.parts.min(number + self.window.0) {
+                    downloads.push_back(scope.spawn(move || self.download(next_part)));
+                    next_part += 1;
                 }
-                if let Some(download) = running.pop_front() {
+                if let Some(download) = downloads.pop_front() {
                     on_part(number, join_thread(download)?)?;
                 }
             }

@@ -83,16 +83,16 @@ impl Archive {
             journal.segment_ranges(first, needed.end_after(first).map(|trim| &trim.segment))?;
         let mut routes = Routes::new(&manifest.snapshots(), until);
         let mut scan = Scan::default();
-        let read = journal.read_all(&segment_ranges, Journal::read_header, |header| {
+        let result = journal.read_all(&segment_ranges, Journal::read_header, |header| {
             scan.check_follows(header)?;
             routes.add(header);
             scan.add(header);
-            let has_passed = until.is_some() && scan.complete_until() > until;
-            Ok(if has_passed { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+            let is_past_target = until.is_some() && scan.complete_until() > until;
+            Ok(if is_past_target { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         });
-        match read {
+        match result {
             Err(Error::Damaged(why)) => scan.damage = Some(why),
-            read => read?,
+            result => result?,
         }
         Ok(Scan { replay: routes.replay(slots), ..scan })
     }

@@ -38,16 +38,16 @@ impl Archive {
             })
             .map(|backup| &backup.cluster)
             .collect();
-        let mut all = Vec::new();
+        let mut all_windows = Vec::new();
         for predecessor in predecessors {
             match self.recovery_windows(catalog, predecessor) {
-                Ok(windows) => all.extend(windows),
+                Ok(windows) => all_windows.extend(windows),
                 Err(Error::UnknownKey(_)) => {}
                 Err(error) => return Err(error),
             }
         }
         Ok(Span::union(
-            all.into_iter().filter(|(backup, _)| self.has_key_for(backup)).map(|(_, window)| window),
+            all_windows.into_iter().filter(|(backup, _)| self.has_key_for(backup)).map(|(_, window)| window),
         ))
     }
 

@@ -12,13 +12,13 @@ use crate::error::Result;
 /// How many backups the status lists. Their entries have to fit into a termination message.
 const MAX_LISTED_BACKUPS: usize = 20;
 /// How far in the future a backup name's timestamp may be before it is reported, in milliseconds.
-const FUTURE_MS: i64 = 3_600_000;
+const MAX_FUTURE_MS: i64 = 3_600_000;
 
 /// The backup directory, after this task's backup has been added.
 pub(super) struct Folder<'a> {
     archive: &'a Archive,
     task: &'a Task,
-    keep: &'a Retention,
+    retention: &'a Retention,
     catalog: Catalog,
     now: Clocks,
 }
@@ -29,7 +29,7 @@ impl<'a> Folder<'a> {
     pub(super) fn with_new_backup(
         archive: &'a Archive,
         task: &'a Task,
-        keep: &'a Retention,
+        retention: &'a Retention,
         name: &str,
         mut manifest: Manifest,
     ) -> Result<Self> {
@@ -40,13 +40,13 @@ impl<'a> Folder<'a> {
         let has_lost_keys =
             previous.is_some_and(|previous| manifest.contents().has_lost_keys_of(&previous.contents()));
         manifest.finished_at = Timestamp::now();
-        let pod = Moment(manifest.finished_at.as_millisecond());
-        let backup = manifest.as_backup(name.to_owned(), pod);
-        let (lineage, ledger) = catalog.add(backup, &task.origin, has_lost_keys, &keep.released);
+        let pod_time = Moment(manifest.finished_at.as_millisecond());
+        let backup = manifest.as_backup(name.to_owned(), pod_time);
+        let (lineage, ledger) = catalog.add(backup, &task.origin, has_lost_keys, &retention.released);
         tracing::info!(lineage = lineage.id, cause = %lineage.cause, "writing the manifest");
         (manifest.lineage, manifest.ledger) = (Some(lineage), ledger);
-        let storage = archive.write_manifest(name, &manifest)?;
-        Ok(Self { archive, task, keep, catalog, now: Clocks { pod, operator: task.order.at, storage } })
+        let storage_time = archive.write_manifest(name, &manifest)?;
+        Ok(Self { archive, task, retention, catalog, now: Clocks { pod: pod_time, operator: task.order.at, storage: storage_time } })
     }
 
     /// Deletes the backups that have expired, and returns the state of the directory.
@@ -79,7 +79,7 @@ impl<'a> Folder<'a> {
         let has_journal = self.catalog.made_by(cluster).any(|backup| backup.journal.is_some());
         let journal = self.archive.cluster_journal(cluster);
         let mut trims = if has_journal { journal.trims()? } else { Vec::new() };
-        for name in self.catalog.expired(cluster, self.keep, self.now) {
+        for name in self.catalog.expired(cluster, self.retention, self.now) {
             let start = self.catalog.find(&name).and_then(|backup| backup.journal.clone());
             if let Some(start) = start.filter(|start| !start.is_extra)
                 && self.catalog.needed_segments(cluster, trims.clone()).needs_trim_at(&start.bookmark.segment)
@@ -107,7 +107,7 @@ impl<'a> Folder<'a> {
     }
 
     fn missing_pin(&self) -> Option<String> {
-        let name = self.keep.pinned.iter().find(|name| self.catalog.find(name).is_none())?;
+        let name = self.retention.pinned.iter().find(|name| self.catalog.find(name).is_none())?;
         Some(format!(
             "the pinned backup {name} is not in {}; correct spec.backup.keep.pinned",
             self.archive.folder
@@ -115,8 +115,8 @@ impl<'a> Folder<'a> {
     }
 
     fn missing_key(&self) -> Option<String> {
-        let mut own = self.catalog.newest_first().filter(|backup| backup.cluster == self.task.cluster);
-        let name = &own.find(|backup| !self.archive.has_key_for(backup))?.name;
+        let mut own_backups = self.catalog.newest_first().filter(|backup| backup.cluster == self.task.cluster);
+        let name = &own_backups.find(|backup| !self.archive.has_key_for(backup))?.name;
         Some(format!(
             "backup {name} is encrypted with a key that is missing from the storage.encryption Secret; add \
              the previous key under another name"
@@ -134,7 +134,7 @@ impl<'a> Folder<'a> {
         let names = self.archive.names().ok()?;
         let current_time = self.now.pod.min(self.now.storage);
         let is_ahead =
-            |name: &&BackupName| Moment(name.time().as_millisecond()).since(current_time) > FUTURE_MS;
+            |name: &&BackupName| Moment(name.time().as_millisecond()).since(current_time) > MAX_FUTURE_MS;
         let name = names.last().filter(is_ahead)?;
         Some(format!(
             "backup {name} has a future timestamp in its name; check the clocks on the workers and the \

@@ -93,13 +93,13 @@ impl GuardedNodes {
         Ok(this)
     }
 
-    /// Guards the fork until it exits, or until `is_read` signals that the snapshot has been read.
-    pub(super) fn watch(&mut self, is_read: &Stop) -> Result<()> {
+    /// Guards the fork until it exits, or until `snapshot_read` signals that the snapshot has been read.
+    pub(super) fn watch(&mut self, snapshot_read: &Stop) -> Result<()> {
         self.is_requested = true;
         let needs_guard = self.has_memory_limit || self.replica.is_none();
-        while needs_guard && !self.guard.has_ended() && !is_read.is_requested() {
+        while needs_guard && !self.guard.has_ended() && !snapshot_read.is_requested() {
             if let Err(error) = self.step() {
-                self.end_copy();
+                self.abort_snapshot();
                 return Err(error);
             }
         }
@@ -171,19 +171,19 @@ impl GuardedNodes {
     }
 
     fn apply_actions(&mut self, actions: Vec<Action>) -> Result<()> {
-        actions.into_iter().try_for_each(|action| self.act(action))
+        actions.into_iter().try_for_each(|action| self.apply_action(action))
     }
 
-    fn act(&mut self, action: Action) -> Result<()> {
+    fn apply_action(&mut self, action: Action) -> Result<()> {
         // The operator owns the pause while it guards a fork of the primary, so the backup lets its own
         // pause expire instead of lifting it.
-        let yields = self.has_competing_fork && self.has_memory_limit;
+        let operator_owns_pause = self.has_competing_fork && self.has_memory_limit;
         match action {
             Action::Sleep(ms) => sleep(Duration::from_millis(ms)),
             Action::Pause(ms) | Action::AdmitBatch(ms) => {
                 send(&mut self.primary, &guard_commands::pause(ms))?;
             }
-            Action::Lift | Action::Admit { .. } if yields => {}
+            Action::Lift | Action::Admit { .. } if operator_owns_pause => {}
             Action::Lift => send(&mut self.primary, &guard_commands::lift())?,
             Action::Admit { admit_ms, pause_ms } => {
                 send(&mut self.primary, &guard_commands::admit(admit_ms, pause_ms))?;
@@ -198,14 +198,14 @@ impl GuardedNodes {
                 self.dead_man_switch = Some(dead_man_switch);
             }
             Action::Disarm => self.dead_man_switch = None,
-            Action::AbortFork => self.end_copy(),
+            Action::AbortFork => self.abort_snapshot(),
             Action::AllowSync(_) | Action::Mark(_) | Action::Confirm => {}
         }
         Ok(())
     }
 
     /// Closes the snapshot connection. The node kills its fork when the last reader disconnects.
-    fn end_copy(&self) {
+    fn abort_snapshot(&self) {
         drop(self.stream.shutdown(Shutdown::Both));
     }
 
@@ -223,7 +223,7 @@ impl Drop for GuardedNodes {
     /// operator restores its settings.
     fn drop(&mut self) {
         for action in self.guard.leave() {
-            let _ = self.act(action);
+            let _ = self.apply_action(action);
         }
     }
 }

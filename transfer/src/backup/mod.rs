@@ -29,7 +29,7 @@ use crate::parallel::{Stop, join_thread, map_parallel};
 use crate::progress::Progress;
 
 /// Maximum number of shards to read concurrently. A cluster-wide snapshot reads all shards at once.
-const STREAMS: usize = 8;
+const MAX_STREAMS: usize = 8;
 
 /// Backs up the task's cluster. The backup is either stored and verified completely, or deleted. For a
 /// cluster-wide snapshot, also returns how long writes were paused.
@@ -41,7 +41,7 @@ pub fn back_up(
     task: &Task,
     access: &Access,
     archive: &Archive,
-    (keep, consistency): (&Retention, Consistency),
+    (retention, consistency): (&Retention, Consistency),
     progress: &Progress,
 ) -> Result<(BackedUp, Option<Duration>)> {
     let (uid, started_at, names) = (&task.cluster.uid, Timestamp::now(), archive.names()?);
@@ -65,7 +65,7 @@ pub fn back_up(
             shards,
         };
         archive.verify(&name, &manifest, &manifest.shards.iter().collect::<Vec<_>>(), progress)?;
-        Ok((Folder::with_new_backup(archive, task, keep, &name, manifest)?, pause))
+        Ok((Folder::with_new_backup(archive, task, retention, &name, manifest)?, pause))
     };
     let (folder, pause) =
         write().inspect_err(|_| log_failed_cleanup(archive.delete(&name))).map_err(as_read_back_error)?;
@@ -127,8 +127,8 @@ impl Run<'_> {
             return with_retries(|| self.store_cluster_wide()).map(|(files, pause)| (files, Some(pause)));
         }
         self.begin_copying(&shards);
-        let window = Window::for_copying(self.archive.memory_limit, STREAMS.min(shards.len()));
-        let files = map_parallel(shards.iter().enumerate(), STREAMS, |(index, shard), stop| {
+        let window = Window::for_copying(self.archive.memory_limit, MAX_STREAMS.min(shards.len()));
+        let files = map_parallel(shards.iter().enumerate(), MAX_STREAMS, |(index, shard), stop| {
             with_retries(|| self.store(index, self.open_current_nodes(shard)?.snapshot()?, window, stop))
         });
         Ok((files?, None))
@@ -172,27 +172,27 @@ impl Run<'_> {
     /// Stores a snapshot while its fork is guarded.
     fn store(&self, shard: usize, snapshot: Snapshot, window: Window, stop: &Stop) -> Result<ShardFile> {
         let Snapshot { mut stream, mut guard, mut file } = snapshot;
-        let (handle, is_read, address) = (stream.handle()?, Stop::default(), stream.address().to_owned());
-        let (stored, (guarded, has_throttled_excessively)) = std::thread::scope(|scope| {
-            let is_read = &is_read;
-            let guarding = scope.spawn(move || {
-                let watched = guard.watch(is_read);
-                (watched, guard.has_throttled_excessively())
+        let (socket, snapshot_read, address) = (stream.handle()?, Stop::default(), stream.address().to_owned());
+        let (stored, (guard_result, has_throttled_excessively)) = std::thread::scope(|scope| {
+            let snapshot_read = &snapshot_read;
+            let guard_thread = scope.spawn(move || {
+                let watch_result = guard.watch(snapshot_read);
+                (watch_result, guard.has_throttled_excessively())
             });
             let stored = self
                 .archive
                 .create_parts(self.name, shard, window)
-                .and_then(|parts| parts.store(|copy| self.count_keys(&mut stream, copy, &mut file, stop)));
+                .and_then(|parts| parts.store(|copy| self.copy_and_measure(&mut stream, copy, &mut file, stop)));
             // The node kills its fork when the last reader disconnects.
-            drop(handle.shutdown(Shutdown::Both));
-            is_read.request();
-            (stored, join_thread(guarding))
+            drop(socket.shutdown(Shutdown::Both));
+            snapshot_read.request();
+            (stored, join_thread(guard_thread))
         });
         match stored {
             Ok(((), stored)) => Ok(ShardFile { shard, stored, ..file }),
             Err(error) => {
                 self.progress.remove_keys(file.keys);
-                let cause = if matches!(error, Error::Interrupted(_)) { guarded.err() } else { None };
+                let cause = if matches!(error, Error::Interrupted(_)) { guard_result.err() } else { None };
                 let error = match cause
                     .unwrap_or_else(|| error.with_version_hint(file.server_version.parse().ok()))
                 {
@@ -209,7 +209,7 @@ impl Run<'_> {
 
     /// Parses and validates a snapshot while writing it to `copy`, and records its statistics in
     /// `file`.
-    fn count_keys(
+    fn copy_and_measure(
         &self,
         stream: &mut Connection,
         copy: &mut dyn Write,

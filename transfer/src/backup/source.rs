@@ -54,7 +54,7 @@ impl Source {
         let mut replica = shard.nodes.replicas.iter().filter(|_| !slots.is_empty()).find_map(|address| {
             let mut replica = Connection::open(address, access).ok()?;
             own_id(&mut replica).ok().filter(|id| *id != primary_id)?;
-            replica.modules().ok().filter(|own| own.is_superset(&modules))?;
+            replica.modules().ok().filter(|replica_modules| replica_modules.is_superset(&modules))?;
             wait_for_writes(&mut replica, &primary.info(&["replication"]).ok()?).ok().map(|()| replica)
         });
         let mut stream = Connection::open(replica.as_ref().unwrap_or(&primary).address(), access)?;
@@ -75,10 +75,10 @@ impl Source {
     pub(super) fn snapshot(mut self) -> Result<Snapshot> {
         request_snapshot(&mut self.stream, PSYNC)?;
         let position = read_full_resync(&mut self.stream, FORK_TIMEOUT)?;
-        self.forked_at(position)
+        self.into_snapshot(position)
     }
 
-    fn forked_at(mut self, position: StreamPosition) -> Result<Snapshot> {
+    fn into_snapshot(mut self, position: StreamPosition) -> Result<Snapshot> {
         check_slots(&mut self.guard.primary, &self.shard)?;
         let file = ShardFile {
             shard: 0,
@@ -128,7 +128,7 @@ pub(super) fn take_cluster_wide_snapshots(mut sources: Vec<Source>) -> Result<(V
     }
     sources.iter_mut().try_for_each(|source| source.guard.end_snapshot_pause())?;
     let pause = began.elapsed();
-    let snapshots = sources.into_iter().zip(positions).map(|(source, position)| source.forked_at(position));
+    let snapshots = sources.into_iter().zip(positions).map(|(source, position)| source.into_snapshot(position));
     Ok((snapshots.collect::<Result<_>>()?, pause))
 }
 
@@ -145,10 +145,10 @@ fn check_slots(primary: &mut Connection, shard: &SurveyedShard) -> Result<()> {
 fn wait_for_writes(replica: &mut Connection, primary: &Info) -> Result<()> {
     let began = Instant::now();
     while began.elapsed() < CATCH_UP_TIMEOUT {
-        let own = replica.info(&["replication"])?;
-        match own.replication()? {
+        let replica_info = replica.info(&["replication"])?;
+        match replica_info.replication()? {
             Replication::Replica { link, .. }
-                if link.up && own.get("master_replid") == primary.get("master_replid") =>
+                if link.up && replica_info.get("master_replid") == primary.get("master_replid") =>
             {
                 if link.offset >= primary.count("master_repl_offset") {
                     return Ok(());

@@ -11,7 +11,7 @@ use crate::node::{Access, Connection, ShardNodes, find_shard_without_slots, find
 use crate::parallel::map_parallel;
 
 /// Maximum number of primaries to query concurrently.
-const PARALLEL: usize = 8;
+const MAX_PARALLEL: usize = 8;
 
 /// A shard's state, as reported by its primary.
 #[derive(Clone)]
@@ -49,13 +49,13 @@ impl SurveyedShard {
 /// Fails if a primary is unresponsive, or if a slot is open on only one side of its migration.
 pub(super) fn survey_shards(task: &Task, access: &Access) -> Result<Vec<SurveyedShard>> {
     let owners = find_shards(&task.seeds, access, &task.slots)?;
-    let mut shards = map_parallel(owners, PARALLEL, |nodes, _| SurveyedShard::read(nodes, access))?;
+    let mut shards = map_parallel(owners, MAX_PARALLEL, |nodes, _| SurveyedShard::read(nodes, access))?;
     for source in shards.clone() {
         for open in source.open_slots_with(Direction::Migrating) {
             if shards.iter().all(|shard| shard.nodes.id != open.other) {
-                let mut lister = Connection::open(&source.nodes.primary, access)?;
+                let mut source_primary = Connection::open(&source.nodes.primary, access)?;
                 shards
-                    .push(SurveyedShard::read(find_shard_without_slots(&mut lister, &open.other)?, access)?);
+                    .push(SurveyedShard::read(find_shard_without_slots(&mut source_primary, &open.other)?, access)?);
             }
         }
     }
@@ -67,12 +67,12 @@ pub(super) fn survey_shards(task: &Task, access: &Access) -> Result<Vec<Surveyed
 
 /// Returns each migration's slot, source and target, as reported by the side that `direction` selects.
 fn migrations(shards: &[SurveyedShard], direction: Direction) -> BTreeSet<(u16, &NodeId, &NodeId)> {
-    let mut all = BTreeSet::new();
+    let mut reported = BTreeSet::new();
     for shard in shards {
-        all.extend(shard.open_slots_with(direction).map(|open| match direction {
+        reported.extend(shard.open_slots_with(direction).map(|open| match direction {
             Direction::Migrating => (open.slot, &shard.nodes.id, &open.other),
             Direction::Importing => (open.slot, &open.other, &shard.nodes.id),
         }));
     }
-    all
+    reported
 }

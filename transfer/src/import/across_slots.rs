@@ -11,34 +11,34 @@ use crate::load::Writer;
 use crate::node::Value;
 
 /// Name prefix for the temporary copies. They only exist while the cluster is closed to clients.
-const COPY: &str = "{valkey-operator:import}:";
+const COPY_PREFIX: &str = "{valkey-operator:import}:";
 
-/// Runs a cross-slot command. `positions` holds the indexes of the keys in `words`.
+/// Runs a cross-slot command. `key_positions` holds the indexes of the keys in `args`.
 pub(super) fn replay_across_slots(
-    words: &[&[u8]],
-    positions: &[usize],
+    args: &[&[u8]],
+    key_positions: &[usize],
     database: u64,
     writer: &mut Writer<'_>,
 ) -> Result<()> {
-    let mut call = |key: &[u8], words: &[&[u8]]| writer.call(slot_of(key), database, words);
-    if let Some((from, pop, to, push)) = as_list_move(words) {
+    let mut call = |key: &[u8], args: &[&[u8]]| writer.call(slot_of(key), database, args);
+    if let Some((from, pop, to, push)) = as_list_move(args) {
         let Value::Text(element) = call(from, &[pop, from])? else { return Ok(()) };
         return call(to, &[push, to, &element]).map(drop);
     }
-    let mut keys: Words<'_> = positions.iter().filter_map(|index| words.get(*index).copied()).collect();
+    let mut keys: Words<'_> = key_positions.iter().filter_map(|index| args.get(*index).copied()).collect();
     keys.sort_unstable();
     keys.dedup();
-    let copies: Vec<Vec<u8>> = keys.iter().map(|key| [COPY.as_bytes(), key].concat()).collect();
-    let mut renamed = words.to_vec();
+    let copies: Vec<Vec<u8>> = keys.iter().map(|key| [COPY_PREFIX.as_bytes(), key].concat()).collect();
+    let mut renamed = args.to_vec();
     for (key, copy) in keys.iter().zip(&copies) {
         copy_key(key, copy, &mut call)?;
-        for (index, word) in renamed.iter_mut().enumerate() {
-            if positions.contains(&index) && word == key {
-                *word = copy;
+        for (index, arg) in renamed.iter_mut().enumerate() {
+            if key_positions.contains(&index) && arg == key {
+                *arg = copy;
             }
         }
     }
-    call(COPY.as_bytes(), &renamed).map_err(|error| error.map_message(|why| why.replace(COPY, "")))?;
+    call(COPY_PREFIX.as_bytes(), &renamed).map_err(|error| error.map_message(|why| why.replace(COPY_PREFIX, "")))?;
     for (key, copy) in keys.iter().zip(&copies) {
         copy_key(copy, key, &mut call)?;
         call(copy, &[b"UNLINK", copy])?;
@@ -51,12 +51,12 @@ type ListMove<'a> = (&'a [u8], &'static [u8], &'a [u8], &'static [u8]);
 
 /// Splits `RPOPLPUSH` and `LMOVE` into a pop and a push. Queues use these commands often, on lists that
 /// are too long to copy.
-fn as_list_move<'a>(words: &[&'a [u8]]) -> Option<ListMove<'a>> {
-    match words {
+fn as_list_move<'a>(args: &[&'a [u8]]) -> Option<ListMove<'a>> {
+    match args {
         [name, from, to] if is_one_of(name, &["RPOPLPUSH"]) => Some((from, b"RPOP", to, b"LPUSH")),
-        [name, from, to, taken_at, added_at] if is_one_of(name, &["LMOVE"]) => {
-            let pop = if is_one_of(taken_at, &["LEFT"]) { b"LPOP" } else { b"RPOP" };
-            let push = if is_one_of(added_at, &["LEFT"]) { b"LPUSH" } else { b"RPUSH" };
+        [name, from, to, from_side, to_side] if is_one_of(name, &["LMOVE"]) => {
+            let pop = if is_one_of(from_side, &["LEFT"]) { b"LPOP" } else { b"RPOP" };
+            let push = if is_one_of(to_side, &["LEFT"]) { b"LPUSH" } else { b"RPUSH" };
             Some((from, pop, to, push))
         }
         _ => None,

@@ -85,24 +85,24 @@ impl<'a> CutOver<'a> {
         &mut self,
         observations: &[ObservedSource],
         is_forced: bool,
-        watch: &mut SourceMonitor<'_>,
+        monitor: &mut SourceMonitor<'_>,
     ) -> Result<Verdict> {
         for (offset_at_request, observed) in self.offset_at_request.iter_mut().zip(observations) {
             *offset_at_request = offset_at_request.or(observed.state.map(|state| state.offset));
         }
         if is_forced {
-            let mut outcome = self.compare(watch)?;
+            let mut outcome = self.compare(monitor)?;
             // A forced cutover does not wait for further writes, so a recent write counts even if it
             // preceded the request.
             if self
                 .stream_states
                 .iter()
                 .map(StreamState::last_write)
-                .any(|(offset, seen)| offset > 0 && seen.elapsed() < self.idle_time)
+                .any(|(offset, seen_at)| offset > 0 && seen_at.elapsed() < self.idle_time)
             {
-                let written =
+                let recent_write =
                     format!("the source received a write within the last {} s", self.idle_time.as_secs());
-                outcome.failed_check = outcome.failed_check.or(Some(written));
+                outcome.failed_check = outcome.failed_check.or(Some(recent_write));
             }
             return Ok(Verdict::Done(outcome));
         }
@@ -115,7 +115,7 @@ impl<'a> CutOver<'a> {
         if let Some((why, _)) = self.failure.as_ref().filter(|(_, at)| at.elapsed() < RETRY_DELAY) {
             return Ok(Verdict::Refused(why.clone()));
         }
-        let outcome = self.compare(watch)?;
+        let outcome = self.compare(monitor)?;
         // Check again, because the streams may have delivered a write while catching up.
         let verdict = match (self.wait_for_writers(), outcome.failed_check.clone()) {
             (None, None) => return Ok(Verdict::Done(outcome)),
@@ -147,18 +147,18 @@ impl<'a> CutOver<'a> {
     /// they arrive late.
     fn has_write_since_request(&self) -> bool {
         self.stream_states.iter().zip(&self.offset_at_request).any(|(stream_state, offset_at_request)| {
-            let (offset, seen) = stream_state.last_write();
-            seen.elapsed() < self.idle_time
+            let (offset, seen_at) = stream_state.last_write();
+            seen_at.elapsed() < self.idle_time
                 && offset_at_request.is_some_and(|offset_at_request| offset > offset_at_request)
         })
     }
 
     /// Compares both sides, and leaves the streams paused at the offsets where the keys were counted.
-    fn compare(&mut self, watch: &mut SourceMonitor<'_>) -> Result<Outcome> {
+    fn compare(&mut self, monitor: &mut SourceMonitor<'_>) -> Result<Outcome> {
         let mut sampler = Sampler::new(self.sources, self.targets);
-        let are_all_replying = watch.poll()?.iter().all(|observed| observed.state.is_some());
-        let sample = if are_all_replying { sampler.draw() } else { Ok(Sample::default()) };
-        let observations = self.catch_up(watch)?;
+        let all_sources_reply = monitor.poll()?.iter().all(|observed| observed.state.is_some());
+        let sample = if all_sources_reply { sampler.draw() } else { Ok(Sample::default()) };
+        let observations = self.catch_up(monitor)?;
         let warning = self.sources.check_unchanged()?;
         let problem = observations.iter().find_map(|observed| observed.problem.clone()).or(warning);
         let Some(states) = self.states_if_reached(&observations) else {
@@ -180,24 +180,24 @@ impl<'a> CutOver<'a> {
             }
             Err(other) => return Err(other),
         };
-        let counts = Counts {
+        let counts = KeyCounts {
             at_source: states.iter().map(|state| state.keys).sum(),
             in_cluster: self.targets.count_keys()?,
             has_exclusions: !self.sources.filter.excluded.is_empty(),
         };
         let comparison = format!("{}; {}", counts.describe(), describe_sample(&sample));
-        let difference = (!counts.agree() || !sample.mismatches.is_empty())
+        let difference = (!counts.are_consistent() || !sample.mismatches.is_empty())
             .then(|| format!("the data differs ({comparison}); to copy it again, delete the import Pod"));
         Ok(Outcome { comparison: Some(comparison), failed_check: problem.or(difference) })
     }
 
     /// Advances each stream exactly to its source's current offset.
-    fn catch_up(&self, watch: &mut SourceMonitor<'_>) -> Result<Vec<ObservedSource>> {
+    fn catch_up(&self, monitor: &mut SourceMonitor<'_>) -> Result<Vec<ObservedSource>> {
         // Pause the streams before reading the offsets, so that no stream overshoots.
         for stream_state in self.stream_states {
             stream_state.hold_at(0);
         }
-        let observations = watch.poll()?;
+        let observations = monitor.poll()?;
         for (stream_state, observed) in self.stream_states.iter().zip(&observations) {
             // If a source is unresponsive, apply everything received so far.
             stream_state.hold_at(observed.state.map_or(u64::MAX, |state| state.offset));
@@ -235,15 +235,15 @@ impl Drop for CutOver<'_> {
 }
 
 /// Key counts for both sides, taken at the same replication offsets.
-struct Counts {
+struct KeyCounts {
     at_source: u64,
     in_cluster: u64,
     /// Whether the spec excludes keys. Counting those would require a full scan of the source.
     has_exclusions: bool,
 }
 
-impl Counts {
-    fn agree(&self) -> bool {
+impl KeyCounts {
+    fn are_consistent(&self) -> bool {
         self.in_cluster == self.at_source || (self.has_exclusions && self.in_cluster < self.at_source)
     }
 

@@ -11,7 +11,7 @@ use crate::progress::Progress;
 
 /// How long a source must go without writes before the cutover. A writer that pauses for longer goes
 /// undetected.
-const IDLE: Duration = Duration::from_secs(5);
+const DEFAULT_IDLE_TIME: Duration = Duration::from_secs(5);
 
 /// Settings and state for following a source until the cutover.
 pub struct Following<'a> {
@@ -30,7 +30,7 @@ impl<'a> Following<'a> {
     pub fn new(follow: &'a dyn Fn() -> Follow, findings: Findings) -> Self {
         Self {
             follow,
-            idle_time: IDLE,
+            idle_time: DEFAULT_IDLE_TIME,
             findings: Mutex::new(findings),
             last_restart: Mutex::new(None),
             copied_at: Mutex::new(None),

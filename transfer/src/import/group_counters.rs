@@ -18,8 +18,8 @@ pub(super) struct GroupCounters(BTreeSet<(u64, Vec<u8>, Vec<u8>)>);
 
 impl GroupCounters {
     /// Tracks a command sent to `database`. `name` is the uppercase command name.
-    pub(super) fn note(&mut self, name: &[u8], words: &[&[u8]], database: u64) {
-        match (name, words) {
+    pub(super) fn note(&mut self, name: &[u8], args: &[&[u8]], database: u64) {
+        match (name, args) {
             (b"XCLAIM", [_, key, group, _, _, id, .., option, last])
                 if is_one_of(option, &["LASTID"]) && id == last =>
             {
@@ -50,17 +50,17 @@ impl GroupCounters {
             let groups = writer.call(slot, database, &[&b"XINFO"[..], b"GROUPS", &key])?;
             let is_this_group =
                 |other: &&Value| matches!(other.field("name"), Value::Text(name) if *name == group);
-            let (Value::Number(added), Some(found)) =
+            let (Value::Number(entries_added), Some(group_info)) =
                 (stream.field("entries-added"), groups.items().iter().find(is_this_group))
             else {
                 continue;
             };
-            let last = found.field("last-delivered-id").text();
-            let read =
-                (added - count_entries_after((slot, database), &key, last.clone(), writer)?).to_string();
-            let words =
-                [&b"XGROUP"[..], b"SETID", &key, &group, last.as_bytes(), b"ENTRIESREAD", read.as_bytes()];
-            writer.send(slot, database, &words)?;
+            let last_delivered = group_info.field("last-delivered-id").text();
+            let entries_read =
+                (entries_added - count_entries_after((slot, database), &key, last_delivered.clone(), writer)?).to_string();
+            let args =
+                [&b"XGROUP"[..], b"SETID", &key, &group, last_delivered.as_bytes(), b"ENTRIESREAD", entries_read.as_bytes()];
+            writer.send(slot, database, &args)?;
         }
         Ok(())
     }

@@ -16,7 +16,7 @@ pub(super) struct StreamState {
     /// The end offset of the last application write, and when it was seen.
     last_write: Mutex<(u64, Instant)>,
     /// No command at or after this offset is applied.
-    limit: AtomicU64,
+    hold_offset: AtomicU64,
     /// Whether a cutover is waiting for the writers to stop.
     pub(super) is_cutting_over: AtomicBool,
     /// Whether to stay disconnected, because the source is shutting down and would wait for the import
@@ -33,7 +33,7 @@ impl StreamState {
         Self {
             applied: Mutex::new(None),
             last_write: Mutex::new((0, Instant::now())),
-            limit: AtomicU64::new(u64::MAX),
+            hold_offset: AtomicU64::new(u64::MAX),
             is_cutting_over: AtomicBool::new(false),
             must_stay_disconnected: AtomicBool::new(false),
             is_connected: AtomicBool::new(true),
@@ -60,7 +60,7 @@ impl StreamState {
 
     /// Pauses the stream when it reaches this offset.
     pub(super) fn hold_at(&self, offset: u64) {
-        self.limit.store(offset, SeqCst);
+        self.hold_offset.store(offset, SeqCst);
     }
 
     pub(super) fn release(&self) {
@@ -68,7 +68,7 @@ impl StreamState {
     }
 
     pub(super) fn is_held_at(&self, offset: u64) -> bool {
-        offset >= self.limit.load(SeqCst)
+        offset >= self.hold_offset.load(SeqCst)
     }
 
     /// Remembers the connection to the source, so that the supervisor can close it.

@@ -120,8 +120,8 @@ fn attempt(
     let findings = following.map(|following| &following.findings);
     let outcome = std::thread::scope(|scope| {
         let streams = scope.spawn(|| {
-            let all = links.into_iter().zip(&sources.all).zip(&stream_states);
-            map_until(all, stream_states.len(), &stop, |((link, source), stream_state), stop| {
+            let inputs = links.into_iter().zip(&sources.all).zip(&stream_states);
+            map_until(inputs, stream_states.len(), &stop, |((link, source), stream_state), stop| {
                 run_stream(supervisor, (source, stream_state, link), findings, stop)
             })
         });
@@ -133,8 +133,8 @@ fn attempt(
             stop.request();
         }
         stream_states.iter().for_each(StreamState::end);
-        let streamed = join_thread(streams);
-        outcome.and_then(|outcome| streamed.map(|_| outcome))
+        let stream_result = join_thread(streams);
+        outcome.and_then(|outcome| stream_result.map(|_| outcome))
     })?;
     screen.check()?;
     let (shards, failure) = targets.loaded_shards()?;

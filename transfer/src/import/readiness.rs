@@ -46,15 +46,15 @@ impl<'a> ReadinessCounter<'a> {
         }
     }
 
-    /// Records a command and its keys. `lacking` names the command or option that Valkey does not
+    /// Records a command and its keys. `unsupported` names the command or option that Valkey does not
     /// support, if any.
-    pub(super) fn note(&mut self, name: &[u8], keys: &[&[u8]], lacking: Option<&str>) {
+    pub(super) fn note(&mut self, name: &[u8], keys: &[&[u8]], unsupported: Option<&str>) {
         let [key, others @ ..] = keys else { return };
         let (slot, describe) = (slot_of(key), || format!("{} {}", name.escape_ascii(), quoted_key(key)));
-        if let Some(lacking) = lacking {
+        if let Some(unsupported) = unsupported {
             let report = &mut locked(self.findings).readiness;
             report.unsupported_commands += 1;
-            report.add_example(format!("{lacking} on {} (not in Valkey)", quoted_key(key)));
+            report.add_example(format!("{unsupported} on {} (not in Valkey)", quoted_key(key)));
         }
         if let Some(other) = others.iter().find(|other| slot_of(other) != slot) {
             let report = &mut locked(self.findings).readiness;

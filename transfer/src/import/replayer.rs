@@ -17,7 +17,7 @@ use crate::node::Value;
 /// How far a source's clock may be ahead of the local clock, in milliseconds.
 const CLOCK_SKEW_MS: i64 = 2000;
 /// The expiry time reported for a missing key or field.
-const MISSING: i64 = -2;
+const MISSING_EXPIRY: i64 = -2;
 const EXCLUDE_HINT: &str = "change the application, or list the key in spec.restore.excludeKeys";
 
 pub(super) struct Replayer<'a> {
@@ -35,10 +35,10 @@ pub(super) struct Replayer<'a> {
 
 impl Replayer<'_> {
     /// Replays a command. Returns whether it may be an application's write to an imported key.
-    pub(super) fn replay(&mut self, words: &[&[u8]], writer: &mut Writer<'_>) -> Result<bool> {
-        let name = words.first().map(|name| name.to_ascii_uppercase()).unwrap_or_default();
-        self.check_databases(&name, words)?;
-        let write = self.router.parse(&name, words);
+    pub(super) fn replay(&mut self, args: &[&[u8]], writer: &mut Writer<'_>) -> Result<bool> {
+        let name = args.first().map(|name| name.to_ascii_uppercase()).unwrap_or_default();
+        self.check_databases(&name, args)?;
+        let write = self.router.parse(&name, args);
         match write.effect {
             Effect::Begin => self.readiness.begin(),
             Effect::Commit => self.readiness.commit(),
@@ -51,7 +51,7 @@ impl Replayer<'_> {
                 self.router.apply(&write, &[], writer)?;
                 Ok(!matches!(write.effect, Effect::Select(_)))
             }
-            Some(database) if name != b"SWAPDB" => self.replay_in(database, (&name, words), &write, writer),
+            Some(database) if name != b"SWAPDB" => self.replay_in(database, (&name, args), &write, writer),
             _ => Ok(false),
         }
     }
@@ -60,12 +60,12 @@ impl Replayer<'_> {
     fn replay_in(
         &mut self,
         database: u64,
-        (name, words): (&[u8], &[&[u8]]),
+        (name, args): (&[u8], &[&[u8]]),
         write: &Write<'_>,
         writer: &mut Writer<'_>,
     ) -> Result<bool> {
         let Some(keys) = self.router.keys_of(write)? else {
-            return self.skip_unknown(name, words).map(|()| false);
+            return self.skip_unknown(name, args).map(|()| false);
         };
         let (included, excluded): (Vec<&[u8]>, Vec<&[u8]>) =
             keys.iter().partition(|key| self.is_selected(key));
@@ -83,21 +83,21 @@ impl Replayer<'_> {
             _ => {}
         }
         self.readiness.note(name, &included, write.lacking);
-        self.groups.note(name, words, database);
+        self.groups.note(name, args, database);
         let is_application_write = match write.effect {
             Effect::Nothing | Effect::Begin | Effect::Commit => false,
             // This is a read that only updated a HyperLogLog's cached count.
             _ if name == b"PFCOUNT" => false,
-            _ => !self.is_expiry(name, words, database, writer)?,
+            _ => !self.is_expiry(name, args, database, writer)?,
         };
         let routed = self.router.apply(write, &keys, writer).map_err(|error| match write.effect {
             Effect::Impossible(_) => error.map_message(|why| format!("{why}; {EXCLUDE_HINT}")),
             _ => error,
         })?;
         match (routed, &write.effect) {
-            (Routed::AcrossSlots, Effect::Command(words)) => {
-                let positions = self.router.commands.key_positions(words, &keys)?;
-                replay_across_slots(words, &positions, database, writer)?;
+            (Routed::AcrossSlots, Effect::Command(args)) => {
+                let positions = self.router.commands.key_positions(args, &keys)?;
+                replay_across_slots(args, &positions, database, writer)?;
             }
             (Routed::Keyless, _) => {
                 return Err(Error::Refused(format!(
@@ -116,8 +116,8 @@ impl Replayer<'_> {
     }
 
     /// Skips a command that the targets do not know if all its keys are excluded, and fails otherwise.
-    fn skip_unknown(&mut self, name: &[u8], words: &[&[u8]]) -> Result<()> {
-        let remedy = match self.source_commands.keys_of(words) {
+    fn skip_unknown(&mut self, name: &[u8], args: &[&[u8]]) -> Result<()> {
+        let remedy = match self.source_commands.keys_of(args) {
             Ok(Some(keys)) if !keys.is_empty() => match keys.iter().find(|key| self.is_selected(key)) {
                 Some(key) => format!("it modified {}, so {EXCLUDE_HINT}", quoted_key(key)),
                 None => return Ok(()),
@@ -133,18 +133,18 @@ impl Replayer<'_> {
 
     /// Restarts the import from a new snapshot if a command moves keys in a way that cannot be
     /// replayed.
-    fn check_databases(&self, name: &[u8], words: &[&[u8]]) -> Result<()> {
+    fn check_databases(&self, name: &[u8], args: &[&[u8]]) -> Result<()> {
         let (selection, selected) = (&self.router.selection, Some(self.router.database));
         let keeps_numbers = selection.screen.is_none_or(|screen| screen.filter.databases.is_empty());
-        let (first, second, can_replay) = match (name, words) {
+        let (first, second, can_replay) = match (name, args) {
             (b"RESTORE-ASKING", _) => (selected, selected, false),
             (b"SWAPDB", [_, first, second]) => (parse_number(first), parse_number(second), false),
             (b"MOVE", [_, _, to, ..]) => (selected, parse_number(to), keeps_numbers),
             (b"COPY", [_, from, to, options @ ..]) => {
-                let Some(at) = options.iter().rposition(|word| is_one_of(word, &["DB"])) else {
+                let Some(db_index) = options.iter().rposition(|option| is_one_of(option, &["DB"])) else {
                     return Ok(());
                 };
-                let other = options.get(at + 1).and_then(|number| parse_number(number));
+                let other = options.get(db_index + 1).and_then(|number| parse_number(number));
                 (selected, other, keeps_numbers && slot_of(from) == slot_of(to))
             }
             _ => return Ok(()),
@@ -162,14 +162,14 @@ impl Replayer<'_> {
     fn is_expiry(
         &self,
         name: &[u8],
-        words: &[&[u8]],
+        args: &[&[u8]],
         database: u64,
         writer: &mut Writer<'_>,
     ) -> Result<bool> {
         if !self.is_cutting_over.load(SeqCst) {
             return Ok(false);
         }
-        let times = match (name, words) {
+        let expiry_times = match (name, args) {
             (b"DEL" | b"UNLINK", [_, key]) => {
                 Value::List(vec![writer.call(slot_of(key), database, &[b"PEXPIRETIME", *key])?])
             }
@@ -179,9 +179,9 @@ impl Replayer<'_> {
             _ => return Ok(false),
         };
         let now = jiff::Timestamp::now().as_millisecond();
-        let latest = if self.has_relative_times { i64::MAX } else { now + CLOCK_SKEW_MS };
+        let expired_before = if self.has_relative_times { i64::MAX } else { now + CLOCK_SKEW_MS };
         // A missing key counts too, because Valkey also deletes a hash that is already gone after its
         // last field expired.
-        Ok(matches!(times.items(), [Value::Number(ms)] if *ms == MISSING || (0..latest).contains(ms)))
+        Ok(matches!(expiry_times.items(), [Value::Number(ms)] if *ms == MISSING_EXPIRY || (0..expired_before).contains(ms)))
     }
 }

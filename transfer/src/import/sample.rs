@@ -18,9 +18,9 @@ const SAMPLE_SIZE: usize = 1000;
 /// Number of `SCAN` cursors to sample per database. The result is random because servers order keys by
 /// a randomly seeded hash. `RANDOMKEY` would hang Redis 7.0 forever if writes are paused and all keys
 /// have expired.
-const SCANS: u8 = 10;
+const SCAN_CURSORS: u8 = 10;
 /// 2^64 divided by the golden ratio. Its multiples give evenly spread cursors.
-const SPREAD: u64 = 0x9e37_79b9_7f4a_7c15;
+const CURSOR_STRIDE: u64 = 0x9e37_79b9_7f4a_7c15;
 /// Total time budget for the first comparison, which adds to the application's downtime.
 const TIME_BUDGET: Duration = Duration::from_secs(1);
 /// Minimum number of keys to compare per source, even if that exceeds the time budget.
@@ -58,20 +58,20 @@ impl<'a> Sampler<'a> {
     /// Compares random keys. A recently written key may differ just because of replication lag.
     pub(super) fn draw(&mut self) -> Result<Sample> {
         let mut sample = Sample::default();
-        let count = self.sources.all.len();
+        let source_count = self.sources.all.len();
         for (index, source) in self.sources.all.iter().enumerate() {
-            let deadline = Instant::now() + TIME_BUDGET / u32::try_from(count).unwrap_or(u32::MAX);
+            let deadline = Instant::now() + TIME_BUDGET / u32::try_from(source_count).unwrap_or(u32::MAX);
             let mut server = Connection::open(&source.address, self.sources.access)?;
-            let drawn =
-                self.draw_keys(&mut server, (index, source), (SAMPLE_SIZE / count).max(MIN_KEYS_PER_SOURCE));
-            let compared = drawn.and_then(|keys| {
-                let in_time = keys
+            let sampled =
+                self.sample_keys(&mut server, (index, source), (SAMPLE_SIZE / source_count).max(MIN_KEYS_PER_SOURCE));
+            let result = sampled.and_then(|keys| {
+                let within_budget = keys
                     .into_iter()
                     .enumerate()
-                    .take_while(|(done, _)| *done < MIN_KEYS_PER_SOURCE || Instant::now() < deadline);
-                self.compare_all(&mut server, in_time.map(|(_, key)| key), &mut sample)
+                    .take_while(|(index_in_sample, _)| *index_in_sample < MIN_KEYS_PER_SOURCE || Instant::now() < deadline);
+                self.compare_all(&mut server, within_budget.map(|(_, key)| key), &mut sample)
             });
-            match compared {
+            match result {
                 Err(Error::Refused(why)) if error_replies::is_denied_by(&source.address, &why) => {
                     sample.is_forbidden = true;
                 }
@@ -85,42 +85,42 @@ impl<'a> Sampler<'a> {
     pub(super) fn compare_again(&mut self, keys: &BTreeSet<SampledKey>) -> Result<BTreeSet<SampledKey>> {
         let mut sample = Sample::default();
         for (index, source) in self.sources.all.iter().enumerate() {
-            let own: Vec<SampledKey> = keys.iter().filter(|key| key.source == index).cloned().collect();
-            if !own.is_empty() {
+            let source_keys: Vec<SampledKey> = keys.iter().filter(|key| key.source == index).cloned().collect();
+            if !source_keys.is_empty() {
                 let mut server = Connection::open(&source.address, self.sources.access)?;
-                self.compare_all(&mut server, own.into_iter(), &mut sample)?;
+                self.compare_all(&mut server, source_keys.into_iter(), &mut sample)?;
             }
         }
         Ok(sample.mismatches)
     }
 
     /// Samples distinct keys, interleaved across all cursors and imported databases.
-    fn draw_keys(
+    fn sample_keys(
         &self,
         server: &mut Connection,
         (index, source): (usize, &Source),
-        draws: usize,
+        sample_size: usize,
     ) -> Result<Vec<SampledKey>> {
         let filter = self.sources.filter;
-        let used = server.info(&["keyspace"])?.used_databases().into_iter().map(u64::from);
-        let databases: Vec<u64> = used.filter(|number| filter.target_of(*number).is_some()).collect();
-        let mut turns = Vec::new();
+        let used_databases = server.info(&["keyspace"])?.used_databases().into_iter().map(u64::from);
+        let databases: Vec<u64> = used_databases.filter(|number| filter.target_of(*number).is_some()).collect();
+        let mut ranked_keys = Vec::new();
         for database in &databases {
             select(server, *database)?;
-            let count = draws.div_ceil(databases.len() * usize::from(SCANS)).to_string();
-            for scan in 0..SCANS {
-                let cursor = (u64::from(scan).wrapping_mul(SPREAD) >> 16).to_string();
-                let page = server.call(&["SCAN", &cursor, "COUNT", &count])?;
-                for (turn, name) in page.items().last().into_iter().flat_map(Value::texts).enumerate() {
-                    turns
-                        .push((turn, SampledKey { source: index, database: *database, name: name.to_vec() }));
+            let page_size = sample_size.div_ceil(databases.len() * usize::from(SCAN_CURSORS)).to_string();
+            for scan in 0..SCAN_CURSORS {
+                let cursor = (u64::from(scan).wrapping_mul(CURSOR_STRIDE) >> 16).to_string();
+                let page = server.call(&["SCAN", &cursor, "COUNT", &page_size])?;
+                for (position_in_page, name) in page.items().last().into_iter().flat_map(Value::texts).enumerate() {
+                    ranked_keys
+                        .push((position_in_page, SampledKey { source: index, database: *database, name: name.to_vec() }));
                 }
             }
         }
-        turns.sort_by_key(|(turn, _)| *turn);
+        ranked_keys.sort_by_key(|(position_in_page, _)| *position_in_page);
         let mut seen = BTreeSet::new();
         let keys =
-            turns.into_iter().map(|(_, key)| key).filter(|key| source.slots.contains(slot_of(&key.name)));
+            ranked_keys.into_iter().map(|(_, key)| key).filter(|key| source.slots.contains(slot_of(&key.name)));
         Ok(keys.filter(|key| seen.insert(key.clone())).collect())
     }
 
@@ -152,8 +152,8 @@ impl<'a> Sampler<'a> {
             server.send(&query)?;
             let original = match server.receive()? {
                 // Redis 6.2 has no `PEXPIRETIME`.
-                Value::Error(words) if words.starts_with("ERR unknown command") => continue,
-                Value::Error(words) => return Err(server.refusal(&words)),
+                Value::Error(message) if message.starts_with("ERR unknown command") => continue,
+                Value::Error(message) => return Err(server.refusal(&message)),
                 reply => reply,
             };
             if !are_equivalent(&kind, &original, &self.writer.call(slot_of(key), database, &query)?) {
@@ -180,11 +180,11 @@ fn comparison_queries(server: &mut Connection, key: &[u8], kind: &str) -> Result
         [name.as_bytes(), key].into_iter().chain(arguments).map(<[u8]>::to_vec).collect()
     };
     // Sets and hashes have no order, so the source picks the elements.
-    let mut query_random_elements = |pick: &str, ask: &str| -> Result<Option<Vec<Vec<u8>>>> {
-        let picked: Vec<Vec<u8>> = server.call(&query(pick, "100"))?.texts().map(<[u8]>::to_vec).collect();
-        Ok((!picked.is_empty()).then(|| [query(ask, ""), picked].concat()))
+    let mut query_random_elements = |sample_command: &str, lookup_command: &str| -> Result<Option<Vec<Vec<u8>>>> {
+        let elements: Vec<Vec<u8>> = server.call(&query(sample_command, "100"))?.texts().map(<[u8]>::to_vec).collect();
+        Ok((!elements.is_empty()).then(|| [query(lookup_command, ""), elements].concat()))
     };
-    let (size, contents) = match kind {
+    let (size_command, contents_query) = match kind {
         "string" => ("STRLEN", Some(query("GETRANGE", "0 65535"))),
         "list" => ("LLEN", Some(query("LRANGE", "-100 -1"))),
         "zset" => ("ZCARD", Some(query("ZRANGE", "-100 -1 WITHSCORES"))),
@@ -193,7 +193,7 @@ fn comparison_queries(server: &mut Connection, key: &[u8], kind: &str) -> Result
         "hash" => ("HLEN", query_random_elements("HRANDFIELD", "HMGET")?),
         _ => ("EXISTS", None),
     };
-    Ok([query("TYPE", ""), query("PEXPIRETIME", ""), query(size, "")].into_iter().chain(contents).collect())
+    Ok([query("TYPE", ""), query("PEXPIRETIME", ""), query(size_command, "")].into_iter().chain(contents_query).collect())
 }
 
 /// Compares two replies about a key of this type.

@@ -35,9 +35,9 @@ impl<'a> Sentinel<'a> {
     /// Fails if the primary to import is unknown or ambiguous.
     pub(super) fn at(server: &'a ImportedServer) -> Result<Option<Self>> {
         let address = server.settings.address.as_str();
-        let own = server.sentinel_login.clone().or_else(|| server.access.login.clone());
+        let preferred_login = server.sentinel_login.clone().or_else(|| server.access.login.clone());
         // Many Sentinels run without authentication even though their primaries require it.
-        for login in [own, None] {
+        for login in [preferred_login, None] {
             let access = Access { login, tls: server.access.tls.clone() };
             let probe = Connection::open(address, &access).and_then(|mut connection| {
                 let info = connection.info(&["server"])?;

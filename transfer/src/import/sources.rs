@@ -75,11 +75,11 @@ impl<'a> Sources<'a> {
 
     /// Returns the number of keys in the imported databases.
     pub(super) fn keys_in(&self, info: &Info) -> u64 {
-        let loaded = info
+        let imported = info
             .used_databases()
             .into_iter()
             .filter(|number| self.filter.target_of((*number).into()).is_some());
-        loaded.map(|number| info.keys_in(number)).fold(0, u64::saturating_add)
+        imported.map(|number| info.keys_in(number)).fold(0, u64::saturating_add)
     }
 
     /// Rejects data that the targets cannot hold, judging by the sources' `INFO` replies.
@@ -93,12 +93,12 @@ impl<'a> Sources<'a> {
         let shards = self.all.iter().map(|source| source.slots.clone()).collect();
         let databases =
             infos().flat_map(Info::used_databases).filter_map(|number| self.filter.target_of(number.into()));
-        let needs = Requirements {
+        let requirements = Requirements {
             version: infos().filter_map(|info| info.get("valkey_version")?.parse().ok()).max(),
             databases: databases.max().map_or(0, |highest| highest + 1),
             data: SourceData { bytes: by_slot.collect(), shards, largest_value: 0 },
         };
-        targets.check(task, &needs)
+        targets.check(task, &requirements)
     }
 
     /// Checks that the sources are still the primaries. Returns a warning if this cannot be confirmed
@@ -128,23 +128,23 @@ fn failed_over() -> Error {
 /// deleted in one stream and written in another, and the streams are not ordered relative to each
 /// other.
 fn check_shard(shard: &ShardNodes, access: &Access) -> Result<()> {
-    let reach = |address: &String| {
+    let connect_if_serving = |address: &String| {
         let mut node = Connection::open_with_timeout(address, access, QUERY_TIMEOUT).ok()?;
         let is_serving = node.info(&["persistence"]).is_ok_and(|info| !info.is_loading());
         is_serving.then_some(node)
     };
-    if let Some(mut primary) = reach(&shard.primary) {
+    if let Some(mut primary) = connect_if_serving(&shard.primary) {
         return match own_line(&mut primary, shard) {
             Ok(line) if line.open_slots.is_empty() => Ok(()),
             Ok(_) => Err(primary.failure(Error::Interrupted("the source is migrating slots".to_owned()))),
             // The primary has since become unresponsive, which is reported elsewhere.
-            Err(_) if reach(&shard.primary).is_none() => Ok(()),
+            Err(_) if connect_if_serving(&shard.primary).is_none() => Ok(()),
             Err(error) => Err(error),
         };
     }
-    let listed =
-        shard.replicas.iter().find_map(|replica| shards_listed_by(&mut reach(replica)?, &shard.slots).ok());
-    if listed.is_some_and(|owners| owners.iter().any(|owner| owner.id != shard.id)) {
+    let owners_per_replica =
+        shard.replicas.iter().find_map(|replica| shards_listed_by(&mut connect_if_serving(replica)?, &shard.slots).ok());
+    if owners_per_replica.is_some_and(|owners| owners.iter().any(|owner| owner.id != shard.id)) {
         return Err(failed_over());
     }
     Ok(())

@@ -13,7 +13,7 @@ use crate::load::Writer;
 use crate::node::{Access, Connection, continue_stream, read_command, replica_handshake};
 
 /// Interval between acknowledgements, which is also the read timeout.
-const TICK: Duration = Duration::from_millis(100);
+const ACK_INTERVAL: Duration = Duration::from_millis(100);
 /// Interval for checking whether a paused stream may resume.
 const HOLD_POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// Idle timeout after which the stream reconnects. A source sends a `PING` every 10 s.
@@ -34,24 +34,24 @@ pub(super) struct Stream<'a> {
 impl Stream<'_> {
     /// Applies writes until the supervisor stops the stream.
     pub(super) fn follow(mut self, replayer: &mut Replayer<'_>, writer: &mut Writer<'_>) -> Result<()> {
-        let (mut received_at, mut acked_at, mut next) = (Instant::now(), None::<Instant>, None);
+        let (mut received_at, mut acked_at, mut pending) = (Instant::now(), None::<Instant>, None);
         while !self.state.has_ended() {
-            let is_due = acked_at.is_none_or(|at| at.elapsed() >= TICK);
-            if is_due {
+            let is_ack_due = acked_at.is_none_or(|at| at.elapsed() >= ACK_INTERVAL);
+            if is_ack_due {
                 acked_at = Some(Instant::now());
                 // The source only starts streaming after the first acknowledgement, and drops replicas
                 // that stop acknowledging. Offset 0 ensures that the import never satisfies a `WAIT`,
                 // since it cannot be promoted. The next read reports a lost connection.
                 drop(self.link.send(&["REPLCONF", "ACK", "0"]));
             }
-            if is_due || !self.link.has_buffered_input() || self.state.is_held_at(self.position.offset) {
+            if is_ack_due || !self.link.has_buffered_input() || self.state.is_held_at(self.position.offset) {
                 writer.keep_alive()?;
                 writer.flush()?;
                 self.state.note_applied(self.position.offset);
             }
-            if next.is_none() {
+            if pending.is_none() {
                 match self.next_command() {
-                    Ok(Some(command)) => (next, received_at) = (Some(command), Instant::now()),
+                    Ok(Some(command)) => (pending, received_at) = (Some(command), Instant::now()),
                     Ok(None) if received_at.elapsed() < IDLE_TIMEOUT => {}
                     Ok(None) | Err(Error::Interrupted(_)) => {
                         self.state.set_connected(false);
@@ -65,7 +65,7 @@ impl Stream<'_> {
             // Check after the read, because the supervisor may have set the limit while it was blocked.
             if self.state.is_held_at(self.position.offset) {
                 sleep(HOLD_POLL_INTERVAL);
-            } else if let Some(command) = next.take() {
+            } else if let Some(command) = pending.take() {
                 self.apply(command, replayer, writer)?;
             }
         }
@@ -74,13 +74,13 @@ impl Stream<'_> {
 
     fn apply(
         &mut self,
-        (words, size): Command,
+        (args, size): Command,
         replayer: &mut Replayer<'_>,
         writer: &mut Writer<'_>,
     ) -> Result<()> {
-        let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
+        let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
         let is_application_write = replayer
-            .replay(&words, writer)
+            .replay(&args, writer)
             .map_err(|error| error.with_context(format!("a write from {}", self.source.address)))?;
         self.position.offset += size;
         if is_application_write {
@@ -91,7 +91,7 @@ impl Stream<'_> {
 
     /// Returns the next command, or `None` if the read times out.
     fn next_command(&mut self) -> Result<Option<Command>> {
-        if !self.link.has_buffered_input() && !self.link.wait_for_input(TICK)? {
+        if !self.link.has_buffered_input() && !self.link.wait_for_input(ACK_INTERVAL)? {
             return Ok(None);
         }
         read_command(self.link.stream()).map(Some).map_err(|error| self.link.failure(error))
@@ -116,7 +116,7 @@ impl Stream<'_> {
                          its repl-backlog-size and its client-output-buffer-limit for replicas";
                     return Err(self.link.failure(Error::Interrupted(why.to_owned())));
                 }
-                None | Some(Err(Error::Interrupted(_))) => sleep(TICK),
+                None | Some(Err(Error::Interrupted(_))) => sleep(ACK_INTERVAL),
                 Some(Err(refusal)) => return Err(refusal),
             }
         }

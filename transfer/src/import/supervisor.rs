@@ -52,11 +52,11 @@ impl PrimaryCheck {
 impl Supervisor<'_> {
     /// Supervises an import without follow mode until its streams have ended.
     pub(super) fn wait_for_snapshots(self, have_ended: impl Fn() -> bool) -> Result<()> {
-        let (mut watch, mut last_check) = (SourceMonitor::new(self.sources), PrimaryCheck::now());
+        let (mut monitor, mut last_check) = (SourceMonitor::new(self.sources), PrimaryCheck::now());
         while !have_ended() {
             let began = Instant::now();
             self.check_primaries(&mut last_check)?;
-            self.poll(&mut watch, self.has_snapshots())?;
+            self.poll(&mut monitor, self.has_snapshots())?;
             wait_for_next_poll(began, &have_ended);
         }
         Ok(())
@@ -68,7 +68,7 @@ impl Supervisor<'_> {
         following: &Following<'_>,
         have_ended: impl Fn() -> bool,
     ) -> Result<Option<Outcome>> {
-        let (mut watch, mut last_check, mut cut_over) =
+        let (mut monitor, mut last_check, mut cut_over) =
             (SourceMonitor::new(self.sources), PrimaryCheck::now(), None);
         while !have_ended() {
             let began = Instant::now();
@@ -81,14 +81,14 @@ impl Supervisor<'_> {
                 cut_over =
                     Some(CutOver::begin(self.sources, self.targets, self.stream_states, following.idle_time));
             }
-            watch.sync_replica_count(&mut locked(&following.findings));
-            let observations = self.poll(&mut watch, has_snapshots)?;
+            monitor.sync_replica_count(&mut locked(&following.findings));
+            let observations = self.poll(&mut monitor, has_snapshots)?;
             if has_snapshots {
                 following.note_copied();
                 self.progress.follow(self.lag_bytes(&observations));
             }
             let verdict = match &mut cut_over {
-                Some(cut_over) => cut_over.decide(&observations, follow == Follow::ForcedOff, &mut watch)?,
+                Some(cut_over) => cut_over.decide(&observations, follow == Follow::ForcedOff, &mut monitor)?,
                 None => Verdict::Undecided,
             };
             let refusal = match verdict {
@@ -109,8 +109,8 @@ impl Supervisor<'_> {
 
     /// Polls the sources, and disconnects from any that are shutting down. Once all snapshots are read,
     /// fails if they contained unloadable keys.
-    fn poll(self, watch: &mut SourceMonitor<'_>, has_snapshots: bool) -> Result<Vec<ObservedSource>> {
-        let observations = watch.poll()?;
+    fn poll(self, monitor: &mut SourceMonitor<'_>, has_snapshots: bool) -> Result<Vec<ObservedSource>> {
+        let observations = monitor.poll()?;
         for (stream_state, observed) in self.stream_states.iter().zip(&observations) {
             stream_state.set_stay_disconnected(must_disconnect(stream_state, observed));
         }
@@ -131,10 +131,10 @@ impl Supervisor<'_> {
     }
 
     /// Fails if a target has failed over or has been unresponsive for too long.
-    fn check_targets(self, replied: &mut Instant) -> Result<()> {
+    fn check_targets(self, replied_at: &mut Instant) -> Result<()> {
         if self.targets.check_responsive()? {
-            *replied = Instant::now();
-        } else if replied.elapsed() > IO_TIMEOUT {
+            *replied_at = Instant::now();
+        } else if replied_at.elapsed() > IO_TIMEOUT {
             return Err(Error::Interrupted("a primary of the new cluster is not responding".to_owned()));
         }
         Ok(())

@@ -39,32 +39,32 @@ struct MonitoredSource<'a> {
     server: ReusableConnection<'a>,
     /// The highest replica count seen for this source.
     max_replicas: u16,
-    shutdown_seen: Option<Instant>,
+    shutdown_seen_at: Option<Instant>,
 }
 
 impl<'a> SourceMonitor<'a> {
     pub(super) fn new(sources: &'a Sources<'a>) -> Self {
-        let watched = |source: &'a Source| MonitoredSource {
+        let monitored = |source: &'a Source| MonitoredSource {
             source,
             server: ReusableConnection::new(&source.address, sources.access, QUERY_TIMEOUT),
             max_replicas: source.info.count_replicas(),
-            shutdown_seen: None,
+            shutdown_seen_at: None,
         };
-        Self { sources, all: sources.all.iter().map(watched).collect() }
+        Self { sources, all: sources.all.iter().map(monitored).collect() }
     }
 
     /// Syncs the highest replica count with the findings, which outlive this attempt.
     pub(super) fn sync_replica_count(&mut self, findings: &mut Findings) {
-        let (Some(source), [watched]) = (self.sources.unmanaged(), &mut self.all[..]) else { return };
-        watched.max_replicas =
-            watched.max_replicas.max(findings.replicas.get(&source.address).copied().unwrap_or(0));
-        findings.replicas = [(source.address.clone(), watched.max_replicas)].into();
+        let (Some(source), [monitored]) = (self.sources.unmanaged(), &mut self.all[..]) else { return };
+        monitored.max_replicas =
+            monitored.max_replicas.max(findings.replicas.get(&source.address).copied().unwrap_or(0));
+        findings.replicas = [(source.address.clone(), monitored.max_replicas)].into();
     }
 
     /// Polls all sources and returns the results in order.
     pub(super) fn poll(&mut self) -> Result<Vec<ObservedSource>> {
         let sources = self.sources;
-        map_parallel(&mut self.all, PARALLEL, |watched, _| Ok(watched.poll(sources)))
+        map_parallel(&mut self.all, PARALLEL, |monitored, _| Ok(monitored.poll(sources)))
     }
 }
 
@@ -79,18 +79,18 @@ impl MonitoredSource<'_> {
             }
             Ok(info) => info,
             Err(error) => {
-                let verb = if matches!(error, Error::Refused(_)) {
+                let complaint = if matches!(error, Error::Refused(_)) {
                     "rejects the import"
                 } else {
                     "is not responding"
                 };
-                let problem = Some(format!("the source {verb} ({error})"));
+                let problem = Some(format!("the source {complaint} ({error})"));
                 return ObservedSource { state: None, problem, shutting_down_for: None };
             }
         };
         let (replicas, is_shutting_down) =
             (info.count_replicas(), info.get("shutdown_in_milliseconds").is_some());
-        self.shutdown_seen = is_shutting_down.then(|| self.shutdown_seen.unwrap_or_else(Instant::now));
+        self.shutdown_seen_at = is_shutting_down.then(|| self.shutdown_seen_at.unwrap_or_else(Instant::now));
         self.max_replicas = self.max_replicas.max(replicas);
         let problem = if info.get("role") != Some("master") {
             Some(format!(
@@ -112,7 +112,7 @@ impl MonitoredSource<'_> {
         ObservedSource {
             state: Some(state),
             problem,
-            shutting_down_for: self.shutdown_seen.map(|at| at.elapsed()),
+            shutting_down_for: self.shutdown_seen_at.map(|at| at.elapsed()),
         }
     }
 }

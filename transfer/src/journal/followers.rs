@@ -23,11 +23,11 @@ const NEW_PRIMARY_DELAY: Duration = Duration::from_secs(1);
 /// Delay between attempts to connect a reader.
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 /// Delay between attempts to make a primary create a replication backlog.
-const BACKLOG_RETRY: Duration = Duration::from_secs(2);
+const BACKLOG_RETRY_DELAY: Duration = Duration::from_secs(2);
 /// Interval between keepalive acknowledgements.
-const KEEP_ALIVE: Duration = Duration::from_secs(2);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
 /// How long after a `WAITAOF` call every `REPLCONF GETACK` is assumed to come from `WAITAOF` too.
-const WAITAOF_IN_USE: Duration = Duration::from_mins(1);
+const WAITAOF_ACTIVE_PERIOD: Duration = Duration::from_mins(1);
 /// How long after a renewal the fence's own connection counts as a blocked client.
 const FENCE_BLOCK_TIME: Duration = Duration::from_secs(3);
 /// How long to keep the reader for an unresponsive primary, which may just be busy.
@@ -98,11 +98,11 @@ impl WaitaofDetector {
     /// most once per second.
     fn is_waitaof_request(&mut self, now: Instant) -> bool {
         let is_within = |at: Option<Instant>, span| at.is_some_and(|at| now < at + span);
-        if is_within(self.waitaof_at, WAITAOF_IN_USE) {
+        if is_within(self.waitaof_at, WAITAOF_ACTIVE_PERIOD) {
             return true;
         }
-        let fences = u64::from(is_within(self.renewal_at, FENCE_BLOCK_TIME));
-        let may_guess = self.last.blocked > fences && !is_within(self.guessed_at, Duration::from_secs(1));
+        let fence_clients = u64::from(is_within(self.renewal_at, FENCE_BLOCK_TIME));
+        let may_guess = self.last.blocked > fence_clients && !is_within(self.guessed_at, Duration::from_secs(1));
         if may_guess {
             self.guessed_at = Some(now);
         }
@@ -154,12 +154,12 @@ impl Followers {
             Some(_) if follower.is_connected => follower.track_ack_request(observed, now),
             Some(_) => {}
             None => {
-                let has_room = self.context.buffered_bytes.load(SeqCst) < self.context.limit / 2;
-                let may_join = !observed.replicas.are_too_few()
+                let has_buffer_space = self.context.buffered_bytes.load(SeqCst) < self.context.limit / 2;
+                let may_connect = !observed.replicas.are_too_few()
                     && !observed.is_shutting_down
                     && primary.version >= REPLAY_SINCE;
-                if has_room
-                    && may_join
+                if has_buffer_space
+                    && may_connect
                     && !recorder.has_claims_before_gap(primary)
                     && follower.retry_at <= now
                 {
@@ -170,9 +170,9 @@ impl Followers {
     }
 
     /// Stops and then removes the readers of long-unresponsive primaries. A primary that missed the
-    /// round started at `round` gets no acknowledgements and triggers no early segment.
-    pub(super) fn prune(&mut self, round: Instant) {
-        for unresponsive in self.all.values_mut().filter(|follower| follower.seen_at < round) {
+    /// round started at `round_start` gets no acknowledgements and triggers no early segment.
+    pub(super) fn prune(&mut self, round_start: Instant) {
+        for unresponsive in self.all.values_mut().filter(|follower| follower.seen_at < round_start) {
             (unresponsive.confirmable, unresponsive.may_acknowledge) = (0, false);
         }
         let is_gone = |follower: &Follower| follower.seen_at.elapsed() > UNRESPONSIVE_TIMEOUT;
@@ -189,7 +189,7 @@ impl Followers {
     pub(super) fn is_ack_requested(&self) -> bool {
         self.all.values().any(|follower| {
             follower.is_connected
-                && follower.requested_offset.is_some_and(|write| write > follower.closed_offset)
+                && follower.requested_offset.is_some_and(|write_offset| write_offset > follower.closed_offset)
         })
     }
 
@@ -203,11 +203,11 @@ impl Followers {
     /// Returns the shortest time that any client has been waiting for an in-sync replica, if any are
     /// waiting.
     pub(super) fn shortest_replica_wait(&self) -> Option<Duration> {
-        let buffered_bytes = self
+        let waiting_for_replicas = self
             .all
             .values()
             .filter_map(|f| f.awaited.filter(|awaited| f.is_connected && awaited.first > f.confirmable));
-        buffered_bytes.map(|awaited| awaited.since.elapsed()).min()
+        waiting_for_replicas.map(|awaited| awaited.since.elapsed()).min()
     }
 
     /// Whether a reader is connecting.
@@ -270,7 +270,7 @@ impl Follower {
             self.retry_at = Instant::now() + RETRY_DELAY;
         } else {
             create_backlog(address, Arc::clone(&context.environment));
-            self.retry_at = Instant::now() + BACKLOG_RETRY;
+            self.retry_at = Instant::now() + BACKLOG_RETRY_DELAY;
         }
     }
 
@@ -284,10 +284,10 @@ impl Follower {
 
     fn track_ack_request(&mut self, observed: &ObservedPrimary, now: Instant) {
         self.confirmable = observed.primary.confirmable;
-        if let Some(write) = self.requested_offset.take().filter(|write| *write > self.closed_offset)
+        if let Some(write_offset) = self.requested_offset.take().filter(|write_offset| *write_offset > self.closed_offset)
             && self.detector.is_waitaof_request(now)
         {
-            self.awaited.get_or_insert(AwaitedWrites { first: write, last: write, since: now }).last = write;
+            self.awaited.get_or_insert(AwaitedWrites { first: write_offset, last: write_offset, since: now }).last = write_offset;
         }
     }
 
@@ -295,10 +295,10 @@ impl Follower {
         let Some(link) = self.link.as_ref().filter(|_| self.may_acknowledge) else { return };
         // The required replicas may have changed while the segment was being stored.
         let offset = self.stored_offset.min(self.confirmable);
-        let (before, sent_at) = self.last_ack;
-        if offset > before || sent_at.is_none_or(|at| at + KEEP_ALIVE <= now) {
+        let (last_offset, sent_at) = self.last_ack;
+        if offset > last_offset || sent_at.is_none_or(|at| at + KEEP_ALIVE_INTERVAL <= now) {
             link.confirm(offset);
-            self.last_ack = (offset.max(before), Some(now));
+            self.last_ack = (offset.max(last_offset), Some(now));
         }
     }
 }

@@ -27,9 +27,9 @@ const TLS_RECORD_TIMEOUT: Duration = Duration::from_millis(5);
 /// a replica does.
 const BATCH_DELAY: Duration = Duration::from_millis(1);
 /// Reads below this many bytes count as small.
-const SMALL_READ: usize = 4096;
+const SMALL_READ_BYTES: usize = 4096;
 /// Memory overhead per [`Piece`], in bytes.
-const OVERHEAD: usize = 256;
+const PIECE_OVERHEAD: usize = 256;
 
 /// A chunk of a replication stream, with metadata about the commands that end in it.
 #[derive(Default)]
@@ -48,7 +48,7 @@ pub(super) struct Piece {
 
 impl Piece {
     pub(super) fn memory(&self) -> usize {
-        self.bytes.len() + OVERHEAD
+        self.bytes.len() + PIECE_OVERHEAD
     }
 }
 
@@ -66,12 +66,12 @@ pub(super) struct ReaderContext {
 impl ReaderContext {
     fn forward(&self, piece: Piece) -> Result<()> {
         let (memory, is_urgent) = (piece.memory(), piece.asks_for_ack || piece.bytes.is_empty());
-        let before = self.buffered_bytes.fetch_add(memory, SeqCst);
+        let already_buffered = self.buffered_bytes.fetch_add(memory, SeqCst);
         self.pieces.send(piece).map_err(|_| Error::Refused("stopped".to_owned()))?;
-        if is_urgent || (before..before + memory).contains(&MAX_SEGMENT_BYTES) {
+        if is_urgent || (already_buffered..already_buffered + memory).contains(&MAX_SEGMENT_BYTES) {
             drop(self.events.send(Event::Wake));
         }
-        if before + memory > self.limit {
+        if already_buffered + memory > self.limit {
             return Err(Error::Interrupted("the storage cannot keep up with the writes".to_owned()));
         }
         Ok(())
@@ -79,10 +79,10 @@ impl ReaderContext {
 }
 
 /// A handle to one stream's reader. Dropping it closes the connection.
-pub(super) struct Link(Arc<Shared>);
+pub(super) struct Link(Arc<LinkState>);
 
 #[derive(Default)]
-struct Shared {
+struct LinkState {
     /// The reader blocks on the raw socket, and only locks the connection once data is available.
     open: OnceLock<(Mutex<Connection>, TcpStream)>,
     is_dropped: AtomicBool,
@@ -92,11 +92,11 @@ impl Link {
     /// Starts reading the stream after a position. An empty first piece signals that the reader has
     /// connected, and [`Event::Disconnected`] that it has stopped.
     pub(super) fn start(address: String, after: StreamPosition, context: Arc<ReaderContext>) -> Self {
-        let shared = Arc::new(Shared::default());
+        let shared = Arc::new(LinkState::default());
         let reader = Arc::clone(&shared);
         std::thread::spawn(move || {
-            let ended = reader.read(&address, &after, &context);
-            if let (Err(error), false) = (ended, reader.is_dropped.load(SeqCst)) {
+            let result = reader.read(&address, &after, &context);
+            if let (Err(error), false) = (result, reader.is_dropped.load(SeqCst)) {
                 tracing::warn!(address, %error, "the stream has ended");
             }
             reader.close();
@@ -127,7 +127,7 @@ impl Drop for Link {
     }
 }
 
-impl Shared {
+impl LinkState {
     fn close(&self) {
         if let Some((_, socket)) = self.open.get() {
             drop(socket.shutdown(Shutdown::Both));
@@ -161,7 +161,7 @@ impl Shared {
                     }
                 }
             })?;
-            let should_batch = bytes.len() < SMALL_READ && !piece.asks_for_ack;
+            let should_batch = bytes.len() < SMALL_READ_BYTES && !piece.asks_for_ack;
             (from, read) = (from + bytes.len() as u64, piece.read);
             context.forward(Piece { bytes, ..piece })?;
             if should_batch {

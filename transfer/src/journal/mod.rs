@@ -39,25 +39,25 @@ use crate::error::{Error, Result};
 use crate::progress::Progress;
 
 /// Interval between rounds while clients are writing. This is the precision of point-in-time recovery.
-const ROUND: Duration = Duration::from_millis(100);
+const ROUND_INTERVAL: Duration = Duration::from_millis(100);
 /// Interval between rounds while the cluster is idle.
-const IDLE_ROUND: Duration = Duration::from_millis(500);
+const IDLE_ROUND_INTERVAL: Duration = Duration::from_millis(500);
 /// Interval between rounds after a primary is lost. The new primary must be found quickly, because its
 /// backlog may be small.
-const SEARCH_ROUND: Duration = Duration::from_millis(40);
-/// How long to keep using [`SEARCH_ROUND`].
+const SEARCH_ROUND_INTERVAL: Duration = Duration::from_millis(40);
+/// How long to keep using [`SEARCH_ROUND_INTERVAL`].
 const SEARCH_DURATION: Duration = Duration::from_secs(30);
 /// Maximum interval between rounds just after a client has started waiting for a replica's
 /// acknowledgement.
-const URGENT_ROUND: Duration = Duration::from_millis(2);
+const URGENT_ROUND_INTERVAL: Duration = Duration::from_millis(2);
 /// A segment that is stored this soon after its round is acknowledged without another round. That adds
 /// no staleness, since the replies within a round can be older than this.
-const FRESH_ROUND: Duration = Duration::from_millis(20);
+const MAX_ROUND_AGE: Duration = Duration::from_millis(20);
 /// How long to wait for the streams to reach the round's offsets before closing a segment.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(20);
 /// Minimum and maximum interval between an idle cluster's heartbeat segments, which prove that there
 /// were no writes. The interval grows with the time since the last write.
-const HEARTBEAT: (Duration, Duration) = (Duration::from_secs(2), Duration::from_mins(1));
+const HEARTBEAT_BOUNDS: (Duration, Duration) = (Duration::from_secs(2), Duration::from_mins(1));
 /// How long to wait for all primaries before storing the first segment, which makes the previous Pod
 /// exit.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -71,7 +71,7 @@ const LAST_SEGMENT_MARGIN: Duration = Duration::from_secs(3);
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(15);
 /// Bounds for the buffer of unstored data, in bytes. Within them, the buffer is a quarter of the memory
 /// limit.
-const BUFFER: (u64, u64) = (8 << 20, 4 << 30);
+const BUFFER_BOUNDS: (u64, u64) = (8 << 20, 4 << 30);
 
 /// Records the cluster's journal, storing a segment every `interval` while clients write. Returns when
 /// another Pod takes over, or at the termination deadline.
@@ -88,10 +88,10 @@ pub fn record_journal(
     let mut reported_at = None;
     loop {
         main_loop.wait();
-        if let Some(end) = main_loop.step() {
-            return end;
+        if let Some(result) = main_loop.step() {
+            return result;
         }
-        if reported_at.is_none_or(|at: Instant| at.elapsed() >= ROUND) {
+        if reported_at.is_none_or(|at: Instant| at.elapsed() >= ROUND_INTERVAL) {
             progress.set_journal_report(main_loop.status.report(
                 &main_loop.recorder,
                 &main_loop.outbox,
@@ -154,7 +154,7 @@ impl JournalLoop {
             pieces: piece_sender,
             events: event_sender.clone(),
             buffered_bytes: AtomicUsize::new(0),
-            limit: (archive.memory_limit / 4).clamp(BUFFER.0, BUFFER.1).try_into().unwrap_or(usize::MAX),
+            limit: (archive.memory_limit / 4).clamp(BUFFER_BOUNDS.0, BUFFER_BOUNDS.1).try_into().unwrap_or(usize::MAX),
         });
         let expectations = Arc::new(Expectations::default());
         let watcher = StorageWatcher {
@@ -202,7 +202,7 @@ impl JournalLoop {
         let due = self.times.round + self.round_interval();
         let pause =
             if self.wants_round { Duration::ZERO } else { due.saturating_duration_since(Instant::now()) };
-        let first = self.events.recv_timeout(pause.min(ROUND)).ok();
+        let first = self.events.recv_timeout(pause.min(ROUND_INTERVAL)).ok();
         let events: Vec<Event> = first.into_iter().chain(self.events.try_iter()).collect();
         // Process pieces first, because a reader's last pieces must precede its `Disconnected` event.
         self.take_pieces();
@@ -246,7 +246,7 @@ impl JournalLoop {
                 self.status.confirmed = upload.header.confirmed.clone();
                 (self.status.stored, self.status.upload_error) = (Some(upload), None);
                 self.expectations.has_begun.store(true, SeqCst);
-                if self.times.round.elapsed() < FRESH_ROUND {
+                if self.times.round.elapsed() < MAX_ROUND_AGE {
                     self.followers.acknowledge();
                 } else {
                     self.wants_round = true;
@@ -269,11 +269,11 @@ impl JournalLoop {
                     self.wants_segment = true;
                 }
             }
-            Event::Superseded => self.end_with(Ok(())),
+            Event::Superseded => self.begin_shutdown(Ok(())),
         }
     }
 
-    fn end_with(&mut self, result: Result<()>) {
+    fn begin_shutdown(&mut self, result: Result<()>) {
         self.shutdown.get_or_insert(Shutdown { result, since: Instant::now(), has_closed: false });
     }
 
@@ -281,23 +281,23 @@ impl JournalLoop {
     /// complete.
     fn step(&mut self) -> Option<Result<()>> {
         let deadline = self.environment.deadline();
-        self.check_for_end(deadline);
-        let is_idle = self.outbox.upload.is_none();
-        let is_drained = is_idle && self.outbox.first_queued_write().is_none();
+        self.check_for_shutdown(deadline);
+        let no_upload = self.outbox.upload.is_none();
+        let is_drained = no_upload && self.outbox.first_queued_write().is_none();
         if let Some(shutdown) = &self.shutdown {
             // Under load the queue never drains, so leave newer writes to the next Pod.
-            let has_stored_all = shutdown.has_closed && is_idle;
-            let has_nothing = is_drained && self.status.stored.is_none();
-            let is_late = deadline.is_some_and(|at| at <= Instant::now())
+            let has_stored_all = shutdown.has_closed && no_upload;
+            let has_nothing_to_store = is_drained && self.status.stored.is_none();
+            let is_past_deadline = deadline.is_some_and(|at| at <= Instant::now())
                 || shutdown.since.elapsed() > SHUTDOWN_TIMEOUT;
-            if has_stored_all || has_nothing || is_late {
+            if has_stored_all || has_nothing_to_store || is_past_deadline {
                 return Some(shutdown.result.clone());
             }
         }
-        let may_close = is_idle && (self.is_segment_due() || self.followers.is_ack_requested());
+        let may_close = no_upload && (self.is_segment_due() || self.followers.is_ack_requested());
         if self.wants_round || may_close || self.times.round.elapsed() >= self.round_interval() {
             let mut primaries = self.run_round();
-            if is_idle && self.is_segment_due() {
+            if no_upload && self.is_segment_due() {
                 // A migration target's writes are confirmed one round late, so run an extra round.
                 if primaries.iter().any(|primary| !primary.incoming.is_empty()) {
                     primaries = self.run_round();
@@ -308,7 +308,7 @@ impl JournalLoop {
         None
     }
 
-    fn check_for_end(&mut self, deadline: Option<Instant>) {
+    fn check_for_shutdown(&mut self, deadline: Option<Instant>) {
         // Measure up to the last round, so that time during which this process was suspended does not
         // count.
         let silence = self.times.round.saturating_duration_since(self.nodes.last_reply_at);
@@ -317,11 +317,11 @@ impl JournalLoop {
                 if deadline <= Instant::now() + LAST_SEGMENT_MARGIN
                     || silence > NO_REPLY_TIMEOUT_WHILE_STOPPING =>
             {
-                self.end_with(Ok(()));
+                self.begin_shutdown(Ok(()));
             }
             None if silence > NO_REPLY_TIMEOUT => {
                 let why = self.nodes.last_error.as_ref().map(Error::to_string).unwrap_or_default();
-                self.end_with(Err(Error::Refused(format!(
+                self.begin_shutdown(Err(Error::Refused(format!(
                     "cannot read from any node in the cluster ({why})"
                 ))));
             }
@@ -335,14 +335,14 @@ impl JournalLoop {
 
     fn round_interval(&self) -> Duration {
         let replica_wait = self.followers.shortest_replica_wait();
-        if let Some(waited) = replica_wait.filter(|waited| *waited < ROUND) {
-            waited.min(URGENT_ROUND)
+        if let Some(waited) = replica_wait.filter(|waited| *waited < ROUND_INTERVAL) {
+            waited.min(URGENT_ROUND_INTERVAL)
         } else if self.is_searching() && self.times.search.elapsed() < SEARCH_DURATION {
-            SEARCH_ROUND
+            SEARCH_ROUND_INTERVAL
         } else if self.recorder.has_unobserved_writes() || replica_wait.is_some() {
-            ROUND
+            ROUND_INTERVAL
         } else {
-            IDLE_ROUND
+            IDLE_ROUND_INTERVAL
         }
     }
 
@@ -354,9 +354,9 @@ impl JournalLoop {
         }
         let (waited, has_writes) = (self.times.segment.elapsed(), self.recorder.has_open_writes());
         let has_state_change =
-            self.wants_segment || (self.recorder.has_unsettled_stream() && waited >= ROUND);
+            self.wants_segment || (self.recorder.has_unsettled_stream() && waited >= ROUND_INTERVAL);
         has_state_change
-            || (self.shutdown.is_some() && waited >= SEARCH_ROUND)
+            || (self.shutdown.is_some() && waited >= SEARCH_ROUND_INTERVAL)
             || self.outbox.is_full()
             || self.followers.is_awaited()
             || ((has_writes || self.outbox.first_queued_write().is_some()) && waited >= self.interval)
@@ -365,7 +365,7 @@ impl JournalLoop {
                     .times
                     .segment
                     .saturating_duration_since(self.times.write)
-                    .clamp(HEARTBEAT.0, HEARTBEAT.1)
+                    .clamp(HEARTBEAT_BOUNDS.0, HEARTBEAT_BOUNDS.1)
                     .max(self.interval)
     }
 
@@ -375,8 +375,8 @@ impl JournalLoop {
         let observations = self.nodes.survey(self.is_searching());
         let importers = self.nodes.poll_again(&migration_targets(&observations));
         let (at, followers) = (self.clock.now(), &self.followers);
-        let followed = |all: &[ObservedPrimary]| -> Vec<Primary> {
-            all.iter()
+        let followed = |polled: &[ObservedPrimary]| -> Vec<Primary> {
+            polled.iter()
                 .filter(|observed| followers.is_connected(observed))
                 .map(|observed| observed.primary.clone())
                 .collect()
@@ -422,8 +422,8 @@ impl JournalLoop {
     fn close_segment(&mut self, primaries: &[Primary]) {
         let deadline = Instant::now() + CATCH_UP_TIMEOUT;
         while !primaries.iter().all(|primary| self.recorder.has_read(primary)) {
-            let left = deadline.checked_duration_since(Instant::now());
-            let Some(piece) = left.and_then(|left| self.pieces.recv_timeout(left).ok()) else { break };
+            let remaining = deadline.checked_duration_since(Instant::now());
+            let Some(piece) = remaining.and_then(|remaining| self.pieces.recv_timeout(remaining).ok()) else { break };
             self.take_piece(piece);
         }
         let is_complete = primaries.len() >= self.recorder.followed().count();
@@ -433,10 +433,10 @@ impl JournalLoop {
         self.followers.note_closed(header);
         (self.times.segment, self.wants_segment) = (Instant::now(), false);
         if let Some(shutdown) = &mut self.shutdown {
-            let has_end = |end: &StreamPosition| {
+            let is_covered = |end: &StreamPosition| {
                 header.tracks.iter().any(|track| track.id == end.id && track.end >= end.offset)
             };
-            shutdown.has_closed = is_complete && primaries.iter().all(|primary| has_end(&primary.end));
+            shutdown.has_closed = is_complete && primaries.iter().all(|primary| is_covered(&primary.end));
         }
     }
 }

@@ -136,10 +136,10 @@ impl Nodes {
             !matches!(node.state, State::Closed { .. }) || now < node.listed_at + ADDRESS_TTL
         });
         let open = self.all.values().filter(|node| matches!(node.state, State::Open { .. }));
-        let reached: BTreeSet<NodeId> = open.filter_map(|node| node.id.clone()).collect();
+        let connected_ids: BTreeSet<NodeId> = open.filter_map(|node| node.id.clone()).collect();
         for (address, node) in &mut self.all {
             let is_due = matches!(node.state, State::Closed { retry_at } if retry_at <= now);
-            if !is_due || node.id.as_ref().is_some_and(|id| reached.contains(id)) {
+            if !is_due || node.id.as_ref().is_some_and(|id| connected_ids.contains(id)) {
                 continue;
             }
             node.state = State::Dialing;

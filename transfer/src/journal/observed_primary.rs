@@ -59,14 +59,14 @@ pub(super) fn send_queries(node: &mut Connection) -> Result<()> {
 pub(super) fn read_reply(node: &mut Connection, storage: &Fingerprint) -> Result<Reply> {
     let info = Info::parse(&node.expect_reply()?.text())?;
     let lines = parse_cluster_nodes(&node.expect_reply()?.text())?;
-    let words: Vec<String> = node.expect_reply()?.items().iter().map(Value::text).collect();
-    let settings = words.as_chunks::<2>().0.iter().cloned().map(<(_, _)>::from).collect();
+    let config_items: Vec<String> = node.expect_reply()?.items().iter().map(Value::text).collect();
+    let settings = config_items.as_chunks::<2>().0.iter().cloned().map(<(_, _)>::from).collect();
     let incomplete = || Error::Interrupted("its reply is incomplete".to_owned());
-    let own = lines.iter().find(|line| line.has_flag(Flag::Myself)).ok_or_else(incomplete)?;
+    let myself = lines.iter().find(|line| line.has_flag(Flag::Myself)).ok_or_else(incomplete)?;
     let others = lines.iter().filter(|line| !line.has_flag(Flag::Handshake));
     let listed = others.filter_map(|line| Some((line.id.clone(), node_address(line, node)?))).collect();
     let Replication::Primary { replicas, .. } = info.replication()? else {
-        return Ok(Reply { id: own.id.clone(), listed, observed: None });
+        return Ok(Reply { id: myself.id.clone(), listed, observed: None });
     };
     let readers = info.count("connected_slaves").saturating_sub(replicas.len() as u64);
     let online = replicas.iter().filter(|replica| replica.online);
@@ -74,13 +74,13 @@ pub(super) fn read_reply(node: &mut Connection, storage: &Fingerprint) -> Result
         online: online
             .map(|line| Replica { ip: line.ip, offset: line.offset, lag_s: line.lag.max(0).unsigned_abs() })
             .collect(),
-        listed: lines.iter().filter(|line| line.primary.as_ref() == Some(&own.id)).count(),
+        listed: lines.iter().filter(|line| line.primary.as_ref() == Some(&myself.id)).count(),
         terms: ConfirmationPolicy::in_settings(&settings),
         condition: WriteCondition::in_settings(&settings).ok_or_else(incomplete)?,
     };
     let observed = ObservedPrimary {
         address: node.address().to_owned(),
-        primary: parse_primary(own, &info, &replicas, storage)?,
+        primary: parse_primary(myself, &info, &replicas, storage)?,
         replicas,
         readers,
         is_shutting_down: info.get("shutdown_in_milliseconds").is_some(),
@@ -90,12 +90,12 @@ pub(super) fn read_reply(node: &mut Connection, storage: &Fingerprint) -> Result
             kill_calls: info.calls("client|kill"),
         },
     };
-    Ok(Reply { id: own.id.clone(), listed, observed: Some(observed) })
+    Ok(Reply { id: myself.id.clone(), listed, observed: Some(observed) })
 }
 
-fn parse_primary(own: &NodeLine, info: &Info, replicas: &Replicas, storage: &Fingerprint) -> Result<Primary> {
+fn parse_primary(myself: &NodeLine, info: &Info, replicas: &Replicas, storage: &Fingerprint) -> Result<Primary> {
     let (mut outgoing, mut incoming) = (BTreeMap::<NodeId, Vec<u16>>::new(), Vec::new());
-    for open in &own.open_slots {
+    for open in &myself.open_slots {
         match open.direction {
             Direction::Migrating => outgoing.entry(open.other.clone()).or_default().push(open.slot),
             Direction::Importing => incoming.push(open.slot),
@@ -105,20 +105,20 @@ fn parse_primary(own: &NodeLine, info: &Info, replicas: &Replicas, storage: &Fin
     let has_keys = info.keys()? > 0 || info.count("mem_cluster_slot_import") > 0;
     let history = info.write_history();
     Ok(Primary {
-        node: own.id.clone(),
+        node: myself.id.clone(),
         version: info.version()?,
         end: history.end,
         branch: history.branch,
         backlog_from: info
             .flag("repl_backlog_active")
             .then(|| info.count("repl_backlog_first_byte_offset").saturating_sub(1)),
-        epoch: own.epoch,
-        is_empty: !has_keys && own.slots.is_empty() && own.open_slots.is_empty(),
+        epoch: myself.epoch,
+        is_empty: !has_keys && myself.slots.is_empty() && myself.open_slots.is_empty(),
         maxmemory: info.count("maxmemory"),
         used_memory: info.count("used_memory").saturating_sub(info.count("mem_not_counted_for_evict")),
         confirmable: replicas.confirmable(storage),
         waived: replicas.terms.as_ref().and_then(|terms| terms.waived.clone()),
-        slots: own.slots.clone(),
+        slots: myself.slots.clone(),
         outgoing: outgoing.into_iter().map(|(target, slots)| (target, Slots::from_iter(slots))).collect(),
         incoming: incoming.into_iter().collect(),
     })

@@ -16,7 +16,7 @@ use crate::archive::MAX_SEGMENT_BYTES;
 use crate::error::Result;
 
 /// Delay before retrying a failed upload.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The stream data that is waiting to be stored.
 pub(super) struct Outbox {
@@ -56,7 +56,7 @@ impl Outbox {
                     if shared.events.send(Event::UploadFailed(error.to_string())).is_err() {
                         return;
                     }
-                    std::thread::sleep(RETRY);
+                    std::thread::sleep(RETRY_DELAY);
                 }
                 drop(chunks);
                 drop(shared.events.send(Event::Stored));

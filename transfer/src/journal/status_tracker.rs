@@ -9,14 +9,14 @@ use super::environment::BackupSummary;
 use super::outbox::{Outbox, Upload};
 
 /// The storage is reported as slow if a segment upload takes longer than this.
-const SLOW: Duration = Duration::from_secs(5);
+const SLOW_UPLOAD: Duration = Duration::from_secs(5);
 /// A new backup is requested once the journal is this many times larger than the snapshot, because
 /// replaying it would take much longer than loading a new snapshot.
 const REPLAY_FACTOR: u64 = 4;
 /// A journal below this size in bytes replays in seconds, so its size never triggers a backup.
-const SHORT_REPLAY: u64 = 1 << 30;
+const SHORT_REPLAY_BYTES: u64 = 1 << 30;
 /// A new backup is also requested after this many segments, which take about a minute to fetch.
-const MANY_SEGMENTS: u64 = 10_000;
+const MAX_REPLAY_SEGMENTS: u64 = 10_000;
 
 /// The journal's progress and current problems.
 pub(super) struct StatusTracker {
@@ -51,21 +51,21 @@ impl StatusTracker {
         if recorder.has_shrunk() {
             return Some("the newest backup has more shards than the cluster");
         }
-        let max_bytes = backup_summary.base_bytes.saturating_mul(REPLAY_FACTOR).max(SHORT_REPLAY);
+        let max_bytes = backup_summary.base_bytes.saturating_mul(REPLAY_FACTOR).max(SHORT_REPLAY_BYTES);
         let is_long = last.bytes.saturating_sub(first.bytes) > max_bytes
-            || last.segments.saturating_sub(first.segments) > MANY_SEGMENTS;
+            || last.segments.saturating_sub(first.segments) > MAX_REPLAY_SEGMENTS;
         is_long.then_some("replaying the journal would take too long")
     }
 
     pub(super) fn report(&self, recorder: &Recorder, outbox: &Outbox, now: Moment) -> JournalReport {
         let timeline = self.stored.as_ref().map(|stored| &stored.header.timeline);
         let windows = match (timeline, &self.backup_summary) {
-            (Some(timeline), Some(found)) => {
-                let backups = found.catalog.made_by(&self.cluster);
+            (Some(timeline), Some(summary)) => {
+                let backups = summary.catalog.made_by(&self.cluster);
                 let readable = backups.filter(|backup| {
                     backup.journal.as_ref().is_some_and(|start| recorder.can_decrypt(start))
                 });
-                Span::union(readable.filter_map(|backup| backup.window(timeline, &found.needed)))
+                Span::union(readable.filter_map(|backup| backup.window(timeline, &summary.needed)))
             }
             _ => Vec::new(),
         };
@@ -77,14 +77,14 @@ impl StatusTracker {
                 .oldest_write()
                 .map_or(0, |arrived| arrived.elapsed().as_millis().try_into().unwrap_or(u64::MAX))
         } else {
-            now.since(timeline.and_then(|all| all.complete_until).unwrap_or(self.started_at))
+            now.since(timeline.and_then(|stored_timeline| stored_timeline.complete_until).unwrap_or(self.started_at))
                 .max(0)
                 .unsigned_abs()
         };
-        let is_listed = |before: Moment| windows.iter().any(|window: &Span| window.contains(before));
-        let flushes = timeline.iter().flat_map(|all| &all.flushes).filter(|flush| is_listed(flush.before));
+        let is_in_window = |before: Moment| windows.iter().any(|window: &Span| window.contains(before));
+        let flushes = timeline.iter().flat_map(|stored_timeline| &stored_timeline.flushes).filter(|flush| is_in_window(flush.before));
         let newest =
-            self.backup_summary.as_ref().and_then(|found| found.catalog.made_by(&self.cluster).next());
+            self.backup_summary.as_ref().and_then(|summary| summary.catalog.made_by(&self.cluster).next());
         JournalReport {
             has_begun: self.stored.is_some(),
             is_whole,
@@ -99,7 +99,7 @@ impl StatusTracker {
             earlier_windows: self
                 .backup_summary
                 .as_ref()
-                .map(|found| found.earlier_windows.clone())
+                .map(|summary| summary.earlier_windows.clone())
                 .unwrap_or_default(),
             restorable: self
                 .stored
@@ -115,7 +115,7 @@ impl StatusTracker {
     }
 
     fn problem(&self, upload_since: Option<Instant>) -> Option<String> {
-        let is_slow = upload_since.is_some_and(|since| since.elapsed() > SLOW);
+        let is_slow = upload_since.is_some_and(|since| since.elapsed() > SLOW_UPLOAD);
         let slow = is_slow.then(|| "the storage is slow or unresponsive".to_owned());
         self.upload_error.clone().or(slow).or_else(|| self.follow_problem.clone())
     }

@@ -71,15 +71,15 @@ impl StorageWatcher {
         let (mut backups, mut runs, mut takeover) =
             (PollSchedule::default(), PollSchedule::default(), PollSchedule::default());
         // The backup names seen in the last poll, excluding a backup in progress.
-        let mut known: Option<Vec<BackupName>> = None;
-        let (mut begun_at, mut has_taken_over, mut has_read) = (None, false, false);
+        let mut known_backups: Option<Vec<BackupName>> = None;
+        let (mut begun_at, mut has_taken_over, mut has_read_catalog) = (None, false, false);
         while Arc::strong_count(&self.expectations) > 1 {
             let expects = |flag: &AtomicBool| flag.load(SeqCst);
             // Read `has_begun` first: once it is set, a round has already updated `has_other_reader`.
             let has_begun = expects(&self.expectations.has_begun);
             let has_other_reader = expects(&self.expectations.has_other_reader);
-            if backups.is_due(expects(&self.expectations.backup) || !has_read) {
-                has_read |= self.attempt(|archive| self.look_for_backups(archive, &mut known));
+            if backups.is_due(expects(&self.expectations.backup) || !has_read_catalog) {
+                has_read_catalog |= self.attempt(|archive| self.look_for_backups(archive, &mut known_backups));
             }
             if has_begun && !has_taken_over {
                 let has_waited = begun_at.get_or_insert_with(Instant::now).elapsed() > TAKEOVER_TIMEOUT;
@@ -108,17 +108,17 @@ impl StorageWatcher {
     fn look_for_backups(
         &self,
         archive: &Archive,
-        known: &mut Option<Vec<BackupName>>,
+        known_backups: &mut Option<Vec<BackupName>>,
     ) -> Result<Option<Event>> {
         let names = archive.names()?;
-        if known.as_ref() == Some(&names) {
+        if known_backups.as_ref() == Some(&names) {
             return Ok(None);
         }
         let newest = names.iter().rfind(|name| name.belongs_to(&self.cluster.uid));
         let is_running = newest.is_some_and(|name| matches!(archive.manifest(&name.to_string()), Ok(None)));
-        let others: Vec<BackupName> =
+        let finished_names: Vec<BackupName> =
             names.iter().filter(|name| !is_running || Some(*name) != newest).cloned().collect();
-        if known.as_ref() == Some(&others) {
+        if known_backups.as_ref() == Some(&finished_names) {
             return Ok(None);
         }
         let catalog = archive.catalog()?;
@@ -136,7 +136,7 @@ impl StorageWatcher {
             .predecessor_windows(&catalog, &self.cluster)
             .inspect_err(|error| tracing::warn!(%error, "failed to read the journal of an earlier cluster"))
             .unwrap_or_default();
-        *known = Some(others);
+        *known_backups = Some(finished_names);
         Ok(Some(Event::CatalogRead(Box::new(BackupSummary {
             catalog,
             needed,

@@ -9,7 +9,7 @@ use crate::node::{Access, IO_TIMEOUT, ReusableConnection, Value, error_replies};
 
 /// A command's key positions, according to `COMMAND INFO`.
 #[derive(Clone, Copy)]
-enum Layout {
+enum KeyLayout {
     /// The server does not have the command.
     Unknown,
     /// The positions depend on the subcommand.
@@ -23,7 +23,7 @@ enum Layout {
 /// Looks up and caches one server's key positions for each command.
 pub(crate) struct CommandKeys<'a> {
     server: ReusableConnection<'a>,
-    layouts: BTreeMap<Vec<u8>, Layout>,
+    layouts: BTreeMap<Vec<u8>, KeyLayout>,
 }
 
 impl<'a> CommandKeys<'a> {
@@ -32,21 +32,21 @@ impl<'a> CommandKeys<'a> {
     }
 
     /// Returns a command's keys, or `None` if the server does not know the command.
-    pub(crate) fn keys_of<'w>(&mut self, words: &[&'w [u8]]) -> Result<Option<Words<'w>>> {
-        let name = words.first().copied().unwrap_or_default();
-        let layout = match (self.key_layout(name)?, words.get(1)) {
-            (Layout::BySubcommand, Some(subcommand)) => {
+    pub(crate) fn keys_of<'w>(&mut self, args: &[&'w [u8]]) -> Result<Option<Words<'w>>> {
+        let name = args.first().copied().unwrap_or_default();
+        let layout = match (self.key_layout(name)?, args.get(1)) {
+            (KeyLayout::BySubcommand, Some(subcommand)) => {
                 self.key_layout(&[name, b"|", subcommand].concat())?
             }
             (layout, _) => layout,
         };
         match layout {
-            Layout::Unknown => Ok(None),
-            Layout::Fixed { first, last, step } => {
-                let last = usize::try_from(last).unwrap_or(words.len().saturating_add_signed(last));
-                Ok(Some(words.iter().take(last + 1).skip(first).step_by(step).copied().collect()))
+            KeyLayout::Unknown => Ok(None),
+            KeyLayout::Fixed { first, last, step } => {
+                let last = usize::try_from(last).unwrap_or(args.len().saturating_add_signed(last));
+                Ok(Some(args.iter().take(last + 1).skip(first).step_by(step).copied().collect()))
             }
-            Layout::BySubcommand | Layout::ByArguments => match self.query_keys(words) {
+            KeyLayout::BySubcommand | KeyLayout::ByArguments => match self.query_keys(args) {
                 Ok(keys) => Ok(Some(keys)),
                 Err(Error::Refused(why)) if error_replies::is_keyless_command(&why) => Ok(Some(Vec::new())),
                 Err(error) => Err(error.with_context(name.escape_ascii())),
@@ -54,19 +54,19 @@ impl<'a> CommandKeys<'a> {
         }
     }
 
-    /// Returns the indexes of `keys` in `words`. A value may equal a key name, so each candidate is
+    /// Returns the indexes of `keys` in `args`. A value may equal a key name, so each candidate is
     /// replaced with a marker to see whether the server treats that position as a key.
-    pub(crate) fn key_positions(&mut self, words: &[&[u8]], keys: &[&[u8]]) -> Result<Vec<usize>> {
-        const MARK: &[u8] = b"\0valkey-operator: is this a key?";
+    pub(crate) fn key_positions(&mut self, args: &[&[u8]], keys: &[&[u8]]) -> Result<Vec<usize>> {
+        const KEY_MARKER: &[u8] = b"\0valkey-operator: is this a key?";
         let mut positions = Vec::new();
-        for (index, _) in words.iter().enumerate().skip(1).filter(|(_, word)| keys.contains(word)) {
-            let marked: Words<'_> = words
+        for (index, _) in args.iter().enumerate().skip(1).filter(|(_, arg)| keys.contains(arg)) {
+            let marked: Words<'_> = args
                 .iter()
                 .enumerate()
-                .map(|(place, word)| if place == index { MARK } else { word })
+                .map(|(position, arg)| if position == index { KEY_MARKER } else { arg })
                 .collect();
             match self.keys_of(&marked) {
-                Ok(Some(found)) if found.contains(&MARK) => positions.push(index),
+                Ok(Some(marked_keys)) if marked_keys.contains(&KEY_MARKER) => positions.push(index),
                 // The argument was an option or a number.
                 Ok(_) | Err(Error::Refused(_)) => {}
                 Err(error) => return Err(error),
@@ -75,12 +75,12 @@ impl<'a> CommandKeys<'a> {
         Ok(positions)
     }
 
-    fn query_keys<'w>(&mut self, words: &[&'w [u8]]) -> Result<Words<'w>> {
-        let reply = self.query(&[&[&b"COMMAND"[..], b"GETKEYS"], words].concat())?;
-        Ok(reply.texts().filter_map(|key| words.iter().copied().find(|word| *word == key)).collect())
+    fn query_keys<'w>(&mut self, args: &[&'w [u8]]) -> Result<Words<'w>> {
+        let reply = self.query(&[&[&b"COMMAND"[..], b"GETKEYS"], args].concat())?;
+        Ok(reply.texts().filter_map(|key| args.iter().copied().find(|arg| *arg == key)).collect())
     }
 
-    fn key_layout(&mut self, name: &[u8]) -> Result<Layout> {
+    fn key_layout(&mut self, name: &[u8]) -> Result<KeyLayout> {
         if let Some(layout) = self.layouts.get(name) {
             return Ok(*layout);
         }
@@ -90,22 +90,22 @@ impl<'a> CommandKeys<'a> {
         Ok(layout)
     }
 
-    fn query(&mut self, words: &[&[u8]]) -> Result<Value> {
-        self.server.query(|connection| connection.call(words))
+    fn query(&mut self, args: &[&[u8]]) -> Result<Value> {
+        self.server.query(|connection| connection.call(args))
     }
 }
 
-fn parse_layout(info: &[Value]) -> Layout {
+fn parse_layout(info: &[Value]) -> KeyLayout {
     let [_, _, flags, Value::Number(first), Value::Number(last), Value::Number(step), rest @ ..] = info
     else {
-        return Layout::Unknown;
+        return KeyLayout::Unknown;
     };
     if matches!(rest, [_, _, _, subcommands, ..] if !subcommands.items().is_empty()) {
-        return Layout::BySubcommand;
+        return KeyLayout::BySubcommand;
     }
     let is_movable = flags.texts().any(|flag| flag == b"movablekeys");
     match (usize::try_from(*first), isize::try_from(*last), usize::try_from(*step)) {
-        (Ok(first @ 1..), Ok(last), Ok(step @ 1..)) if !is_movable => Layout::Fixed { first, last, step },
-        _ => Layout::ByArguments,
+        (Ok(first @ 1..), Ok(last), Ok(step @ 1..)) if !is_movable => KeyLayout::Fixed { first, last, step },
+        _ => KeyLayout::ByArguments,
     }
 }

@@ -29,13 +29,13 @@ use crate::progress::Progress;
 
 /// Size in bytes above which a value counts as large. Its buffer is freed after use, and snapshots are
 /// read one at a time.
-const LARGE_VALUE: usize = 16 << 20;
+const LARGE_VALUE_BYTES: usize = 16 << 20;
 /// Maximum number of snapshots to read concurrently.
-const STREAMS: usize = 4;
+const MAX_STREAMS: usize = 4;
 
 /// Returns how many snapshots to read concurrently. Each reader buffers a whole value.
 pub(crate) fn count_streams(snapshots: usize, largest_value: u64) -> usize {
-    if largest_value > LARGE_VALUE as u64 { 1 } else { STREAMS.min(snapshots) }
+    if largest_value > LARGE_VALUE_BYTES as u64 { 1 } else { MAX_STREAMS.min(snapshots) }
 }
 
 /// Sends the selected entries of a snapshot to their shards.
@@ -45,7 +45,7 @@ pub(crate) fn load_snapshot<R: BufRead, W: Write>(
     writer: &mut Writer<'_>,
     (progress, stop): (&Progress, &Stop),
 ) -> Result<()> {
-    let (mut payload, mut numbers) = (Vec::new(), [itoa::Buffer::new(); 2]);
+    let (mut payload, mut number_buffers) = (Vec::new(), [itoa::Buffer::new(); 2]);
     while let Some(entry) = reader.next_entry()? {
         stop.check()?;
         let key = match entry {
@@ -68,23 +68,23 @@ pub(crate) fn load_snapshot<R: BufRead, W: Write>(
             reader.read_value(&mut payload)?;
             key.database
         };
-        let [expiry, usage] = &mut numbers;
+        let [expiry, usage] = &mut number_buffers;
         // Clamp to 1, because 0 means no expiry. `RESTORE` skips keys that have already expired.
         let expiry = expiry.format(key.expires_ms.map_or(0, |ms| ms.max(1))).as_bytes();
-        let mut words = vec![&b"RESTORE"[..], &key.name, expiry, &payload, b"ABSTTL"];
+        let mut args = vec![&b"RESTORE"[..], &key.name, expiry, &payload, b"ABSTTL"];
         // In a backup, the source and target of a migration may both have a key. For other data, the
         // node must reject duplicates.
         if selection.screen.is_none() {
-            words.push(b"REPLACE");
+            args.push(b"REPLACE");
         }
         match (key.idle_seconds, key.frequency) {
-            (Some(seconds), _) => words.extend([b"IDLETIME", usage.format(seconds).as_bytes()]),
-            (None, Some(counter)) => words.extend([b"FREQ", usage.format(counter).as_bytes()]),
+            (Some(seconds), _) => args.extend([b"IDLETIME", usage.format(seconds).as_bytes()]),
+            (None, Some(counter)) => args.extend([b"FREQ", usage.format(counter).as_bytes()]),
             (None, None) => {}
         }
-        writer.send(slot, database, &words)?;
+        writer.send(slot, database, &args)?;
         progress.add_keys(1);
-        if payload.capacity() > LARGE_VALUE {
+        if payload.capacity() > LARGE_VALUE_BYTES {
             payload = Vec::new();
         }
     }

@@ -35,20 +35,20 @@ impl SourceModules {
     /// Returns why the targets cannot load keys of this type; `None` if all have a module for it.
     pub(crate) fn unsupported_reason(&self, targets: &Targets<'_>, name: &str) -> Result<Option<String>> {
         let mut unsupported_reasons = locked(&self.unsupported_reasons);
-        if let Some(known) = unsupported_reasons.get(name) {
-            return Ok(known.clone());
+        if let Some(cached) = unsupported_reasons.get(name) {
+            return Ok(cached.clone());
         }
-        let found =
+        let reason =
             targets.on_each(|_, node| self.unsupported_reason_on(node, name))?.into_iter().flatten().next();
-        unsupported_reasons.insert(name.to_owned(), found.clone());
-        Ok(found)
+        unsupported_reasons.insert(name.to_owned(), reason.clone());
+        Ok(reason)
     }
 
     fn unsupported_reason_on(&self, node: &mut Connection, name: &str) -> Result<Option<String>> {
         node.send(&["SCAN", "0", "COUNT", "1", "TYPE", name])?;
         match node.receive()? {
-            Value::Error(words) if words.contains("unknown type") => {}
-            Value::Error(words) => return Err(node.refusal(&words)),
+            Value::Error(message) if message.contains("unknown type") => {}
+            Value::Error(message) => return Err(node.refusal(&message)),
             _ => return Ok(None),
         }
         if ONLY_IN_REDIS.contains(&name) {
@@ -69,8 +69,8 @@ impl SourceModules {
         }
         let loaded = node.modules()?;
         // `vectorset` is built into Redis 8, and its commands have no dot.
-        let lacking = self.names.difference(&loaded).filter(|name| *name != "vectorset");
-        Ok(remark(lacking, "spec.modules is missing"))
+        let missing = self.names.difference(&loaded).filter(|name| *name != "vectorset");
+        Ok(remark(missing, "spec.modules is missing"))
     }
 
     /// Records that a module type's auxiliary data was skipped.
@@ -93,10 +93,10 @@ impl SourceModules {
 }
 
 /// Formats a parenthetical remark that lists these modules, or an empty string if there are none.
-fn remark<'a>(modules: impl Iterator<Item = &'a String>, start: &str) -> String {
+fn remark<'a>(modules: impl Iterator<Item = &'a String>, prefix: &str) -> String {
     match &modules.map(String::as_str).collect::<Vec<_>>()[..] {
         [] => String::new(),
-        [one] => format!(" ({start} the module {one})"),
-        several => format!(" ({start} the modules {})", several.join(", ")),
+        [one] => format!(" ({prefix} the module {one})"),
+        several => format!(" ({prefix} the modules {})", several.join(", ")),
     }
 }

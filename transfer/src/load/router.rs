@@ -46,8 +46,8 @@ impl<'a> Router<'a> {
     }
 
     /// Parses a command. `name` is the uppercase command name.
-    pub(crate) fn parse<'w>(&self, name: &[u8], words: &'w [&'w [u8]]) -> Write<'w> {
-        Write::parse(name, words, self.version)
+    pub(crate) fn parse<'w>(&self, name: &[u8], args: &'w [&'w [u8]]) -> Write<'w> {
+        Write::parse(name, args, self.version)
     }
 
     /// Whether the targets support hash field expiry.
@@ -58,8 +58,8 @@ impl<'a> Router<'a> {
     /// Returns the keys of a write; `None` if the targets do not have its command.
     pub(crate) fn keys_of<'w>(&mut self, write: &Write<'w>) -> Result<Option<Words<'w>>> {
         Ok(Some(match &write.effect {
-            Effect::Command(words) => return self.commands.keys_of(words),
-            Effect::PerKey(all) => all.iter().filter_map(|words| words.get(1).copied()).collect(),
+            Effect::Command(args) => return self.commands.keys_of(args),
+            Effect::PerKey(per_key) => per_key.iter().filter_map(|args| args.get(1).copied()).collect(),
             Effect::Restore { key, .. } | Effect::Impossible(key) => vec![key],
             Effect::DeleteEntries(deletion) => vec![deletion.key],
             _ => Vec::new(),
@@ -88,9 +88,9 @@ impl<'a> Router<'a> {
         match &write.effect {
             Effect::Nothing | Effect::Begin | Effect::Commit => {}
             Effect::Select(database) => self.database = *database,
-            Effect::Libraries(words) => {
+            Effect::Libraries(args) => {
                 if self.selection.libraries {
-                    change_libraries(words, writer)?;
+                    change_libraries(args, writer)?;
                 }
             }
             Effect::FlushAll => self.flush(None, writer)?,
@@ -99,20 +99,20 @@ impl<'a> Router<'a> {
                     self.flush(Some(database), writer)?;
                 }
             }
-            Effect::PerKey(all) => {
-                for (key, words) in keys.iter().zip(all) {
-                    self.send(key, words, writer)?;
+            Effect::PerKey(per_key) => {
+                for (key, args) in keys.iter().zip(per_key) {
+                    self.send(key, args, writer)?;
                 }
             }
             Effect::Restore { key, expiry, payload, options } => {
                 let payload = convert_payload(payload)
                     .map_err(|error| Error::from(error).with_context(quoted_key(key)))?;
-                let start: [&[u8]; 5] = [b"RESTORE", key, expiry, &payload, b"REPLACE"];
-                self.send(key, &[&start, *options].concat(), writer)?;
+                let leading_args: [&[u8]; 5] = [b"RESTORE", key, expiry, &payload, b"REPLACE"];
+                self.send(key, &[&leading_args, *options].concat(), writer)?;
             }
             Effect::DeleteEntries(deletion) => {
-                if let Some(place) = self.selection.destination_of(self.database, deletion.key) {
-                    delete_entries(place, deletion, writer)?;
+                if let Some(destination) = self.selection.destination_of(self.database, deletion.key) {
+                    delete_entries(destination, deletion, writer)?;
                 }
             }
             Effect::Impossible(key) => {
@@ -122,12 +122,12 @@ impl<'a> Router<'a> {
                     write.lacking.unwrap_or("a command")
                 )));
             }
-            Effect::Command(words) => {
+            Effect::Command(args) => {
                 let [first, others @ ..] = keys else { return Ok(Routed::Keyless) };
                 if others.iter().any(|other| slot_of(other) != slot_of(first)) {
                     return Ok(Routed::AcrossSlots);
                 }
-                self.send(first, words, writer)?;
+                self.send(first, args, writer)?;
             }
         }
         Ok(Routed::Done)
@@ -139,20 +139,20 @@ impl<'a> Router<'a> {
         self.targets.delete_keys(self.selection.slots, database)
     }
 
-    fn send(&self, key: &[u8], words: &[&[u8]], writer: &mut Writer<'_>) -> Result<()> {
+    fn send(&self, key: &[u8], args: &[&[u8]], writer: &mut Writer<'_>) -> Result<()> {
         match self.selection.destination_of(self.database, key) {
-            Some((slot, database)) => writer.send(slot, database, words),
+            Some((slot, database)) => writer.send(slot, database, args),
             None => Ok(()),
         }
     }
 }
 
 /// Sends a `FUNCTION` command to all shards.
-fn change_libraries(words: &[&[u8]], writer: &mut Writer<'_>) -> Result<()> {
-    match words {
+fn change_libraries(args: &[&[u8]], writer: &mut Writer<'_>) -> Result<()> {
+    match args {
         [name, action, payload, policy @ ..] if is_one_of(action, &["RESTORE"]) => {
             writer.send_to_all(&[&[*name, action, &convert_libraries(payload)], policy].concat())
         }
-        _ => writer.send_to_all(words),
+        _ => writer.send_to_all(args),
     }
 }

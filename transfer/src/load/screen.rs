@@ -49,8 +49,8 @@ impl<'a> KeyValidator<'a> {
             self.excluded.fetch_add(1, Relaxed);
             return Ok(None);
         };
-        if let Some(what) = key.foreign_type {
-            self.refuse(key, format!("{what}, which Valkey does not support"));
+        if let Some(description) = key.foreign_type {
+            self.refuse(key, format!("{description}, which Valkey does not support"));
             return Ok(None);
         }
         if let Some(name) = &key.module_type
@@ -60,10 +60,10 @@ impl<'a> KeyValidator<'a> {
             return Ok(None);
         }
         reader.read_value(payload)?;
-        if let Some((what, first @ Version { major, minor, .. })) = first_release_with(payload)
-            && targets.oldest_version() < first
+        if let Some((description, min_version @ Version { major, minor, .. })) = first_release_with(payload)
+            && targets.oldest_version() < min_version
         {
-            self.refuse(key, format!("{what}; set spec.image to Valkey {major}.{minor} or newer"));
+            self.refuse(key, format!("{description}; set spec.image to Valkey {major}.{minor} or newer"));
             return Ok(None);
         }
         if key.has_metadata {
@@ -151,10 +151,10 @@ impl RefusedKeys {
 }
 
 fn key_pattern(name: &[u8]) -> Vec<u8> {
-    let Some(at) = name.iter().position(|byte| *byte == b':' || byte.is_ascii_digit()) else {
+    let Some(prefix_end) = name.iter().position(|byte| *byte == b':' || byte.is_ascii_digit()) else {
         return name.to_vec();
     };
-    name.iter().take(at + 1).chain(b"*").copied().collect()
+    name.iter().take(prefix_end + 1).chain(b"*").copied().collect()
 }
 
 #[cfg(test)]
@@ -167,7 +167,7 @@ mod tests {
         keys.add(b"seen");
         keys.add(b"vectors:en");
         assert_eq!(keys.describe(MAX_LIST_BYTES), r#""seen", "vectors:en""#);
-        (0..5000).for_each(|at| keys.add(format!("visits:{at}").as_bytes()));
+        (0..5000).for_each(|i| keys.add(format!("visits:{i}").as_bytes()));
         assert_eq!(keys.describe(MAX_LIST_BYTES), r#"5002 keys like "seen", "vectors:*", "visits:*""#);
         assert_eq!(keys.describe(20), r#"5002 keys like "seen", "vectors:*" and others"#);
     }

@@ -16,22 +16,22 @@ impl Targets<'_> {
     /// Returns all keys in these slots. Only suitable for a few slots.
     pub(crate) fn list_keys(&self, slots: &Slots) -> Result<KeySet> {
         let lists = self.on_each(|target, node| {
-            let mut found = Vec::new();
+            let mut node_keys = Vec::new();
             for database in node.info(&["keyspace"])?.used_databases() {
                 node.call(&["SELECT", &database.to_string()])?;
                 for slot in target.shard.slots.and(slots).iter() {
-                    let all =
+                    let keys =
                         node.call(&["CLUSTER", "GETKEYSINSLOT", &slot.to_string(), &i32::MAX.to_string()])?;
-                    found.push((u64::from(database), all.texts().map(<[u8]>::to_vec).collect::<Vec<_>>()));
+                    node_keys.push((u64::from(database), keys.texts().map(<[u8]>::to_vec).collect::<Vec<_>>()));
                 }
             }
-            Ok(found)
+            Ok(node_keys)
         })?;
-        let mut all = KeySet::new();
+        let mut keys = KeySet::new();
         for (database, names) in lists.into_iter().flatten() {
-            all.entry(database).or_default().extend(names);
+            keys.entry(database).or_default().extend(names);
         }
-        Ok(all)
+        Ok(keys)
     }
 
     /// Deletes the keys in these slots from `database`, or from all databases if it is `None`.
@@ -42,8 +42,8 @@ impl Targets<'_> {
                 return Ok(());
             }
             node.call(&["CLIENT", "IMPORT-SOURCE", "ON"])?;
-            let used = node.info(&["keyspace"])?.used_databases().into_iter().map(u64::from);
-            for number in used.filter(|number| database.is_none_or(|only| only == *number)) {
+            let used_databases = node.info(&["keyspace"])?.used_databases().into_iter().map(u64::from);
+            for number in used_databases.filter(|number| database.is_none_or(|only| only == *number)) {
                 node.call(&["SELECT", &number.to_string()])?;
                 if affected == target.shard.slots {
                     // Flush asynchronously, because freeing many keys would stop the node from
@@ -60,9 +60,9 @@ impl Targets<'_> {
     }
 }
 
-fn delete_by_slot(node: &mut Connection, mut left: Vec<u16>) -> Result<()> {
-    while !left.is_empty() {
-        let slots = left.split_off(left.len().saturating_sub(SLOTS_PER_BATCH));
+fn delete_by_slot(node: &mut Connection, mut remaining: Vec<u16>) -> Result<()> {
+    while !remaining.is_empty() {
+        let slots = remaining.split_off(remaining.len().saturating_sub(SLOTS_PER_BATCH));
         let query = |slot: &u16| {
             ["CLUSTER".to_owned(), "GETKEYSINSLOT".to_owned(), slot.to_string(), KEYS_PER_QUERY.to_string()]
         };
@@ -72,7 +72,7 @@ fn delete_by_slot(node: &mut Connection, mut left: Vec<u16>) -> Result<()> {
         let mut deletions = Vec::new();
         for (slot, keys) in slots.iter().zip(&replies).filter(|(_, keys)| !keys.items().is_empty()) {
             deletions.push([&b"DEL"[..]].into_iter().chain(keys.texts()).collect::<Vec<_>>());
-            left.extend((keys.items().len() == KEYS_PER_QUERY).then_some(slot));
+            remaining.extend((keys.items().len() == KEYS_PER_QUERY).then_some(slot));
         }
         node.send_all(deletions.iter().map(Vec::as_slice))?;
         deletions.iter().try_for_each(|_| node.expect_reply().map(drop))?;

@@ -33,7 +33,7 @@ pub(super) fn delete_entries(
     writer: &mut Writer<'_>,
 ) -> Result<()> {
     let EntryDeletion { key, group, references, ids } = *deletion;
-    let mut call = |words: &[&[u8]]| writer.call(slot, database, words);
+    let mut call = |args: &[&[u8]]| writer.call(slot, database, args);
     let groups = if references == References::Keep { Value::Nil } else { call(&[b"XINFO", b"GROUPS", key])? };
     for id in ids {
         if let Some(group) = group
@@ -42,14 +42,14 @@ pub(super) fn delete_entries(
             continue;
         }
         let mut is_needed = false;
-        for other in groups.items() {
-            let Value::Text(name) = other.field("name") else { continue };
+        for group_info in groups.items() {
+            let Value::Text(name) = group_info.field("name") else { continue };
             if references == References::Delete {
                 call(&[b"XACK", key, name, id])?;
                 continue;
             }
             let (time, sequence) = parse_id(&String::from_utf8_lossy(id));
-            let is_unread = parse_id(&other.field("last-delivered-id").text()) < (time, sequence);
+            let is_unread = parse_id(&group_info.field("last-delivered-id").text()) < (time, sequence);
             let full_id = format!("{time}-{sequence}");
             let pending = call(&[b"XPENDING", key, name, full_id.as_bytes(), full_id.as_bytes(), b"1"])?;
             is_needed |= is_unread || !pending.items().is_empty();

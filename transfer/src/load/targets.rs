@@ -19,7 +19,7 @@ use crate::node::{Access, Connection, ShardNodes, Value, find_shards, own_line};
 use crate::parallel::map_parallel;
 
 /// Maximum number of primaries to query concurrently.
-const PARALLEL: usize = 16;
+const MAX_PARALLEL: usize = 16;
 /// Timeout for replicas to acknowledge the writes. A primary drops an unresponsive replica after 20 s.
 const REPLICA_ACK_TIMEOUT: Duration = Duration::from_mins(2);
 
@@ -68,7 +68,7 @@ pub(crate) struct LoadedShard {
 impl<'a> Targets<'a> {
     /// Finds the primaries for these slots. They must own no other slots, because they will be flushed.
     pub(crate) fn find(task: &Task, access: &'a Access, slots: &Slots) -> Result<Self> {
-        let all = map_parallel(find_shards(&task.seeds, access, slots)?, PARALLEL, |shard, _| {
+        let all = map_parallel(find_shards(&task.seeds, access, slots)?, MAX_PARALLEL, |shard, _| {
             if !shard.slots.is_subset(slots) {
                 return Err(Error::Refused(format!(
                     "{} owns slots other than those being loaded",
@@ -109,17 +109,17 @@ impl<'a> Targets<'a> {
         &self,
         query: impl Fn(&Target, &mut Connection) -> Result<T> + Sync,
     ) -> Result<Vec<T>> {
-        map_parallel(&self.all, PARALLEL, |target, _| {
+        map_parallel(&self.all, MAX_PARALLEL, |target, _| {
             query(target, &mut Connection::open(&target.shard.primary, self.access)?)
         })
     }
 
     /// Rejects data that the nodes cannot hold. If a different slot layout would fit, flushes the nodes
     /// so that the slots move without keys, and requests that layout.
-    pub(crate) fn check(&self, task: &Task, needs: &Requirements) -> Result<()> {
-        match self.layout_for(task, needs)? {
+    pub(crate) fn check(&self, task: &Task, requirements: &Requirements) -> Result<()> {
+        match self.layout_for(task, requirements)? {
             None => Ok(()),
-            Some(division) => self.flush_all(false).and(Err(Error::NeedsLayout(division))),
+            Some(encoded_layout) => self.flush_all(false).and(Err(Error::NeedsLayout(encoded_layout))),
         }
     }
 
@@ -151,15 +151,15 @@ impl<'a> Targets<'a> {
     }
 
     /// Like [`Self::check`], but changes nothing. Returns the slot layout if the data needs a different one.
-    pub(crate) fn layout_for(&self, task: &Task, needs: &Requirements) -> Result<Option<EncodedLayout>> {
+    pub(crate) fn layout_for(&self, task: &Task, requirements: &Requirements) -> Result<Option<EncodedLayout>> {
         self.on_each(|target, node| {
-            check_version(target.version, needs.version)?;
-            check_databases(node, needs.databases)?;
-            check_value_size(node, needs.data.largest_value)
+            check_version(target.version, requirements.version)?;
+            check_databases(node, requirements.databases)?;
+            check_value_size(node, requirements.data.largest_value)
         })?;
-        match choose_layout(task, &self.layout(), self.lowest_maxmemory()?, &needs.data) {
+        match choose_layout(task, &self.layout(), self.lowest_maxmemory()?, &requirements.data) {
             LayoutChoice::Keep => Ok(None),
-            LayoutChoice::Change(division) => Ok(Some(division)),
+            LayoutChoice::Change(encoded_layout) => Ok(Some(encoded_layout)),
             LayoutChoice::TooLarge(why) => Err(Error::Refused(why.to_string())),
         }
     }
@@ -190,7 +190,7 @@ impl<'a> Targets<'a> {
     /// # Errors
     /// Fails if a target was interrupted or has failed over.
     pub(crate) fn check_responsive(&self) -> Result<bool> {
-        let replies = map_parallel(&self.all, PARALLEL, |target, _| {
+        let replies = map_parallel(&self.all, MAX_PARALLEL, |target, _| {
             match Connection::open(&target.shard.primary, self.access) {
                 Err(Error::Interrupted(_)) if target.interruption.get().is_none() => Ok(false),
                 node => target.check_unchanged(&mut node?).map(|()| true),
@@ -213,10 +213,10 @@ impl<'a> Targets<'a> {
                 evicted,
             })
         };
-        let all: Vec<Result<LoadedShard>> =
-            map_parallel(&self.all, PARALLEL, |target, _| Ok(confirm(target)))?;
-        let failure = all.iter().find_map(|shard| shard.as_ref().err().cloned());
-        Ok((all.into_iter().flatten().collect(), failure))
+        let results: Vec<Result<LoadedShard>> =
+            map_parallel(&self.all, MAX_PARALLEL, |target, _| Ok(confirm(target)))?;
+        let failure = results.iter().find_map(|shard| shard.as_ref().err().cloned());
+        Ok((results.into_iter().flatten().collect(), failure))
     }
 }
 

@@ -12,11 +12,11 @@ use crate::node::{Connection, Value, error_replies, read_command, write_command}
 const TOTAL_BATCH_BYTES: usize = 4 << 20;
 /// Bounds for one primary's batch size, in bytes. The node processes a batch while the next is being
 /// sent.
-const BATCH: std::ops::RangeInclusive<usize> = (8 << 10)..=(128 << 10);
+const BATCH_BYTES: std::ops::RangeInclusive<usize> = (8 << 10)..=(128 << 10);
 /// Maximum replica lag in bytes. Nodes with a memory limit may get a lower bound.
 const MAX_UNCONFIRMED_BYTES: u64 = 64 << 20;
 /// Size in bytes at which a command may block a node long enough to miss pings.
-const LARGE: usize = 16 << 20;
+const LARGE_COMMAND_BYTES: usize = 16 << 20;
 /// Interval between keepalive commands.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -48,7 +48,7 @@ impl<'a> Writer<'a> {
             .memory
             .map_or(MAX_UNCONFIRMED_BYTES, |memory| (memory.replica_buffer / 2).min(MAX_UNCONFIRMED_BYTES));
         let limits = Limits {
-            batch: (TOTAL_BATCH_BYTES / targets.all.len().max(1)).clamp(*BATCH.start(), *BATCH.end()),
+            batch: (TOTAL_BATCH_BYTES / targets.all.len().max(1)).clamp(*BATCH_BYTES.start(), *BATCH_BYTES.end()),
             unconfirmed: max_lag / streams.max(1) as u64,
         };
         let pipes = targets.all.iter().map(|_| None).collect();
@@ -56,26 +56,26 @@ impl<'a> Writer<'a> {
     }
 
     /// Sends a command to the primary of a slot, or queues it.
-    pub(crate) fn send(&mut self, slot: u16, database: u64, words: &[impl AsRef<[u8]>]) -> Result<()> {
+    pub(crate) fn send(&mut self, slot: u16, database: u64, args: &[impl AsRef<[u8]>]) -> Result<()> {
         self.keep_alive()?;
         let index = self.targets.owner_of(slot).unwrap_or(usize::MAX);
-        self.with_pipe(index, |pipe| pipe.select(database).and_then(|()| pipe.send(words)))
+        self.with_pipe(index, |pipe| pipe.select(database).and_then(|()| pipe.send(args)))
     }
 
     /// Flushes the queue for a slot's primary, sends a command, and returns its reply.
-    pub(crate) fn call(&mut self, slot: u16, database: u64, words: &[impl AsRef<[u8]>]) -> Result<Value> {
+    pub(crate) fn call(&mut self, slot: u16, database: u64, args: &[impl AsRef<[u8]>]) -> Result<Value> {
         let (index, mut reply) = (self.targets.owner_of(slot).unwrap_or(usize::MAX), None);
         self.with_pipe(index, |pipe| {
             pipe.select(database)?;
-            reply = Some(pipe.call(words)?);
+            reply = Some(pipe.call(args)?);
             Ok(())
         })?;
         reply.ok_or_else(|| Error::Interrupted("a primary of the new cluster has failed".to_owned()))
     }
 
     /// Sends a command without keys to all primaries, or queues it.
-    pub(crate) fn send_to_all(&mut self, words: &[impl AsRef<[u8]>]) -> Result<()> {
-        (0..self.pipes.len()).try_for_each(|index| self.with_pipe(index, |pipe| pipe.send(words)))
+    pub(crate) fn send_to_all(&mut self, args: &[impl AsRef<[u8]>]) -> Result<()> {
+        (0..self.pipes.len()).try_for_each(|index| self.with_pipe(index, |pipe| pipe.send(args)))
     }
 
     /// Periodically sends a command on every connection, because a node with `timeout` set closes idle
@@ -184,21 +184,21 @@ impl Pipeline {
         self.read_replies()?;
         self.node.send(&["SELECT", &database.to_string()])?;
         match self.node.receive()? {
-            Value::Error(words) if words.starts_with("ERR ") => Err(missing_database(database)),
-            Value::Error(words) => Err(self.node.refusal(&words)),
+            Value::Error(message) if message.starts_with("ERR ") => Err(missing_database(database)),
+            Value::Error(message) => Err(self.node.refusal(&message)),
             _ => Ok(()),
         }
     }
 
-    fn send(&mut self, words: &[impl AsRef<[u8]>]) -> Result<()> {
-        let size: usize = words.iter().map(|word| word.as_ref().len()).sum();
-        if size >= LARGE {
-            self.last_large_command = Some(describe_command(words));
+    fn send(&mut self, args: &[impl AsRef<[u8]>]) -> Result<()> {
+        let size: usize = args.iter().map(|arg| arg.as_ref().len()).sum();
+        if size >= LARGE_COMMAND_BYTES {
+            self.last_large_command = Some(describe_command(args));
         }
         if size > self.limits.batch {
-            self.call(words)?;
+            self.call(args)?;
         } else {
-            write_command(&mut self.queued.bytes, words)?;
+            write_command(&mut self.queued.bytes, args)?;
             self.queued.commands += 1;
             if self.queued.bytes.len() >= self.limits.batch {
                 self.send_batch()?;
@@ -212,11 +212,11 @@ impl Pipeline {
     }
 
     /// Sends a command without copying it, and waits for its reply.
-    fn call(&mut self, words: &[impl AsRef<[u8]>]) -> Result<Value> {
+    fn call(&mut self, args: &[impl AsRef<[u8]>]) -> Result<Value> {
         self.send_batch()?;
         self.read_replies()?;
-        let reply = self.node.call(words).map_err(|error| self.explain(error, words))?;
-        self.unconfirmed += words.iter().map(|word| word.as_ref().len() as u64).sum::<u64>();
+        let reply = self.node.call(args).map_err(|error| self.explain(error, args))?;
+        self.unconfirmed += args.iter().map(|arg| arg.as_ref().len() as u64).sum::<u64>();
         self.confirm_if_due()?;
         Ok(reply)
     }
@@ -234,11 +234,11 @@ impl Pipeline {
 
     fn read_replies(&mut self) -> Result<()> {
         for index in 0..std::mem::take(&mut self.sent.commands) {
-            if let Value::Error(words) = self.node.receive()? {
+            if let Value::Error(message) = self.node.receive()? {
                 let mut bytes = self.sent.bytes.as_slice();
                 let command =
                     std::iter::from_fn(|| read_command(&mut bytes).ok()).nth(index).unwrap_or_default().0;
-                return Err(self.explain(self.node.refusal(&words), &command));
+                return Err(self.explain(self.node.refusal(&message), &command));
             }
         }
         self.sent.bytes.clear();
@@ -253,8 +253,8 @@ impl Pipeline {
     }
 
     /// Adds the command and a remedy to an error.
-    fn explain(&self, error: Error, words: &[impl AsRef<[u8]>]) -> Error {
-        match (error.with_context(describe_command(words)), &self.last_large_command) {
+    fn explain(&self, error: Error, args: &[impl AsRef<[u8]>]) -> Error {
+        match (error.with_context(describe_command(args)), &self.last_large_command) {
             (Error::Refused(why), _) if error_replies::is_out_of_memory(&why) => {
                 // Do not suggest more shards, because the underestimated slots might still end up on
                 // the same shard.
@@ -268,7 +268,7 @@ impl Pipeline {
             (Error::Refused(why), _) if error_replies::is_existing_key(&why) => Error::Refused(format!(
                 "the key {} is in more than one file or database; load only one of them, or list the key in \
                  spec.restore.excludeKeys",
-                quoted_key(words.get(1).map_or(&[], AsRef::as_ref))
+                quoted_key(args.get(1).map_or(&[], AsRef::as_ref))
             )),
             (Error::Interrupted(why), Some(last_large_command)) => Error::Interrupted(format!(
                 "{why}; if loading the large value of {last_large_command} always exceeds the node timeout, raise \
@@ -280,7 +280,7 @@ impl Pipeline {
 }
 
 /// Returns the name of a command and its first argument, which is nearly always its key.
-fn describe_command(words: &[impl AsRef<[u8]>]) -> String {
-    let name = words.first().map(|name| name.as_ref().escape_ascii().to_string()).unwrap_or_default();
-    words.get(1).map_or(name.clone(), |key| format!("{name} {}", quoted_key(key.as_ref())))
+fn describe_command(args: &[impl AsRef<[u8]>]) -> String {
+    let name = args.first().map(|name| name.as_ref().escape_ascii().to_string()).unwrap_or_default();
+    args.get(1).map_or(name.clone(), |key| format!("{name} {}", quoted_key(key.as_ref())))
 }

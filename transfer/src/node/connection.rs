@@ -26,7 +26,7 @@ const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// `PING` every 10 s.
 pub(crate) const IO_TIMEOUT: Duration = Duration::from_mins(1);
 /// Size of the read buffer, in bytes.
-const BUFFER: usize = 64 << 10;
+const READ_BUFFER_BYTES: usize = 64 << 10;
 /// How many characters of an error reply are shown.
 const MAX_ERROR_CHARS: usize = 300;
 /// Error codes that are transient, such as those caused by a failover or slot migration.
@@ -132,14 +132,14 @@ impl Connection {
     pub(crate) fn open_with_timeout(address: &str, access: &Access, timeout: Duration) -> Result<Self> {
         let socket = open_socket(address, access.tls.as_ref())
             .map_err(|error| Error::from(error).with_context(address))?;
-        let mut this = Self { address: address.to_owned(), stream: BufReader::with_capacity(BUFFER, socket) };
+        let mut this = Self { address: address.to_owned(), stream: BufReader::with_capacity(READ_BUFFER_BYTES, socket) };
         this.set_reply_timeout(LOGIN_TIMEOUT.min(timeout))?;
         if let Some(Login { user, password }) = &access.login {
             this.send(&["AUTH", user, password])?;
             // Redact the password, because a server that does not know the command echoes its
             // arguments.
-            if let Value::Error(words) = this.receive()? {
-                return Err(this.refusal(&words.replace(password, "…")));
+            if let Value::Error(message) = this.receive()? {
+                return Err(this.refusal(&message.replace(password, "…")));
             }
         }
         this.set_reply_timeout(timeout)?;
@@ -147,8 +147,8 @@ impl Connection {
     }
 
     /// Sends a command and returns its reply. An error reply becomes `Err`.
-    pub fn call(&mut self, words: &[impl AsRef<[u8]>]) -> Result<Value> {
-        self.send(words)?;
+    pub fn call(&mut self, args: &[impl AsRef<[u8]>]) -> Result<Value> {
+        self.send(args)?;
         self.expect_reply()
     }
 
@@ -169,8 +169,8 @@ impl Connection {
         &self.address
     }
 
-    pub(crate) fn send(&mut self, words: &[impl AsRef<[u8]>]) -> Result<()> {
-        self.send_all([words])
+    pub(crate) fn send(&mut self, args: &[impl AsRef<[u8]>]) -> Result<()> {
+        self.send_all([args])
     }
 
     /// Sends commands in a pipeline, without copying large arguments.
@@ -178,10 +178,10 @@ impl Connection {
         &mut self,
         commands: impl IntoIterator<Item = &'a [W]>,
     ) -> Result<()> {
-        let mut to = BufWriter::new(self.stream.get_mut());
-        let written = commands.into_iter().try_for_each(|words| resp::write_command(&mut to, words));
-        let written = written.and_then(|()| to.flush());
-        drop(to.into_parts());
+        let mut out = BufWriter::new(self.stream.get_mut());
+        let written = commands.into_iter().try_for_each(|args| resp::write_command(&mut out, args));
+        let written = written.and_then(|()| out.flush());
+        drop(out.into_parts());
         written.map_err(|error| self.failure(error))
     }
 
@@ -199,19 +199,19 @@ impl Connection {
     /// Returns the next reply, unless it is an error.
     pub(crate) fn expect_reply(&mut self) -> Result<Value> {
         match self.receive()? {
-            Value::Error(words) => Err(self.refusal(&words)),
+            Value::Error(message) => Err(self.refusal(&message)),
             value => Ok(value),
         }
     }
 
     /// Converts an error reply to a transient or permanent error.
-    pub(crate) fn refusal(&self, words: &str) -> Error {
-        let sentence = error_replies::with_address(
+    pub(crate) fn refusal(&self, reply: &str) -> Error {
+        let message = error_replies::with_address(
             &self.address,
-            &words.chars().take(MAX_ERROR_CHARS).collect::<String>(),
+            &reply.chars().take(MAX_ERROR_CHARS).collect::<String>(),
         );
-        let is_transient = TRANSIENT_CODES.contains(&words.split(' ').next().unwrap_or_default());
-        if is_transient { Error::Interrupted(sentence) } else { Error::Refused(sentence) }
+        let is_transient = TRANSIENT_CODES.contains(&reply.split(' ').next().unwrap_or_default());
+        if is_transient { Error::Interrupted(message) } else { Error::Refused(message) }
     }
 
     /// Adds the server's address to an error.

@@ -25,16 +25,16 @@ impl<'a> ReusableConnection<'a> {
     /// # Errors
     /// Fails if the query fails on a new connection.
     pub(crate) fn query<T>(&mut self, query: impl Fn(&mut Connection) -> Result<T>) -> Result<T> {
-        if let Some(Ok(answer)) = self.open.as_mut().map(&query) {
-            return Ok(answer);
+        if let Some(Ok(result)) = self.open.as_mut().map(&query) {
+            return Ok(result);
         }
         self.open = None;
         let mut connection = Connection::open_with_timeout(self.address, self.access, self.timeout)?;
-        let answer = query(&mut connection);
+        let result = query(&mut connection);
         // After any other error, a late reply could be mistaken for the next query's reply.
-        if matches!(answer, Ok(_) | Err(Error::Refused(_))) {
+        if matches!(result, Ok(_) | Err(Error::Refused(_))) {
             self.open = Some(connection);
         }
-        answer
+        result
     }
 }

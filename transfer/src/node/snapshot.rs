@@ -69,11 +69,11 @@ pub(crate) fn read_snapshot<W: Write, T>(
     /// A server that writes the snapshot into a file first needs about a minute for each 5 GB.
     const SAVE_TIMEOUT: Duration = Duration::from_hours(1);
     let header = next_line(server, SAVE_TIMEOUT)?;
-    let mark = header.strip_prefix("$EOF:").unwrap_or_default();
+    let eof_marker = header.strip_prefix("$EOF:").unwrap_or_default();
     let result = read(&mut Reader::new(server.stream(), copy)?)?;
-    let mut end = vec![0; mark.len()];
-    server.stream().read_exact(&mut end).map_err(|error| server.failure(error))?;
-    if end == mark.as_bytes() { Ok(result) } else { Err(server.failure(not_resp())) }
+    let mut trailer = vec![0; eof_marker.len()];
+    server.stream().read_exact(&mut trailer).map_err(|error| server.failure(error))?;
+    if trailer == eof_marker.as_bytes() { Ok(result) } else { Err(server.failure(not_resp())) }
 }
 
 /// Returns the next line that is not empty. A server sends an empty one each second while it
@@ -93,5 +93,5 @@ fn next_line(server: &mut Connection, timeout: Duration) -> Result<String> {
 fn read_reply_line(server: &mut Connection) -> Result<String> {
     let line = read_line(server.stream()).map_err(|error| server.failure(error))?;
     let line = String::from_utf8_lossy(&line).into_owned();
-    line.strip_prefix('-').map(|words| server.refusal(words)).map_or(Ok(line), Err)
+    line.strip_prefix('-').map(|message| server.refusal(message)).map_or(Ok(line), Err)
 }

@@ -22,11 +22,11 @@ pub(crate) struct ShardNodes {
 
 /// Returns the shards that own these slots, according to the first seed that responds.
 pub(crate) fn find_shards(seeds: &[SocketAddr], access: &Access, slots: &Slots) -> Result<Vec<ShardNodes>> {
-    let mut found = Err(Error::Refused("the task does not specify any nodes".to_owned()));
+    let mut result = Err(Error::Refused("the task does not specify any nodes".to_owned()));
     for seed in seeds {
-        found = found.or_else(|_| shards_listed_by(&mut Connection::open(&seed.to_string(), access)?, slots));
+        result = result.or_else(|_| shards_listed_by(&mut Connection::open(&seed.to_string(), access)?, slots));
     }
-    found
+    result
 }
 
 /// Returns the shards that own these slots, in slot order.
@@ -50,7 +50,7 @@ pub(crate) fn shards_listed_by(node: &mut Connection, slots: &Slots) -> Result<V
     let mut shards: Vec<_> =
         lines.iter().filter(|line| line.slots.overlaps(slots)).filter_map(shard).collect();
     shards.sort_by(|a, b| a.slots.cmp(&b.slots));
-    let missing = shards.iter().fold(slots.clone(), |left, shard| left.minus(&shard.slots));
+    let missing = shards.iter().fold(slots.clone(), |unowned, shard| unowned.minus(&shard.slots));
     if missing.is_empty() {
         Ok(shards)
     } else {
@@ -58,32 +58,32 @@ pub(crate) fn shards_listed_by(node: &mut Connection, slots: &Slots) -> Result<V
     }
 }
 
-/// Looks up a primary without slots in the `CLUSTER NODES` output of `lister`. Omits its replicas.
-pub(crate) fn find_shard_without_slots(lister: &mut Connection, id: &NodeId) -> Result<ShardNodes> {
-    let line = read_lines(lister)?.into_iter().find(|line| line.id == *id && line.primary.is_none());
-    match line.and_then(|line| node_address(&line, lister)) {
+/// Looks up a primary without slots in the `CLUSTER NODES` output of `viewer`. Omits its replicas.
+pub(crate) fn find_shard_without_slots(viewer: &mut Connection, id: &NodeId) -> Result<ShardNodes> {
+    let line = read_lines(viewer)?.into_iter().find(|line| line.id == *id && line.primary.is_none());
+    match line.and_then(|line| node_address(&line, viewer)) {
         Some(primary) => {
             Ok(ShardNodes { id: id.clone(), primary, replicas: Vec::new(), slots: Slots::none() })
         }
-        None => Err(Error::Interrupted(format!("{} does not list node {id} as a primary", lister.address()))),
+        None => Err(Error::Interrupted(format!("{} does not list node {id} as a primary", viewer.address()))),
     }
 }
 
-/// Returns the address of a node listed by `lister`. A node that has never met a peer does not know its
+/// Returns the address of a node listed by `viewer`. A node that has never met a peer does not know its
 /// own IP, so this falls back to the connection's address.
-pub(crate) fn node_address(line: &NodeLine, lister: &Connection) -> Option<String> {
-    let connected_port = lister.address().rsplit(':').next().and_then(|port| port.parse().ok());
+pub(crate) fn node_address(line: &NodeLine, viewer: &Connection) -> Option<String> {
+    let connected_port = viewer.address().rsplit(':').next().and_then(|port| port.parse().ok());
     match line.ip {
         Some(ip) => Some(SocketAddr::new(ip, line.port_at_address(connected_port)).to_string()),
-        None => line.has_flag(Flag::Myself).then(|| lister.address().to_owned()),
+        None => line.has_flag(Flag::Myself).then(|| viewer.address().to_owned()),
     }
 }
 
 /// Returns the primary's own `CLUSTER NODES` line, provided that it still owns exactly the shard's
 /// slots.
 pub(crate) fn own_line(primary: &mut Connection, shard: &ShardNodes) -> Result<NodeLine> {
-    let own = read_lines(primary)?.into_iter().find(|line| line.has_flag(Flag::Myself));
-    own.filter(|own| own.id == shard.id && own.slots == shard.slots).ok_or_else(|| {
+    let myself = read_lines(primary)?.into_iter().find(|line| line.has_flag(Flag::Myself));
+    myself.filter(|myself| myself.id == shard.id && myself.slots == shard.slots).ok_or_else(|| {
         Error::Interrupted(format!(
             "{} is no longer the primary of exactly the slots {}",
             shard.primary, shard.slots
@@ -93,7 +93,7 @@ pub(crate) fn own_line(primary: &mut Connection, shard: &ShardNodes) -> Result<N
 
 /// Returns the connected node's ID. A stable address can be rerouted to a different node at any time.
 pub(crate) fn own_id(node: &mut Connection) -> Result<Option<NodeId>> {
-    Ok(read_lines(node)?.into_iter().find(|line| line.has_flag(Flag::Myself)).map(|own| own.id))
+    Ok(read_lines(node)?.into_iter().find(|line| line.has_flag(Flag::Myself)).map(|myself| myself.id))
 }
 
 fn read_lines(node: &mut Connection) -> Result<Vec<NodeLine>> {

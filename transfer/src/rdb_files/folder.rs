@@ -11,11 +11,11 @@ use crate::error::{Error, Result};
 use crate::storage::{LargeFile, ObjectStorage};
 
 /// Size of each range request, in bytes.
-const RANGE: u64 = 8 << 20;
+const RANGE_BYTES: u64 = 8 << 20;
 /// Size of the decompression buffer, in bytes.
-const BUFFER: usize = 64 << 10;
+const BUFFER_BYTES: usize = 64 << 10;
 /// The gzip magic number (RFC 1952).
-const GZIP: [u8; 2] = [0x1f, 0x8b];
+const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 /// Maximum number of file names to suggest when a pattern has no match.
 const MAX_SUGGESTIONS: usize = 5;
 
@@ -24,7 +24,7 @@ const MAX_SUGGESTIONS: usize = 5;
 /// # Errors
 /// Fails if a pattern has no match, so that a typo is not mistaken for an empty export.
 pub(super) fn find_files(storage: &ObjectStorage, requested: &RdbFiles) -> Result<Vec<LargeFile>> {
-    let (mut listings, mut found) = (BTreeMap::new(), BTreeMap::new());
+    let (mut listings, mut matched) = (BTreeMap::new(), BTreeMap::new());
     for entry in &requested.patterns {
         let (folder, pattern) = entry.rsplit_once('/').unwrap_or(("", entry));
         if !listings.contains_key(folder) {
@@ -36,18 +36,18 @@ pub(super) fn find_files(storage: &ObjectStorage, requested: &RdbFiles) -> Resul
             name == pattern || matches_pattern(pattern.as_bytes(), name.as_bytes())
         };
         if !files.iter().any(|file| is_match(&file)) {
-            let others: Vec<&str> =
+            let suggestions: Vec<&str> =
                 files.iter().take(MAX_SUGGESTIONS).map(|file| file.path.as_ref()).collect();
-            let others =
-                if others.is_empty() { String::new() } else { format!(" (it has {})", others.join(", ")) };
+            let suggestions =
+                if suggestions.is_empty() { String::new() } else { format!(" (it has {})", suggestions.join(", ")) };
             return Err(Error::Refused(format!(
-                "{} has no file that matches {entry:?}{others}; correct spec.restore.rdb.files or storage.path",
+                "{} has no file that matches {entry:?}{suggestions}; correct spec.restore.rdb.files or storage.path",
                 requested.storage
             )));
         }
-        found.extend(files.iter().filter(is_match).map(|file| (file.path.clone(), file.clone())));
+        matched.extend(files.iter().filter(is_match).map(|file| (file.path.clone(), file.clone())));
     }
-    Ok(found.into_values().collect())
+    Ok(matched.into_values().collect())
 }
 
 /// Passes a file's RDB reader to `read`, which must consume it, and then checks for trailing data.
@@ -57,9 +57,9 @@ pub(super) fn read_file<T>(
     read: impl FnOnce(&mut Reader<&mut dyn BufRead, Sink>) -> Result<T>,
 ) -> Result<T> {
     let read_all = || {
-        let mut stored = Ranges { storage, file, next: 0, range: Cursor::default() };
-        let mut bytes: Box<dyn BufRead> = if stored.fill_buf()?.starts_with(&GZIP) {
-            Box::new(BufReader::with_capacity(BUFFER, Gzip(MultiGzDecoder::new(stored))))
+        let mut stored = RangeReader { storage, file, next: 0, range: Cursor::default() };
+        let mut bytes: Box<dyn BufRead> = if stored.fill_buf()?.starts_with(&GZIP_MAGIC) {
+            Box::new(BufReader::with_capacity(BUFFER_BYTES, GzipReader(MultiGzDecoder::new(stored))))
         } else {
             Box::new(stored)
         };
@@ -72,7 +72,7 @@ pub(super) fn read_file<T>(
         let mut reader = Reader::new(stream, io::sink())?;
         let result = read(&mut reader)?;
         if reader.properties().is_base_of_aof {
-            return Err(part_of_aof());
+            return Err(part_of_aof_error());
         }
         check_trailing_data(&mut bytes)?;
         Ok(result)
@@ -105,7 +105,7 @@ fn check_trailing_data(rest: &mut impl BufRead) -> Result<()> {
     let mut start = Vec::new();
     rest.take(6).read_to_end(&mut start)?;
     if start.starts_with(b"*") || start.starts_with(b"#") {
-        return Err(part_of_aof());
+        return Err(part_of_aof_error());
     }
     if start.starts_with(b"REDIS") || start.starts_with(b"VALKEY") {
         return Err(Error::Refused(
@@ -117,7 +117,7 @@ fn check_trailing_data(rest: &mut impl BufRead) -> Result<()> {
     Ok(())
 }
 
-fn part_of_aof() -> Error {
+fn part_of_aof_error() -> Error {
     let why = "it is part of an append-only file, whose later writes would be missing; run SAVE on a server that has \
                loaded all of it, and use that file";
     Error::Refused(why.to_owned())
@@ -134,7 +134,7 @@ impl Read for TruncationError {
 }
 
 /// Reads a file through consecutive range requests.
-struct Ranges<'a> {
+struct RangeReader<'a> {
     storage: &'a ObjectStorage,
     file: &'a LargeFile,
     /// The offset of the next range.
@@ -142,10 +142,10 @@ struct Ranges<'a> {
     range: Cursor<Vec<u8>>,
 }
 
-impl BufRead for Ranges<'_> {
+impl BufRead for RangeReader<'_> {
     fn fill_buf(&mut self) -> io::Result<&[u8]> {
         if self.range.fill_buf()?.is_empty() && self.next < self.file.size {
-            let end = self.file.size.min(self.next + RANGE);
+            let end = self.file.size.min(self.next + RANGE_BYTES);
             self.range =
                 Cursor::new(self.storage.read_range(self.file, self.next..end).map_err(io::Error::other)?);
             self.next = end;
@@ -158,7 +158,7 @@ impl BufRead for Ranges<'_> {
     }
 }
 
-impl Read for Ranges<'_> {
+impl Read for RangeReader<'_> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         self.fill_buf()?;
         self.range.read(into)
@@ -166,9 +166,9 @@ impl Read for Ranges<'_> {
 }
 
 /// A gzip reader that distinguishes decompression errors from storage errors.
-struct Gzip<'a>(MultiGzDecoder<Ranges<'a>>);
+struct GzipReader<'a>(MultiGzDecoder<RangeReader<'a>>);
 
-impl Read for Gzip<'_> {
+impl Read for GzipReader<'_> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         self.0.read(into).map_err(|error| {
             let damage = |why| Error::Refused(format!("it cannot be decompressed ({why}); copy it again"));

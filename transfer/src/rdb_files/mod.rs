@@ -41,12 +41,12 @@ pub fn load_rdb_files(
         read_file(&storage, file, |reader| Survey::read(reader, &screen, &targets, (progress, stop)))
     })?;
     screen.check()?;
-    let needs = load_requirements(&surveys);
+    let requirements = load_requirements(&surveys);
 
-    let streams = count_streams(files.len(), needs.data.largest_value);
+    let streams = count_streams(files.len(), requirements.data.largest_value);
     with_retries(|| {
         let targets = Targets::find(task, access, &task.slots)?;
-        targets.check(task, &needs)?;
+        targets.check(task, &requirements)?;
         targets.flush_all(true)?;
         progress.begin(TransferPhase::Copying, surveys.iter().map(|survey| survey.keys).sum());
         let screen = KeyValidator::new(&requested.filter, &modules);

@@ -53,10 +53,10 @@ impl Survey {
             this.databases = this.databases.max(database.saturating_add(1));
             this.largest_value = this.largest_value.max(payload.len() as u64);
         }
-        let minimum = reader.position() + all_keys * KEY_OVERHEAD;
-        let memory = reader.properties().used_memory.unwrap_or(0).clamp(minimum, minimum * MAX_EXPANSION);
+        let min_memory = reader.position() + all_keys * KEY_OVERHEAD;
+        let memory = reader.properties().used_memory.unwrap_or(0).clamp(min_memory, min_memory * MAX_EXPANSION);
         let used_slots = (0..).zip(sizes).filter(|(_, size)| *size > 0);
-        this.memory = used_slots.map(|(slot, size)| (slot, mul_div(memory, size, minimum))).collect();
+        this.memory = used_slots.map(|(slot, size)| (slot, mul_div(memory, size, min_memory))).collect();
         this.version = reader.properties().valkey_version;
         Ok(this)
     }

@@ -72,15 +72,15 @@ fn load_named(shards: ClosedShards<'_>, sources: Sources<'_>, name: &str) -> Res
         return Err(Error::Damaged(format!("backup {name} cannot be read ({why})")));
     }
     let Some(backup) = catalog.find(name) else {
-        let all = catalog.newest_first().map(|backup| &backup.name).chain(catalog.unreadable().keys());
-        let others: Vec<&str> = all.take(MAX_SUGGESTIONS).map(String::as_str).collect();
-        if others.is_empty() {
+        let names = catalog.newest_first().map(|backup| &backup.name).chain(catalog.unreadable().keys());
+        let suggestions: Vec<&str> = names.take(MAX_SUGGESTIONS).map(String::as_str).collect();
+        if suggestions.is_empty() {
             return Ok(None);
         }
         let folder = &shards.archive.folder;
         return Err(Error::Refused(format!(
             "{folder} has no backup {name}; the newest are {}",
-            others.join(", ")
+            suggestions.join(", ")
         )));
     };
     let mut loaded = shards.load(&sources.best_from(backup, Extent::Snapshot)?)?;
@@ -139,8 +139,8 @@ fn refill_from<'a>(shards: ClosedShards<'_>, sources: Sources<'a>, backup: &'a B
         None => Extent::Snapshot,
     };
     let source = sources.best_from(backup, extent)?;
-    let known = task.journal.clone().unwrap_or_default();
-    let damage = source.damage(known.stored_until).or_else(|| source.missing(known.last_segment.as_ref()?));
+    let journal_state = task.journal.clone().unwrap_or_default();
+    let damage = source.damage(journal_state.stored_until).or_else(|| source.missing(journal_state.last_segment.as_ref()?));
     let damage = damage.map(|why| format!("the last writes were not replayed ({why})"));
     let unjournaled = (task.journal.is_some() && (!is_own || source.scan.is_none())).then(|| {
         format!("the writes after backup {} are lost because the journal had no base backup", backup.name)

@@ -67,17 +67,17 @@ impl<'a> Sources<'a> {
     /// Builds the error for a damaged backup or journal, suggesting the newest data that can still be
     /// loaded. There is no automatic fallback, because the user may prefer to wait for a repair.
     pub(super) fn refusal(self, backup: &Backup, choice: &BackupChoice, why: &str) -> Error {
-        let mut choices = vec!["repair it, or wait until the storage is fully copied".to_owned()];
+        let mut remedies = vec!["repair it, or wait until the storage is fully copied".to_owned()];
         let (name, time) = self.newest_intact(backup);
-        choices.extend(
+        remedies.extend(
             time.map(|time| format!("{} {} or earlier", how_to_choose_time(choice), time.rfc_3339())),
         );
         if let Some(name) = name.filter(|_| *choice != BackupChoice::LatestOwn) {
-            choices.push(format!(
+            remedies.push(format!(
                 "set spec.restore.backup.name to {name} without a pointInTime to load only that backup"
             ));
         }
-        Error::Refused(format!("{why}; {}", choices.join(", or ")))
+        Error::Refused(format!("{why}; {}", remedies.join(", or ")))
     }
 
     /// Returns the newest intact backup no later than `newest`, and the latest restorable time.

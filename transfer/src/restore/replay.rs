@@ -29,34 +29,34 @@ pub(super) struct LegReplayer<'a> {
 /// Replays all legs in a single pass over the journal. Returns the names of the skipped commands.
 pub(super) fn replay(
     (journal, scan): (&Journal<'_>, &Scan),
-    mut players: Vec<LegReplayer<'_>>,
+    mut replayers: Vec<LegReplayer<'_>>,
     targets: &Targets<'_>,
     progress: &Progress,
 ) -> Result<BTreeSet<String>> {
-    if players.iter().all(LegReplayer::has_ended) {
+    if replayers.iter().all(LegReplayer::has_ended) {
         return Ok(BTreeSet::new());
     }
     progress.begin(TransferPhase::Replaying, scan.segments());
     let mut writer = Writer::new(targets, 1, true);
     journal.read_all(&scan.segment_ranges, Journal::read, |segment| {
         for (chunk, bytes) in segment.chunks() {
-            players
+            replayers
                 .iter_mut()
-                .try_for_each(|player| player.replay_chunk(chunk, bytes, targets, &mut writer))?;
+                .try_for_each(|replayer| replayer.replay_chunk(chunk, bytes, targets, &mut writer))?;
         }
         writer.keep_alive()?;
         progress.add_keys(1);
-        Ok(if players.iter().all(LegReplayer::has_ended) {
+        Ok(if replayers.iter().all(LegReplayer::has_ended) {
             ControlFlow::Break(())
         } else {
             ControlFlow::Continue(())
         })
     })?;
-    if let Some(player) = players.iter().find(|player| !player.has_ended()) {
-        return Err(Error::Damaged(format!("the journal is missing writes to slots {}", player.leg.slots)));
+    if let Some(replayer) = replayers.iter().find(|replayer| !replayer.has_ended()) {
+        return Err(Error::Damaged(format!("the journal is missing writes to slots {}", replayer.leg.slots)));
     }
     writer.finish()?;
-    Ok(players.into_iter().flat_map(|player| player.keyless).collect())
+    Ok(replayers.into_iter().flat_map(|replayer| replayer.keyless).collect())
 }
 
 impl<'a> LegReplayer<'a> {
@@ -88,17 +88,17 @@ impl<'a> LegReplayer<'a> {
         // copying the whole chunk.
         while !self.unfinished.is_empty() && !rest.is_empty() {
             let mut input = std::mem::take(&mut self.unfinished);
-            let (more, later) = rest.split_at(rest.len().min(input.len().max(4096)));
-            input.extend_from_slice(more);
-            let left = self.apply_all(&input, until - later.len() as u64, targets, writer)?;
-            if left <= more.len() {
-                rest = rest.get(more.len() - left..).unwrap_or_default();
+            let (appended, not_appended) = rest.split_at(rest.len().min(input.len().max(4096)));
+            input.extend_from_slice(appended);
+            let leftover = self.apply_all(&input, until - not_appended.len() as u64, targets, writer)?;
+            if leftover <= appended.len() {
+                rest = rest.get(appended.len() - leftover..).unwrap_or_default();
             } else {
-                (self.unfinished, rest) = (input, later);
+                (self.unfinished, rest) = (input, not_appended);
             }
         }
-        let left = self.apply_all(rest, until, targets, writer)?;
-        self.unfinished.extend_from_slice(rest.get(rest.len() - left..).unwrap_or_default());
+        let leftover = self.apply_all(rest, until, targets, writer)?;
+        self.unfinished.extend_from_slice(rest.get(rest.len() - leftover..).unwrap_or_default());
         self.next = until;
         Ok(())
     }
@@ -112,14 +112,14 @@ impl<'a> LegReplayer<'a> {
         targets: &Targets<'_>,
         writer: &mut Writer<'_>,
     ) -> Result<usize> {
-        let (mut words, mut name) = (Vec::new(), Vec::new());
+        let (mut args, mut name) = (Vec::new(), Vec::new());
         while let Some(size) =
-            split_command(rest, &mut words).map_err(|error| Error::Damaged(error.to_string()))?
+            split_command(rest, &mut args).map_err(|error| Error::Damaged(error.to_string()))?
         {
             name.clear();
-            name.extend(words.first().into_iter().flat_map(|word| word.iter().map(u8::to_ascii_uppercase)));
+            name.extend(args.first().into_iter().flat_map(|arg| arg.iter().map(u8::to_ascii_uppercase)));
             if end - rest.len() as u64 >= self.leg.since || name == b"SELECT" {
-                self.apply_command(&name, &words, targets, writer)?;
+                self.apply_command(&name, &args, targets, writer)?;
             }
             rest = rest.get(size..).unwrap_or_default();
         }
@@ -129,19 +129,19 @@ impl<'a> LegReplayer<'a> {
     fn apply_command(
         &mut self,
         name: &[u8],
-        words: &[&[u8]],
+        args: &[&[u8]],
         targets: &Targets<'_>,
         writer: &mut Writer<'_>,
     ) -> Result<()> {
         if name == b"CLUSTER" {
             // Only `FLUSHSLOT` matters. The other subcommands coordinate migrations, whose keys are
             // added and removed by ordinary commands.
-            let flushed = flushed_slot(words).filter(|slot| self.router.selection.slots.contains(*slot));
+            let flushed = flushed_slot(args).filter(|slot| self.router.selection.slots.contains(*slot));
             let Some(slot) = flushed else { return Ok(()) };
             writer.flush()?;
             return targets.delete_keys(&[slot].into_iter().collect(), None);
         }
-        let write = self.router.parse(name, words);
+        let write = self.router.parse(name, args);
         let keys = self.router.keys_of(&write)?.ok_or_else(|| self.router.unknown_command(name))?;
         match self.router.apply(&write, &keys, writer)? {
             Routed::Done => {}
@@ -156,7 +156,7 @@ impl<'a> LegReplayer<'a> {
 }
 
 /// Returns the slot of a `CLUSTER FLUSHSLOT`.
-fn flushed_slot(words: &[&[u8]]) -> Option<u16> {
-    let [_, subcommand, slot, ..] = words else { return None };
+fn flushed_slot(args: &[&[u8]]) -> Option<u16> {
+    let [_, subcommand, slot, ..] = args else { return None };
     str::from_utf8(slot).ok()?.parse().ok().filter(|_| subcommand.eq_ignore_ascii_case(b"FLUSHSLOT"))
 }

@@ -106,13 +106,13 @@ impl Run<'_> {
 
     fn check_fit(&self) -> Result<()> {
         let files = self.files_with(&self.task.slots);
-        let needs = load_requirements(&files, self.scan, &self.task.slots)?;
+        let requirements = load_requirements(&files, self.scan, &self.task.slots)?;
         let targets = Targets::find(self.task, self.access, &self.task.slots)?;
-        targets.check(self.task, &needs)?;
-        let old = targets.oldest_version();
-        if self.scan.is_some() && old < REPLAY_SINCE {
+        targets.check(self.task, &requirements)?;
+        let oldest = targets.oldest_version();
+        if self.scan.is_some() && oldest < REPLAY_SINCE {
             return Err(Error::Refused(format!(
-                "Valkey {old} cannot replay a journal; set spec.image to 8.1 or newer"
+                "Valkey {oldest} cannot replay a journal; set spec.image to 8.1 or newer"
             )));
         }
         check_modules(&files, &targets)
@@ -133,30 +133,30 @@ impl Run<'_> {
             let owners = self.selection(slots, self.loads_libraries());
             keyless.extend(self.load_legs(&targets, (scan, &scan.replay.owners), owners)?);
             // In a partially migrated slot, the owner's copy of a key wins, as it does for clients.
-            let open =
-                scan.replay.importers.iter().fold(Slots::none(), |all, leg| all.or(&leg.slots)).and(slots);
-            let owner_keys = targets.list_keys(&open)?;
+            let open_slots =
+                scan.replay.importers.iter().fold(Slots::none(), |union, leg| union.or(&leg.slots)).and(slots);
+            let owner_keys = targets.list_keys(&open_slots)?;
             let importers = Selection { protected_keys: Some(&owner_keys), ..self.selection(slots, false) };
             keyless.extend(self.load_legs(&targets, (scan, &scan.replay.importers), importers)?);
         } else {
             // Load the slot owner's keys last, so that they overwrite the migration target's copies.
-            self.load_parts(&targets, &files, |file| file.imported_slots.and(slots))?;
-            self.load_parts(&targets, &files, |file| file.slots.and(slots))?;
+            self.load_slots_from(&targets, &files, |file| file.imported_slots.and(slots))?;
+            self.load_slots_from(&targets, &files, |file| file.slots.and(slots))?;
         }
         targets.loaded_shards()
     }
 
     /// From each file, loads the slots that `select_slots` selects.
-    fn load_parts(
+    fn load_slots_from(
         &self,
         targets: &Targets<'_>,
         files: &[&ShardFile],
         select_slots: impl Fn(&ShardFile) -> Slots,
     ) -> Result<()> {
-        let parts: Vec<Slots> = files.iter().map(|file| select_slots(file)).collect();
-        let all = files.iter().zip(&parts).filter(|(_, part)| !part.is_empty());
-        let all = all.map(|(file, part)| (*file, self.selection(part, self.loads_libraries())));
-        self.load_files(targets, &all.collect::<Vec<_>>()).map(drop)
+        let slots_by_file: Vec<Slots> = files.iter().map(|file| select_slots(file)).collect();
+        let selections = files.iter().zip(&slots_by_file).filter(|(_, slots)| !slots.is_empty());
+        let selections = selections.map(|(file, slots)| (*file, self.selection(slots, self.loads_libraries())));
+        self.load_files(targets, &selections.collect::<Vec<_>>()).map(drop)
     }
 
     /// Loads the snapshots for these legs, and then replays their writes.
@@ -164,33 +164,33 @@ impl Run<'_> {
         &self,
         targets: &Targets<'_>,
         (scan, legs): (&Scan, &[Leg]),
-        all: Selection<'_>,
+        overall: Selection<'_>,
     ) -> Result<BTreeSet<String>> {
         // All shards have the same libraries. Use the shard with the most slots, because it still
         // exists at the end of the replay.
         let rank = |leg: &&Leg| (leg.route.shard.is_some(), leg.slots.len());
-        let with_libraries = legs.iter().max_by_key(rank).filter(|_| all.libraries);
-        let parts: Vec<Slots> = legs.iter().map(|leg| leg.slots.and(all.slots)).collect();
+        let library_leg = legs.iter().max_by_key(rank).filter(|_| overall.libraries);
+        let slots_by_leg: Vec<Slots> = legs.iter().map(|leg| leg.slots.and(overall.slots)).collect();
         let mut chosen = Vec::new();
-        for (leg, part) in legs.iter().zip(&parts) {
-            let selection = Selection { slots: part, libraries: with_libraries == Some(leg), ..all };
+        for (leg, leg_slots) in legs.iter().zip(&slots_by_leg) {
+            let selection = Selection { slots: leg_slots, libraries: library_leg == Some(leg), ..overall };
             let file = self.manifest.shards.iter().find(|file| Some(file.shard) == leg.route.shard);
-            chosen.extend((!part.is_empty() || selection.libraries).then_some((leg, file, selection)));
+            chosen.extend((!leg_slots.is_empty() || selection.libraries).then_some((leg, file, selection)));
         }
-        let nothing = Slots::none();
+        let no_slots = Slots::none();
         let files = chosen.iter().filter_map(|(leg, file, selection)| {
             // A leg that starts after the snapshot only needs it to find the stream's selected
             // database.
-            let slots = if leg.since <= leg.route.start() { selection.slots } else { &nothing };
+            let slots = if leg.since <= leg.route.start() { selection.slots } else { &no_slots };
             Some(((*file)?, Selection { slots, ..*selection }))
         });
         let mut databases = self.load_files(targets, &files.collect::<Vec<_>>())?.into_iter();
-        let mut players = Vec::new();
+        let mut replayers = Vec::new();
         for (leg, file, selection) in chosen {
             let database = file.and_then(|_| databases.next()).unwrap_or(0);
-            players.push(LegReplayer::new(leg, Router::new(targets, selection, database)));
+            replayers.push(LegReplayer::new(leg, Router::new(targets, selection, database)));
         }
-        replay((&self.archive.cluster_journal(&self.manifest.cluster), scan), players, targets, self.progress)
+        replay((&self.archive.cluster_journal(&self.manifest.cluster), scan), replayers, targets, self.progress)
     }
 
     fn selection<'s>(&'s self, slots: &'s Slots, libraries: bool) -> Selection<'s> {

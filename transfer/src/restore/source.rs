@@ -98,7 +98,7 @@ impl<'a> Sources<'a> {
         let mut clusters: Vec<&ClusterKey> = allowed.iter().map(|backup| &backup.cluster).collect();
         clusters.sort();
         clusters.dedup();
-        let (mut found, mut windows, mut unreadable) = (Vec::new(), Vec::new(), None);
+        let (mut matches_by_cluster, mut windows, mut unreadable) = (Vec::new(), Vec::new(), None);
         for cluster in clusters {
             let mut cluster_windows = match self.archive.recovery_windows(self.catalog, cluster) {
                 Ok(cluster_windows) => cluster_windows,
@@ -118,11 +118,11 @@ impl<'a> Sources<'a> {
             if cluster.uid == self.task.cluster.uid {
                 return Ok(backups);
             }
-            found.push(backups);
+            matches_by_cluster.push(backups);
         }
-        if found.len() > 1 {
+        if matches_by_cluster.len() > 1 {
             let names: Vec<&str> =
-                found.iter().filter_map(|backups| Some(backups.first()?.name.as_str())).collect();
+                matches_by_cluster.iter().filter_map(|backups| Some(backups.first()?.name.as_str())).collect();
             return Err(Error::Refused(format!(
                 "several clusters in {} have data for {}; set spec.restore.backup.name to one of {}",
                 self.archive.folder,
@@ -130,7 +130,7 @@ impl<'a> Sources<'a> {
                 names.join(", ")
             )));
         }
-        found.pop().ok_or_else(|| {
+        matches_by_cluster.pop().ok_or_else(|| {
             unreadable.unwrap_or_else(|| self.outside_windows_error(&Span::union(windows), time, choice))
         })
     }
@@ -173,10 +173,10 @@ impl Source<'_> {
         let scan = self.scan.as_ref()?;
         let required = if let Extent::Until(time) = self.extent { Some(time) } else { stored_until };
         let reached = scan.complete_until().max(Some(self.backup.finished_at));
-        let is_short = required.filter(|required| reached < Some(*required));
+        let unreached_time = required.filter(|required| reached < Some(*required));
         scan.damage
             .clone()
-            .or(is_short.map(|time| format!("the last segments before {} are missing", time.rfc_3339())))
+            .or(unreached_time.map(|time| format!("the last segments before {} are missing", time.rfc_3339())))
     }
 
     /// Returns an error message if this previously stored segment is needed but missing.

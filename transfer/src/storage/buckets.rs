@@ -113,9 +113,9 @@ fn no_retries() -> RetryConfig {
 /// Returns the HTTP client options, using built-in root certificates because the image has no CA
 /// bundle.
 fn client_options(proxy: Option<&Proxy>, credentials: &Credentials<'_>) -> Result<ClientOptions> {
-    let own = credentials.authority.as_ref().map(Secret::authorities).transpose()?.unwrap_or_default();
+    let custom_roots = credentials.authority.as_ref().map(Secret::authorities).transpose()?.unwrap_or_default();
     let mut options = ClientOptions::new().with_no_system_certificates(true).with_timeout(REQUEST_TIMEOUT);
-    for root in webpki_root_certs::TLS_SERVER_ROOT_CERTS.iter().chain(&own) {
+    for root in webpki_root_certs::TLS_SERVER_ROOT_CERTS.iter().chain(&custom_roots) {
         let root = Certificate::from_der(root)
             .map_err(|error| Failure::classify(&error).into_error("read", "a CA", &[]))?;
         options = options.with_root_certificate(root);
@@ -159,10 +159,10 @@ fn s3_builder(
     client: &mut Client<'_>,
 ) -> Result<AmazonS3Builder> {
     let name = validate_name("storage.s3.bucket", &bucket.name)?;
-    let own_region = credentials.variable("AWS_REGION");
+    let pod_region = credentials.variable("AWS_REGION");
     // Identities in China and GovCloud cannot access the default region.
     let partition =
-        own_region.as_deref().filter(|region| region.starts_with("cn-") || region.starts_with("us-gov-"));
+        pod_region.as_deref().filter(|region| region.starts_with("cn-") || region.starts_with("us-gov-"));
     let region =
         validate_name("storage.s3.region", bucket.region.as_deref().or(partition).unwrap_or("us-east-1"))?;
     let endpoint = bucket.endpoint.clone().unwrap_or_else(|| aws_service_url("s3", region));
@@ -185,7 +185,7 @@ fn s3_builder(
         // Some S3-compatible stores do not support bulk deletes.
         .with_disable_bulk_delete(true);
     for (key, value) in
-        s3_identity(credentials, own_region.as_deref().unwrap_or(region), &mut client.secrets)?
+        s3_identity(credentials, pod_region.as_deref().unwrap_or(region), &mut client.secrets)?
     {
         builder = builder.with_config(key, value);
     }
@@ -212,7 +212,7 @@ fn aws_service_url(service: &str, region: &str) -> String {
 /// Returns the settings for an access key, IAM roles for service accounts, or EKS Pod Identity.
 fn s3_identity(
     credentials: &Credentials<'_>,
-    own_region: &str,
+    pod_region: &str,
     secrets: &mut Vec<String>,
 ) -> Result<Vec<(AmazonS3ConfigKey, String)>> {
     use AmazonS3ConfigKey as Key;
@@ -226,12 +226,12 @@ fn s3_identity(
         }
         return Ok(settings);
     }
-    let pair = |first, second| credentials.variable(first).zip(credentials.variable(second));
-    if let Some((token_file, role)) = pair("AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ROLE_ARN") {
+    let both_variables = |first, second| credentials.variable(first).zip(credentials.variable(second));
+    if let Some((token_file, role)) = both_variables("AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ROLE_ARN") {
         secrets.extend(std::fs::read_to_string(&token_file).ok().filter(|token| !token.is_empty()));
         let service = credentials
             .variable("AWS_ENDPOINT_URL_STS")
-            .unwrap_or_else(|| aws_service_url("sts", own_region));
+            .unwrap_or_else(|| aws_service_url("sts", pod_region));
         return Ok(vec![
             (Key::WebIdentityTokenFile, token_file),
             (Key::RoleArn, role),
@@ -239,7 +239,7 @@ fn s3_identity(
         ]);
     }
     let (token_file, agent) =
-        pair("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", "AWS_CONTAINER_CREDENTIALS_FULL_URI")
+        both_variables("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", "AWS_CONTAINER_CREDENTIALS_FULL_URI")
             .ok_or_else(|| no_credentials("storage.s3.secretName, or a serviceAccountName with a role"))?;
     Ok(vec![(Key::ContainerAuthorizationTokenFile, token_file), (Key::ContainerCredentialsFullUri, agent)])
 }

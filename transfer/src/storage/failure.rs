@@ -106,7 +106,7 @@ impl Failure {
 
     /// Whether a retry may succeed. A TLS failure is permanent if the storage has never responded,
     /// because it indicates a wrong CA.
-    pub(super) fn is_transient(&self, has_answered: bool) -> bool {
+    pub(super) fn is_transient(&self, has_responded: bool) -> bool {
         match self {
             Self::Refused(refusal) => {
                 matches!(refusal.status.as_u16(), 408 | 429 | 500 | 502..=599)
@@ -115,8 +115,8 @@ impl Failure {
                         "RequestTimeout" | "OperationAborted" | "IncompleteBody"
                     )
             }
-            Self::NoResponse { is_tls_error, .. } => has_answered || !is_tls_error,
-            Self::NoTls { .. } => has_answered,
+            Self::NoResponse { is_tls_error, .. } => has_responded || !is_tls_error,
+            Self::NoTls { .. } => has_responded,
             Self::Missing | Self::OnVolume { .. } | Self::OtherApi | Self::Other(_) => false,
         }
     }
@@ -159,9 +159,9 @@ impl Failure {
         }
     }
 
-    /// Builds the user-facing error, with `secrets` redacted. `verb` and `what` describe the request,
+    /// Builds the user-facing error, with `secrets` redacted. `verb` and `object` describe the request,
     /// for example "read" and a path.
-    pub(super) fn into_error(self, verb: &str, what: &str, secrets: &[String]) -> Error {
+    pub(super) fn into_error(self, verb: &str, object: &str, secrets: &[String]) -> Error {
         let quoted = |text: &str| {
             let text = secrets.iter().fold(text.to_owned(), |text, secret| text.replace(secret, "…"));
             text.lines()
@@ -175,17 +175,17 @@ impl Failure {
         };
         let description = match &self {
             Self::Refused(refusal) => {
-                let words = [refusal.status.to_string(), quoted(&refusal.code), quoted(&refusal.message)];
-                let words: Vec<String> = words.into_iter().filter(|words| !words.is_empty()).collect();
-                let subject = if refusal.is_from_storage {
-                    format!("to {verb} {what}")
+                let details = [refusal.status.to_string(), quoted(&refusal.code), quoted(&refusal.message)];
+                let details: Vec<String> = details.into_iter().filter(|details| !details.is_empty()).collect();
+                let request_purpose = if refusal.is_from_storage {
+                    format!("to {verb} {object}")
                 } else {
                     "for a token".to_owned()
                 };
                 format!(
-                    "{} rejected the request {subject} ({}); {}",
+                    "{} rejected the request {request_purpose} ({}); {}",
                     refusal.host,
-                    words.join(", "),
+                    details.join(", "),
                     advice_for(refusal, verb)
                 )
             }
@@ -194,7 +194,7 @@ impl Failure {
                 quoted(cause)
             ),
             Self::NoResponse { host, cause, .. } => format!(
-                "{host} cannot be reached to {verb} {what} ({}); check the endpoint, the proxy, and that the \
+                "{host} cannot be reached to {verb} {object} ({}); check the endpoint, the proxy, and that the \
                  Pod is allowed to connect to them",
                 quoted(cause)
             ),
@@ -203,16 +203,16 @@ impl Failure {
             ),
             Self::OtherApi => {
                 format!(
-                    "the Pod cannot {verb} {what} because the response is not from a storage API; \
+                    "the Pod cannot {verb} {object} because the response is not from a storage API; \
                      {API_ADVICE}"
                 )
             }
             Self::OnVolume { kind, cause } => {
-                format!("the Pod cannot {verb} {what} on the volume ({cause}); {}", advice_for_volume(*kind))
+                format!("the Pod cannot {verb} {object} on the volume ({cause}); {}", advice_for_volume(*kind))
             }
-            Self::Missing => format!("the Pod cannot {verb} {what} because its directory does not exist"),
+            Self::Missing => format!("the Pod cannot {verb} {object} because its directory does not exist"),
             Self::Other(cause) => {
-                format!("the Pod cannot {verb} {what} ({}); check the endpoint and the Secret", quoted(cause))
+                format!("the Pod cannot {verb} {object} ({}); check the endpoint and the Secret", quoted(cause))
             }
         };
         let is_from_gateway = self.is_missing_file() && !self.is_from_storage();

@@ -166,8 +166,8 @@ impl ObjectStorage {
         read.map(Vec::from).map_err(|failure| self.error(failure, "read", file.path.as_ref()))
     }
 
-    fn error(&self, failure: Failure, verb: &str, what: &str) -> Error {
-        failure.into_error(verb, what, &self.secrets)
+    fn error(&self, failure: Failure, verb: &str, object: &str) -> Error {
+        failure.into_error(verb, object, &self.secrets)
     }
 }
 
@@ -203,8 +203,8 @@ impl Storage for ObjectStorage {
     fn list(&self, path: &str) -> Result<Listing> {
         let folder = (!path.is_empty()).then(|| Path::from(path));
         let listed = self.run(async || self.store.list_with_delimiter(folder.as_ref()).await);
-        let what = if path.is_empty() { "the backups" } else { path };
-        let listed = listed.map_err(|failure| self.error(failure, "list", what))?;
+        let object = if path.is_empty() { "the backups" } else { path };
+        let listed = listed.map_err(|failure| self.error(failure, "list", object))?;
         Ok(Listing {
             folders: sorted_names(listed.common_prefixes.iter()),
             files: sorted_names(listed.objects.iter().map(|file| &file.location)),

@@ -36,11 +36,11 @@ impl RetryPolicy {
 
     /// Retries a request until it succeeds, fails permanently or times out.
     pub(super) async fn retry<T>(&self, request: impl AsyncFn() -> Result<T, Failure>) -> Result<T, Failure> {
-        let (began, mut pause, mut last) = (Instant::now(), INITIAL_BACKOFF, Failure::no_response());
+        let (began, mut pause, mut last_failure) = (Instant::now(), INITIAL_BACKOFF, Failure::no_response());
         loop {
             let failure = tokio::select! {
                 biased;
-                () = self.first_contact_timeout(began + FIRST_CONTACT_TIMEOUT) => return Err(last),
+                () = self.first_contact_timeout(began + FIRST_CONTACT_TIMEOUT) => return Err(last_failure),
                 result = request() => match result {
                     Ok(result) => return Ok(result),
                     Err(failure) => failure,
@@ -56,7 +56,7 @@ impl RetryPolicy {
             }
             tracing::warn!(failure = failure.summary(), ?pause, "retrying a storage request");
             sleep(pause).await;
-            (pause, last) = (MAX_BACKOFF.min(pause * 2), failure);
+            (pause, last_failure) = (MAX_BACKOFF.min(pause * 2), failure);
         }
     }
 
