@@ -67,23 +67,23 @@ fn failed_backup_leaves_storage_unchanged() {
     let [source] = clusters([Cluster::start(&valkey("9."), (2, 0), "")]);
     fill_large(&source);
     let (task, folder) = (source.task(), Folder::new());
-    let good = back_up(&task, &folder.plain(), Consistency::Shard).unwrap().recent.remove(0).name;
+    let intact_backup = back_up(&task, &folder.plain(), Consistency::Shard).unwrap().recent.remove(0).name;
     let assert_clean = || {
-        assert_eq!(folder.names(), [&*good]);
+        assert_eq!(folder.names(), [&*intact_backup]);
         source.wait_for_forks();
     };
     assert_clean();
-    for end in ["/0/000002.zst", "/manifest.json"] {
-        let full = folder.with_hook(move |request| {
-            let fails = request.starts_with("put") && request.ends_with(end);
+    for path_suffix in ["/0/000002.zst", "/manifest.json"] {
+        let full_disk = folder.with_hook(move |request| {
+            let fails = request.starts_with("put") && request.ends_with(path_suffix);
             if fails { Err(Error::Refused("No space left on device".to_owned())) } else { Ok(()) }
         });
-        assert_refused(back_up(&task, &full, Consistency::Shard), "No space left on device");
+        assert_refused(back_up(&task, &full_disk, Consistency::Shard), "No space left on device");
         assert_clean();
     }
-    let remove =
+    let remove_first_part =
         || std::fs::remove_file(folder.path().join(&folder.names()[1]).join("0/000000.zst")).unwrap();
-    let lost = folder.interrupt((1, "/0/000001.zst"), |to| back_up(&task, to, Consistency::Shard), remove);
+    let lost = folder.interrupt((1, "/0/000001.zst"), |to| back_up(&task, to, Consistency::Shard), remove_first_part);
     assert_refused(lost, "0/000000.zst is missing");
     assert_clean();
 
@@ -163,9 +163,9 @@ fn low_memory_throttles_writers_or_prevents_fork() {
     fill_large(&source);
     source.wait_until_ready();
     let (primary, replica, folder) = (&source.primaries[0], &source.replicas[0], Folder::new());
-    let task = |room: u64| {
+    let task = |headroom: u64| {
         let used = count(replica, "used_memory_rss").max(count(replica, "used_memory"));
-        let memory = NodeMemory { limit: used / 2 + room, data: used, replica_buffer: 1 << 30 };
+        let memory = NodeMemory { limit: used / 2 + headroom, data: used, replica_buffer: 1 << 30 };
         Task { memory: Some(memory), ..source.task() }
     };
     let forks = count(replica, "total_forks");
@@ -181,7 +181,7 @@ fn low_memory_throttles_writers_or_prevents_fork() {
     let task = task(256 << 20);
     let wait = || wait_until("the writers are paused", is_paused);
     let ((), report) = with_background(write, || {
-        folder.interrupt(FIRST_PART, |to| back_up(&task, to, Consistency::Shard), wait)
+        folder.interrupt(FIRST_PART, |archive| back_up(&task, archive, Consistency::Shard), wait)
     });
     assert!(report.unwrap().recent[0].keys >= 48 && !is_paused());
 }

@@ -24,19 +24,19 @@ use crate::support::bucket::{Bucket, Fault, s3_bucket, s3_login, s3_storage};
 use crate::support::{Cluster, back_up, clusters, on_volume, restore, valkey};
 
 /// The name of the test, which re-executes itself for each transfer to measure memory usage.
-const NAME: &str = "benchmark::by_hand_transfers_vs_valkey_cli";
+const TEST_NAME: &str = "benchmark::by_hand_transfers_vs_valkey_cli";
 /// Pairs of key count and value size in bytes.
-const DATA: [(usize, usize); 3] = [(1_000_000, 100), (75_000, 4000), (750_000, 4000)];
+const DATASETS: [(usize, usize); 3] = [(1_000_000, 100), (75_000, 4000), (750_000, 4000)];
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS and VALKEY_CLI"]
 fn by_hand_transfers_vs_valkey_cli() {
-    if let Ok(order) = std::env::var("TRANSFER") {
-        return transfer_and_report(&order);
+    if let Ok(request_json) = std::env::var("TRANSFER") {
+        return transfer_and_report(&request_json);
     }
     let [cluster] = clusters([Cluster::start(&valkey("9."), (3, 0), "rdbcompression no\nhz 10")]);
     println!("| data | transfer | seconds | valkey-cli seconds | relative speed | peak memory |");
-    for (keys, size) in DATA {
+    for (keys, size) in DATASETS {
         let folder = tempfile::tempdir().unwrap();
         let file = |shard: usize, kind: &str| folder.path().join(format!("{shard}.{kind}"));
         let pipe = || {
@@ -47,9 +47,9 @@ fn by_hand_transfers_vs_valkey_cli() {
         };
         let compare = |kind: &str, baseline: f64| {
             let (seconds, peak) = transfer_in_child(kind, &cluster.task(), folder.path().to_str().unwrap());
-            let share = baseline / seconds;
+            let relative_speed = baseline / seconds;
             println!(
-                "| {keys} × {size} B | {kind} | {seconds:.2} | {baseline:.2} | {share:.2} | {peak} MiB |"
+                "| {keys} × {size} B | {kind} | {seconds:.2} | {baseline:.2} | {relative_speed:.2} | {peak} MiB |"
             );
             assert_has_keys(&cluster, keys);
         };
@@ -88,9 +88,9 @@ fn by_hand_flaky_vs_healthy_bucket() {
                 if kind == "restore" {
                     cluster.call_all("FLUSHALL SYNC");
                 }
-                let figures = transfer_in_child(kind, &cluster.task(), &bucket.endpoint);
+                let measurement = transfer_in_child(kind, &cluster.task(), &bucket.endpoint);
                 assert_has_keys(&cluster, keys);
-                figures
+                measurement
             });
             println!(
                 "| {keys} × {size} B | {kind} | {seconds:.2} | {baseline:.2} | {:.2} | {peak} MiB |",
@@ -129,13 +129,13 @@ pub(crate) fn transfer_in_child(kind: &str, task: &Task, location: &str) -> (f64
     let mut child = Command::new(std::env::current_exe().unwrap());
     child.envs([RETURN_BUFFERS]);
     child.env("TRANSFER", serde_json::to_string(&(kind, task, location)).unwrap());
-    let output = child.args([NAME, "--ignored", "--nocapture"]).output().unwrap();
+    let output = child.args([TEST_NAME, "--ignored", "--nocapture"]).output().unwrap();
     let report = String::from_utf8_lossy(&output.stderr);
     serde_json::from_str(&report).unwrap_or_else(|_| panic!("{report}"))
 }
 
-fn transfer_and_report(order: &str) {
-    let (kind, task, location): (String, Task, String) = serde_json::from_str(order).unwrap();
+fn transfer_and_report(request_json: &str) {
+    let (kind, task, location): (String, Task, String) = serde_json::from_str(request_json).unwrap();
     let archive = if location.starts_with("http://") {
         s3_login().open(&s3_storage(s3_bucket(&location))).unwrap()
     } else {
@@ -157,27 +157,27 @@ pub(crate) fn write_sets(shard: u16, keys: usize, size: usize, path: &Path) {
     let mut random = vec![0; 8 << 20];
     SystemRandom::new().fill(&mut random).unwrap();
     let (digits, slots) = (hex::encode(random), Slots::share(shard, 3));
-    let mut to = BufWriter::new(File::create(path).unwrap());
-    let names = (0..keys).map(|at| format!("key:{at}"));
-    let own = names.filter(|key| slots.contains(slot_of(key.as_bytes())));
-    for (key, value) in own.zip(digits.as_bytes().chunks_exact(size).cycle()) {
-        write_command(&mut to, &[b"SET", key.as_bytes(), value]);
+    let mut out = BufWriter::new(File::create(path).unwrap());
+    let names = (0..keys).map(|i| format!("key:{i}"));
+    let shard_keys = names.filter(|key| slots.contains(slot_of(key.as_bytes())));
+    for (key, value) in shard_keys.zip(digits.as_bytes().chunks_exact(size).cycle()) {
+        write_command(&mut out, &[b"SET", key.as_bytes(), value]);
     }
 }
 
 fn write_restores(snapshot: &Path, path: &Path) {
     let mut reader = Reader::new(BufReader::new(File::open(snapshot).unwrap()), io::sink()).unwrap();
-    let (mut to, mut payload) = (BufWriter::new(File::create(path).unwrap()), Vec::new());
+    let (mut out, mut payload) = (BufWriter::new(File::create(path).unwrap()), Vec::new());
     while let Some(Entry::Key(key)) = reader.next_entry().unwrap() {
         reader.read_value(&mut payload).unwrap();
-        write_command(&mut to, &[b"RESTORE", &key.name, b"0", &payload, b"ABSTTL", b"REPLACE"]);
+        write_command(&mut out, &[b"RESTORE", &key.name, b"0", &payload, b"ABSTTL", b"REPLACE"]);
     }
 }
 
-fn write_command(to: &mut impl Write, words: &[&[u8]]) {
-    write!(to, "*{}\r\n", words.len()).unwrap();
-    for word in words {
-        write!(to, "${}\r\n", word.len()).unwrap();
-        to.write_all(word).and_then(|()| to.write_all(b"\r\n")).unwrap();
+fn write_command(out: &mut impl Write, args: &[&[u8]]) {
+    write!(out, "*{}\r\n", args.len()).unwrap();
+    for arg in args {
+        write!(out, "${}\r\n", arg.len()).unwrap();
+        out.write_all(arg).and_then(|()| out.write_all(b"\r\n")).unwrap();
     }
 }

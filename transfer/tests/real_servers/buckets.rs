@@ -35,11 +35,11 @@ pub(crate) fn assert_usable(archive: &Archive) {
 }
 
 /// Returns a healthy bucket and a log of its requests.
-fn recording() -> (Bucket, Arc<Mutex<Vec<Request>>>) {
+fn recording_bucket() -> (Bucket, Arc<Mutex<Vec<Request>>>) {
     let requests = Arc::new(Mutex::new(Vec::new()));
-    let seen = Arc::clone(&requests);
+    let recorded = Arc::clone(&requests);
     let bucket = Bucket::start(move |request| {
-        seen.lock().unwrap().push(request.clone());
+        recorded.lock().unwrap().push(request.clone());
         None
     });
     (bucket, requests)
@@ -55,14 +55,14 @@ fn survives_one_failure_per_request() {
         let mut attempts = attempts.lock().unwrap();
         let has_failed = attempts.entry(format!("{} {}", request.method, request.url)).or_insert(false);
         *has_failed = !*has_failed;
-        let kinds = [
+        let faults = [
             Fault::error(503, "SlowDown"),
             Fault::Reset,
             Fault::Reply(502, "<html>".to_owned()),
             Fault::BrokenBody,
         ];
-        let usable = if request.is("GET", ".zst") { 4 } else { 3 };
-        has_failed.then(|| kinds[failures.fetch_add(1, SeqCst) % usable].clone())
+        let fault_count = if request.is("GET", ".zst") { 4 } else { 3 };
+        has_failed.then(|| faults[failures.fetch_add(1, SeqCst) % fault_count].clone())
     });
     back_up(&source.task(), &bucket.archive(), Shard).unwrap();
     assert!(source.primaries.iter().all(|primary| count(primary, "total_forks") == 1));
@@ -94,21 +94,21 @@ fn slow_part_does_not_block_others() {
 #[ignore = "needs VALKEY_SERVERS"]
 fn corrupt_upload_fails_and_keeps_older_backups() {
     let [source] = clusters([Cluster::start(&valkey("9."), (1, 0), "")]);
-    let changed = Arc::new(Mutex::new("nothing"));
-    let changed_file = Arc::clone(&changed);
+    let corrupt_suffix = Arc::new(Mutex::new("nothing"));
+    let shared_suffix = Arc::clone(&corrupt_suffix);
     let bucket = Bucket::start(move |request| {
-        request.is("PUT", *changed_file.lock().unwrap()).then_some(Fault::ChangedByte)
+        request.is("PUT", *shared_suffix.lock().unwrap()).then_some(Fault::ChangedByte)
     });
-    let make = || {
+    let take_backup = || {
         source.wait_for_forks();
         back_up(&source.task(), &bucket.archive(), Shard)
     };
-    let (_, good) = (make().unwrap(), make().unwrap().recent);
+    let (_, intact_backups) = (take_backup().unwrap(), take_backup().unwrap().recent);
     for file in [".zst", "manifest.json"] {
-        *changed.lock().unwrap() = file;
-        assert_refused(make(), "could not be read back intact");
+        *corrupt_suffix.lock().unwrap() = file;
+        assert_refused(take_backup(), "could not be read back intact");
         let catalog = bucket.archive().catalog().unwrap();
-        assert!(catalog.newest_first().map(|backup| &backup.name).eq(good.iter().map(|backup| &backup.name)));
+        assert!(catalog.newest_first().map(|backup| &backup.name).eq(intact_backups.iter().map(|backup| &backup.name)));
         assert_eq!(bucket.count_objects(), 4);
     }
 }
@@ -140,7 +140,7 @@ fn uploads_request_server_side_encryption() {
         (ServerSideEncryption::Kms(None), "aws:kms", None),
         (ServerSideEncryption::StorageKey, "AES256", None),
     ] {
-        let (bucket, requests) = recording();
+        let (bucket, requests) = recording_bucket();
         let settings =
             transfer::Bucket { server_side_encryption: Some(encryption), ..s3_bucket(&bucket.endpoint) };
         assert_usable(&s3_login().open(&s3_storage(settings)).unwrap());
@@ -153,7 +153,7 @@ fn uploads_request_server_side_encryption() {
 /// The hostname is only passed to the loopback proxy, and is never resolved.
 #[test]
 fn virtual_hosted_bucket_uses_authenticated_proxy() {
-    let (proxy, requests) = recording();
+    let (proxy, requests) = recording_bucket();
     let bucket = transfer::Bucket { is_virtual_hosted: true, ..s3_bucket("http://s3.localhost:9") };
     let proxy = Some(Proxy { url: proxy.endpoint.clone(), secret: Some("proxy".to_owned()) });
     let pod = s3_login().with_file(folders::PROXY, secret_keys::PROXY_USER, "me\n");
@@ -166,14 +166,14 @@ fn virtual_hosted_bucket_uses_authenticated_proxy() {
 
 #[test]
 fn missing_secret_error_lists_required_keys() {
-    let (server, _) = recording();
+    let (server, _) = recording_bucket();
     let opened = PodMounts::new().open(&s3_storage(s3_bucket(&server.endpoint)));
     assert_refused(opened.map(drop), "create it with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY");
 }
 
 #[test]
 fn gcs_authenticates_with_key_file() {
-    let (server, _) = recording();
+    let (server, _) = recording_bucket();
     let key = r#"{"private_key": "", "private_key_id": "", "client_email": "", "disable_oauth": true}"#;
     let (name, endpoint, secret) = (BUCKET.to_owned(), Some(server.endpoint), Some("key".to_owned()));
     let storage = storage_in(Place::Gcs(GcsBucket { name, endpoint, secret, ca_secret: None }));
@@ -215,7 +215,7 @@ fn errors_suggest_fix_and_redact_secrets() {
     let echo = format!(
         "<Error><Code>SignatureDoesNotMatch</Code><Message>No {SECRET_KEY}\nhere</Message><Body>x</Body></Error>"
     );
-    for (fault, sentence) in [
+    for (fault, expected) in [
         (
             Fault::error(404, "NoSuchBucket"),
             "(404 Not Found, NoSuchBucket, Some reason); create the bucket or container, or correct its name",
@@ -240,7 +240,7 @@ fn errors_suggest_fix_and_redact_secrets() {
         let bucket = Bucket::start(move |_| Some(fault.clone()));
         let host = bucket.endpoint.trim_start_matches("http://");
         let error = bucket.archive().storage.get("file").unwrap_err().to_string();
-        assert_eq!(error, format!("{host} rejected the request to read file {sentence}"));
+        assert_eq!(error, format!("{host} rejected the request to read file {expected}"));
     }
 }
 
@@ -278,20 +278,20 @@ fn distinguishes_gateway_404_from_missing_file() {
 
 #[test]
 fn rejects_invalid_settings_before_any_request() {
-    let (server, requests) = recording();
-    let usual = || s3_bucket(&server.endpoint);
+    let (server, requests) = recording_bucket();
+    let valid_bucket = || s3_bucket(&server.endpoint);
     for (bucket, message) in [
-        (transfer::Bucket { name: "my bucket".to_owned(), ..usual() }, "storage.s3.bucket \"my bucket\""),
-        (transfer::Bucket { name: "s3://b".to_owned(), ..usual() }, "storage.s3.bucket"),
-        (transfer::Bucket { region: Some("eu\n".to_owned()), ..usual() }, "storage.s3.region"),
-        (transfer::Bucket { is_virtual_hosted: true, ..usual() }, "set storage.s3.addressingStyle to Path"),
+        (transfer::Bucket { name: "my bucket".to_owned(), ..valid_bucket() }, "storage.s3.bucket \"my bucket\""),
+        (transfer::Bucket { name: "s3://b".to_owned(), ..valid_bucket() }, "storage.s3.bucket"),
+        (transfer::Bucket { region: Some("eu\n".to_owned()), ..valid_bucket() }, "storage.s3.region"),
+        (transfer::Bucket { is_virtual_hosted: true, ..valid_bucket() }, "set storage.s3.addressingStyle to Path"),
         (s3_bucket("http://127.0.0.1:99999"), "is not a valid URL"),
     ] {
         assert_refused(s3_login().open(&s3_storage(bucket)).map(drop), message);
     }
     let pod = s3_login().with_file(folders::LOGIN, secret_keys::S3_TOKEN, "two\nlines");
     assert_refused(
-        pod.open(&s3_storage(usual())).map(drop),
+        pod.open(&s3_storage(valid_bucket())).map(drop),
         "AWS_SESSION_TOKEN in the Secret key contains whitespace or invalid characters",
     );
     assert!(requests.lock().unwrap().is_empty());

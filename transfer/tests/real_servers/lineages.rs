@@ -34,14 +34,14 @@ impl Fixture {
     }
 
     /// Sets the key `order` and takes a backup.
-    fn back_up(&self, order: &str) -> BackedUp {
+    fn back_up(&self, order_value: &str) -> BackedUp {
         self.cluster.wait_for_forks();
-        self.cluster.client().run(&format!("SET order {order}"));
+        self.cluster.client().run(&format!("SET order {order_value}"));
         back_up_retaining(&self.task, &self.folder.plain(), (&self.keep, Shard)).unwrap()
     }
 
-    fn back_up_and_get_name(&self, order: &str) -> String {
-        self.back_up(order).recent.remove(0).name
+    fn back_up_and_get_name(&self, order_value: &str) -> String {
+        self.back_up(order_value).recent.remove(0).name
     }
 
     /// Restores a backup. Returns the value of the key `order` and the restore's result.
@@ -67,20 +67,20 @@ fn copy_folder(from: &Path, to: &Path) {
 #[ignore = "needs VALKEY_SERVERS"]
 fn holds_pre_loss_backup_until_released() {
     let mut fixture = Fixture::new();
-    let good = fixture.back_up_and_get_name("paid");
-    let (mark, last_good) = (Fingerprint::new("loss"), Some(good.clone()));
+    let last_intact = fixture.back_up_and_get_name("paid");
+    let (mark, last_good) = (Fingerprint::new("loss"), Some(last_intact.clone()));
     fixture.task.origin = Origin { mark, cause: LineageCause::ShardLost, last_good, ..Origin::default() };
     let (_, after) = (fixture.back_up("lost"), fixture.back_up("lost"));
-    assert_eq!(fixture.folder.names(), [&*good, &after.recent[0].name]);
+    assert_eq!(fixture.folder.names(), [&*last_intact, &after.recent[0].name]);
     assert_eq!(
         (&after.held[0].backup.name, after.held[0].reason),
-        (&good, HoldReason::Before(LineageCause::ShardLost))
+        (&last_intact, HoldReason::Before(LineageCause::ShardLost))
     );
     assert_refused(
         fixture.restore(&BackupChoice::Latest),
-        &format!("{good} (1 keys, the last before the loss of a shard)"),
+        &format!("{last_intact} (1 keys, the last before the loss of a shard)"),
     );
-    fixture.keep.released.insert(good);
+    fixture.keep.released.insert(last_intact);
     assert_eq!(fixture.back_up("new").held, []);
     assert_eq!(fixture.folder.names().len(), 1);
     assert_eq!(fixture.restore(&BackupChoice::Latest).unwrap().0, "new");
@@ -91,15 +91,15 @@ fn holds_pre_loss_backup_until_released() {
 fn unobserved_flush_starts_new_lineage() {
     let fixture = Fixture::new();
     let mut client = fixture.cluster.client();
-    for at in 0..100 {
-        client.run(&format!("SET key:{at} value"));
+    for i in 0..100 {
+        client.run(&format!("SET key:{i} value"));
     }
-    let good = fixture.back_up_and_get_name("paid");
+    let last_intact = fixture.back_up_and_get_name("paid");
     client.run("FLUSHALL");
     let (_, after) = (fixture.back_up("flushed"), fixture.back_up("flushed"));
     assert_eq!(
         (&after.held[0].backup.name, after.held[0].reason),
-        (&good, HoldReason::Before(LineageCause::KeysVanished))
+        (&last_intact, HoldReason::Before(LineageCause::KeysVanished))
     );
 }
 
@@ -117,8 +117,8 @@ fn only_complete_latest_restore_continues_lineage() {
     );
     let later = fixture.back_up_and_get_name("later");
     assert_eq!(fixture.restore(&BackupChoice::Latest).unwrap().0, "later");
-    let (order, loaded) = fixture.restore(&BackupChoice::Named(old.clone())).unwrap();
-    assert!(order == "old" && loaded.is_complete && loaded.warning.unwrap().contains(&later));
+    let (order_value, loaded) = fixture.restore(&BackupChoice::Named(old.clone())).unwrap();
+    assert!(order_value == "old" && loaded.is_complete && loaded.warning.unwrap().contains(&later));
     for (uid, cause, source) in [
         ("cccccccc", LineageCause::Restored, Some(&*old)),
         ("dddddddd", LineageCause::RestoreIncomplete, Some(&later)),
@@ -197,7 +197,7 @@ fn verify_detects_damage_and_refill_falls_back() {
     let mut fixture = Fixture::new();
     fixture.keep.last = 9;
     let [first, older, newest] =
-        ["first", "older", "newest"].map(|order| fixture.back_up_and_get_name(order));
+        ["first", "older", "newest"].map(|order_value| fixture.back_up_and_get_name(order_value));
     let check = |name: &str| verify(&fixture.folder.plain(), name, &Progress::default());
     let file = |backup: &str, name: &str| fixture.folder.path().join(backup).join(name);
     assert_eq!(

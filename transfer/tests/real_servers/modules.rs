@@ -38,8 +38,8 @@ impl Modules {
 
 fn write_notes(cluster: &Cluster, numbers: std::ops::Range<usize>) {
     let mut client = cluster.client();
-    for at in numbers {
-        client.run(&format!("NOTE.SET note:{at} {}", format!("{at}-").repeat(at * at + 1)));
+    for i in numbers {
+        client.run(&format!("NOTE.SET note:{i} {}", format!("{i}-").repeat(i * i + 1)));
     }
     client.run("NOTE.SET note:expiring text; PEXPIREAT note:expiring 4102444800000");
 }
@@ -77,12 +77,12 @@ fn restores_module_keys_across_shard_counts() {
 fn restore_fails_early_without_module() {
     let modules = Modules::compile();
     for line in ["8.0", "8.1", "9."] {
-        let start = |lines: &str| Cluster::start(&valkey(line), (1, 0), lines);
-        let [source, bare, other] = clusters([start(&modules.note), start(""), start(&modules.search)]);
+        let start = |config: &str| Cluster::start(&valkey(line), (1, 0), config);
+        let [source, no_module, other_module] = clusters([start(&modules.note), start(""), start(&modules.search)]);
         write_notes(&source, 0..3);
         let folder = Folder::new();
         back_up(&source.task(), &folder.plain(), Shard).unwrap();
-        for target in [bare, other] {
+        for target in [no_module, other_module] {
             target.client().run("SET untouched 1");
             let before = contents(&target);
             assert_refused(restore(&target.task(), &folder.plain()), MISSING_MODULE_ERROR);

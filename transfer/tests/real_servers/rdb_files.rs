@@ -51,7 +51,7 @@ fn gzipped(bytes: &[u8]) -> Vec<u8> {
 #[test]
 #[ignore = "needs VALKEY_SERVERS and REDIS_7"]
 fn loads_export_into_any_shard_count() {
-    let [source, one, more] = clusters([
+    let [source, one_shard, four_shards] = clusters([
         Cluster::start(&redis(7), (3, 0), "rdbcompression no"),
         Cluster::start(&valkey("8.0"), (1, 0), ""),
         Cluster::start(&valkey("9."), (4, 1), ""),
@@ -64,7 +64,7 @@ fn loads_export_into_any_shard_count() {
     volume.put("an export/shop-[3]#.rdb", &[save_rdb(&source.primaries[2]), vec![0; 500]].concat());
     volume.put("an export/notes.txt", b"no RDB");
     let expected = contents(&source);
-    for target in [one, more] {
+    for target in [one_shard, four_shards] {
         target.client().run("SET earlier 1");
         let loaded = volume
             .load(&target, &["an export/shop-*", "an export/shop-0001.rdb"], KeyFilter::default())
@@ -81,8 +81,8 @@ fn rejects_invalid_file_before_loading() {
         clusters([Cluster::standalone(&valkey("8.1"), 0), Cluster::start(&valkey("8.1"), (2, 0), "")]);
     fill(&source);
     let (volume, good) = (Volume::new(), save_rdb(&source.primaries[0]));
-    let mut changed = good.clone();
-    *changed.last_mut().unwrap() ^= 1;
+    let mut bad_checksum = good.clone();
+    *bad_checksum.last_mut().unwrap() ^= 1;
     let newer = Cluster::start(&valkey("9."), (1, 0), "appendonly yes\ncluster-databases 4");
     newer.wait_until_ready();
     fill_valkey_9(&newer);
@@ -90,10 +90,10 @@ fn rejects_invalid_file_before_loading() {
     target.client().run("SET untouched 1");
     let before = contents(&target);
     volume.put("good.rdb", &good);
-    for (bytes, words) in [
+    for (bytes, message) in [
         (&good[..good.len() / 2], "bad.rdb: the file is truncated; copy or export it again"),
         (&[], "bad.rdb: the file is truncated"),
-        (&changed, "bad.rdb: the snapshot is damaged: its checksum is wrong"),
+        (&bad_checksum, "bad.rdb: the snapshot is damaged: its checksum is wrong"),
         (b"PK\x03\x04 an archive", "it is a zip archive; extract"),
         (&gzipped(&[&[0; 257][..], b"ustar", &[0; 250], &good].concat()), "it is a tar archive; extract"),
         (b"some other file", "does not start with REDIS or VALKEY"),
@@ -108,7 +108,7 @@ fn rejects_invalid_file_before_loading() {
         ),
     ] {
         volume.put("bad.rdb", bytes);
-        assert_refused(volume.load(&target, &["*.rdb"], KeyFilter::default()), words);
+        assert_refused(volume.load(&target, &["*.rdb"], KeyFilter::default()), message);
     }
     let missing = volume.load(&target, &["good.rdb", "god.rdb"], KeyFilter::default());
     assert_refused(missing, "has no file that matches \"god.rdb\" (it has bad.rdb, good.rdb)");
@@ -148,8 +148,8 @@ fn retries_failed_range_requests() {
         (request.is("GET", ".rdb") && requests.fetch_add(1, SeqCst) % 5 == 1).then_some(Fault::BrokenBody)
     });
     bucket.archive().storage.put("dump.rdb", save_rdb(&source.primaries[0])).unwrap();
-    let top = Storage { path: String::new(), ..s3_storage(s3_bucket(&bucket.endpoint)) };
-    let loaded = s3_login().load_files(&target, top, &["shop/cache/*.rdb"], KeyFilter::default()).unwrap();
+    let bucket_root = Storage { path: String::new(), ..s3_storage(s3_bucket(&bucket.endpoint)) };
+    let loaded = s3_login().load_files(&target, bucket_root, &["shop/cache/*.rdb"], KeyFilter::default()).unwrap();
     assert_eq!(loaded.source, "shop/cache/dump.rdb");
     assert_equal(&target, &contents(&source));
 }
@@ -206,12 +206,12 @@ fn by_hand_other_files_match_reference_server() {
         let mut reference = Cluster::standalone(&program, 0);
         fs::write(reference.primaries[0].dir().join("dump.rdb"), bytes).unwrap();
         reference.primaries[0].restart_keeping_id();
-        let (mut found, mut expected) = (contents(&target), contents(&reference));
+        let (mut actual, mut expected) = (contents(&target), contents(&reference));
         // If a stream's stored length is wrong, the reference server keeps it, whereas the loader
         // corrects it.
         let mut corrected = String::new();
         for key in reference.client().run("KEYS *").items().iter().map(Value::text) {
-            let query = |cluster: &Cluster, words: &[&str]| cluster.client().call(words);
+            let query = |cluster: &Cluster, args: &[&str]| cluster.client().call(args);
             if query(&reference, &["TYPE", &key]).text() == "stream"
                 && query(&reference, &["XLEN", &key]) != query(&target, &["XLEN", &key])
             {
@@ -222,22 +222,22 @@ fn by_hand_other_files_match_reference_server() {
                     Value::Number(entries.items().len().try_into().unwrap())
                 );
                 assert!(
-                    found.remove(&format!("0 {key}")).and(expected.remove(&format!("0 {key}"))).is_some()
+                    actual.remove(&format!("0 {key}")).and(expected.remove(&format!("0 {key}"))).is_some()
                 );
                 corrected = format!(", and a corrected length of {key}");
             }
         }
-        assert_eq!(found, expected, "{}", file.display());
+        assert_eq!(actual, expected, "{}", file.display());
         println!("equal {} with {} keys{corrected}", file.display(), loaded.keys);
     }
 }
 
-fn find_files(folder: &Path, found: &mut Vec<PathBuf>) {
+fn find_files(folder: &Path, files: &mut Vec<PathBuf>) {
     for path in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
         if path.is_dir() {
-            find_files(&path, found);
-        } else if path.extension().is_some_and(|end| end == "rdb") {
-            found.push(path);
+            find_files(&path, files);
+        } else if path.extension().is_some_and(|extension| extension == "rdb") {
+            files.push(path);
         }
     }
 }

@@ -43,12 +43,12 @@ fn rejects_damaged_backup_without_fallback() {
         source.wait_for_forks();
         let backup = folder.path().join(&back_up(&source.task(), &archive, Shard).unwrap().recent[0].name);
         let suffix = if archive.keys.is_some() { ".enc" } else { "" };
-        let refuses = |file: &str, change: &dyn Fn(Vec<u8>) -> Option<Vec<u8>>, message| {
-            let (path, aside) = (backup.join(file), backup.join("aside"));
-            fs::rename(&path, &aside).unwrap();
-            change(fs::read(&aside).unwrap()).inspect(|bytes| fs::write(&path, bytes).unwrap());
+        let assert_rejects = |file: &str, change: &dyn Fn(Vec<u8>) -> Option<Vec<u8>>, message| {
+            let (path, original) = (backup.join(file), backup.join("aside"));
+            fs::rename(&path, &original).unwrap();
+            change(fs::read(&original).unwrap()).inspect(|bytes| fs::write(&path, bytes).unwrap());
             assert_refused_before_loading(&target, &target.task(), &archive, message);
-            fs::rename(aside, path).unwrap();
+            fs::rename(original, path).unwrap();
         };
         let flip = |mut bytes: Vec<u8>| {
             bytes[20] ^= 1;
@@ -56,12 +56,12 @@ fn rejects_damaged_backup_without_fallback() {
         };
         let truncate = |bytes: Vec<u8>| Some(bytes[..bytes.len() - 1].to_vec());
         for part in ["0/000003.zst", "0/000006.zst", "1/000000.zst"].map(|part| format!("{part}{suffix}")) {
-            refuses(&part, &|_| None, "is missing");
-            refuses(&part, &flip, "is damaged");
-            refuses(&part, &truncate, "is damaged");
-            refuses(&part, &|_| fs::read(backup.join(format!("0/000000.zst{suffix}"))).ok(), "is damaged");
+            assert_rejects(&part, &|_| None, "is missing");
+            assert_rejects(&part, &flip, "is damaged");
+            assert_rejects(&part, &truncate, "is damaged");
+            assert_rejects(&part, &|_| fs::read(backup.join(format!("0/000000.zst{suffix}"))).ok(), "is damaged");
         }
-        refuses("manifest.json", &truncate, "manifest is damaged");
+        assert_rejects("manifest.json", &truncate, "manifest is damaged");
         let salt = archive.keys.as_ref().map(|_| ("\"salt\":\"", "\"salt\":\"0", "is damaged"));
         let edits = [
             ("\"format\":1", "\"format\":3", "upgrade the operator"),
@@ -71,21 +71,21 @@ fn rejects_damaged_backup_without_fallback() {
             ("\"shard\":1", "\"shard\":0", "is damaged"),
         ];
         for (from, to, message) in edits.into_iter().chain(salt) {
-            refuses(
+            assert_rejects(
                 "manifest.json",
                 &|json| Some(String::from_utf8(json).ok()?.replace(from, to).into()),
                 message,
             );
         }
     }
-    let other = b"another key that has enough characters";
+    let other_key = b"another key that has enough characters";
     for (archive, message) in [
         (folder.plain(), "is encrypted; set storage.encryption"),
-        (folder.encrypted(other, &[]), "an unknown key"),
+        (folder.encrypted(other_key, &[]), "an unknown key"),
     ] {
         assert_refused_before_loading(&target, &target.task(), &archive, message);
     }
-    restore(&target.task(), &folder.encrypted(other, &[[KEY, b"\n"].concat()])).unwrap();
+    restore(&target.task(), &folder.encrypted(other_key, &[[KEY, b"\n"].concat()])).unwrap();
     assert_equal(&target, &contents(&source));
 }
 
@@ -113,13 +113,13 @@ fn rejects_oversized_data_with_advice() {
         assert_refused_before_loading(&target, &task, &folder.plain(), setting);
         call(node, &format!("CONFIG SET {setting} {large}"));
     }
-    let fails = |command, message| {
-        let result = folder.interrupt(THIRD_PART, |from| restore(&task, from), || drop(call(node, command)));
+    let assert_fails_after = |command, message| {
+        let result = folder.interrupt(THIRD_PART, |archive| restore(&task, archive), || drop(call(node, command)));
         assert_refused(result, message);
     };
-    fails("CONFIG SET maxmemory 20mb", "OOM command not allowed");
+    assert_fails_after("CONFIG SET maxmemory 20mb", "OOM command not allowed");
     call(node, "CONFIG SET maxmemory 0");
-    fails("ACL SETUSER _restore -restore", "RESTORE \"");
+    assert_fails_after("ACL SETUSER _restore -restore", "RESTORE \"");
     fill_valkey_9(&source);
     back_up(&source.task(), &folder.plain(), Shard).unwrap();
     assert_refused_before_loading(
@@ -134,7 +134,7 @@ fn assert_survives(shape: (u16, u16), fault: impl FnOnce(&mut Cluster)) {
     let [source, mut target] = source_and_target(shape);
     let (folder, task) = (Folder::new(), target.task());
     back_up(&source.task(), &folder.plain(), Shard).unwrap();
-    let loaded = folder.interrupt(THIRD_PART, |from| restore(&task, from), || fault(&mut target)).unwrap();
+    let loaded = folder.interrupt(THIRD_PART, |archive| restore(&task, archive), || fault(&mut target)).unwrap();
     let expected = contents(&source);
     assert_equal(&target, &expected);
     assert_eq!(loaded.keys, expected.len() as u64 - 1);

@@ -17,9 +17,9 @@ const TENANTS: [&str; 4] = ["b", "c", "f", "g"];
 fn requested_layout(target: &Cluster, task: &Task, folder: &Folder) -> Vec<Slots> {
     target.client().run("SET left-over 1");
     let result = restore(task, &folder.plain());
-    let Err(Error::NeedsLayout(division)) = result else { panic!("{result:?}") };
+    let Err(Error::NeedsLayout(encoded_layout)) = result else { panic!("{result:?}") };
     assert!(target.primaries.iter().all(|primary| call(primary, "RANDOMKEY").text().is_empty()));
-    division.parts(&task.slots).unwrap()
+    encoded_layout.parts(&task.slots).unwrap()
 }
 
 /// Assigns these slots to empty primaries, as the operator would.
@@ -42,16 +42,16 @@ fn assign_slots(target: &Cluster, layout: &[Slots]) {
 #[ignore = "needs VALKEY_SERVERS"]
 fn skewed_data_gets_new_layout() {
     for line in ["8.0", "9."] {
-        let start = |shards, lines| Cluster::start(&valkey(line), (shards, 0), lines);
+        let start = |shards, config| Cluster::start(&valkey(line), (shards, 0), config);
         let [source, target] = clusters([start(1, ""), start(2, "maxmemory 32mb")]);
         let (folder, mut client) = (Folder::new(), source.client());
-        for (tenant, at) in TENANTS.iter().flat_map(|tenant| (0..100).map(move |at| (tenant, at))) {
-            client.call(&["SET", &format!("{{{tenant}}}{at}"), &"x".repeat(100_000)]);
+        for (tenant, i) in TENANTS.iter().flat_map(|tenant| (0..100).map(move |i| (tenant, i))) {
+            client.call(&["SET", &format!("{{{tenant}}}{i}"), &"x".repeat(100_000)]);
         }
         back_up(&source.task(), &folder.plain(), Shard).unwrap();
 
-        let three = Task { reshard_to: Some(3), ..target.task() };
-        assert_eq!(requested_layout(&target, &three, &folder).len(), 3);
+        let three_shard_task = Task { reshard_to: Some(3), ..target.task() };
+        assert_eq!(requested_layout(&target, &three_shard_task, &folder).len(), 3);
         assign_slots(&target, &requested_layout(&target, &target.task(), &folder));
         assert_eq!(restore(&target.task(), &folder.plain()).unwrap().keys, 400);
         assert_equal(&target, &contents(&source));

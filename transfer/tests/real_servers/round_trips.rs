@@ -22,7 +22,7 @@ const DATABASES: &str = "cluster-databases 4";
 #[ignore = "needs VALKEY_SERVERS"]
 fn restores_all_types_across_shard_counts() {
     let program = valkey("9.");
-    let [source, five, two] =
+    let [source, five_shards, two_shards] =
         clusters([(3, 1), (5, 1), (2, 0)].map(|shape| Cluster::start(&program, shape, DATABASES)));
     fill(&source);
     fill_valkey_9(&source);
@@ -31,7 +31,7 @@ fn restores_all_types_across_shard_counts() {
         .run(&format!("SETRANGE large {} end", if is_full_suite() { 100 << 20 } else { 20 << 20 }));
     let expected = contents(&source);
     let (plain, encrypted) = (Folder::new(), Folder::new());
-    for (archive, target) in [(plain.plain(), &five), (encrypted.encrypted(KEY, &[]), &two)] {
+    for (archive, target) in [(plain.plain(), &five_shards), (encrypted.encrypted(KEY, &[]), &two_shards)] {
         source.wait_until_ready();
         let backup = back_up(&source.task(), &archive, Shard).unwrap().recent.remove(0);
         target.client().run("SET left-by-an-earlier-attempt 1");
@@ -40,7 +40,7 @@ fn restores_all_types_across_shard_counts() {
         assert_eq!([backup.keys, loaded.keys], [expected.len() as u64 - 1; 2]);
         assert_eq!((loaded.source, loaded.warning), (backup.name, None));
     }
-    for (primary, replica) in five.primaries.iter().zip(&five.replicas) {
+    for (primary, replica) in five_shards.primaries.iter().zip(&five_shards.replicas) {
         assert_eq!(call(primary, "DBSIZE"), call(replica, "DBSIZE"));
     }
     assert!(source.replicas.iter().all(|replica| count(replica, "total_forks") > 0));
@@ -79,48 +79,48 @@ fn refill_skips_other_shards_and_expired_keys() {
     restore(&Task { slots: Slots::share(0, 2), ..cluster.task() }, &folder.plain()).unwrap();
     wait_until("the empty hash is gone", || client.run("EXISTS {b}all") == Value::Number(0));
     assert_equal(&cluster, &expected);
-    let part = Task { slots: Slots::share(0, 4), ..cluster.task() };
-    assert_refused(restore(&part, &folder.plain()), "owns slots other than those being loaded");
+    let partial_task = Task { slots: Slots::share(0, 4), ..cluster.task() };
+    assert_refused(restore(&partial_task, &folder.plain()), "owns slots other than those being loaded");
 }
 
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn retention_spares_other_clusters() {
     let [cluster] = clusters([Cluster::start(&valkey("9."), (1, 0), "")]);
-    let (folder, mut other) = (Folder::new(), cluster.task());
-    other.cluster.uid = "ffffffff-0000".to_owned();
-    let make = |task: &Task, archive: &Archive, last, days| {
+    let (folder, mut other_task) = (Folder::new(), cluster.task());
+    other_task.cluster.uid = "ffffffff-0000".to_owned();
+    let take_backup = |task: &Task, archive: &Archive, last, days| {
         cluster.wait_for_forks();
         cluster.client().run("INCR backups");
         back_up_retaining(task, archive, (&Retention::new(last, days), Shard)).unwrap()
     };
-    let name = |task: &Task, last, days| make(task, &folder.plain(), last, days).recent.remove(0).name;
+    let new_backup_name = |task: &Task, last, days| take_backup(task, &folder.plain(), last, days).recent.remove(0).name;
     // A Pod that is killed leaves parts without a manifest.
     fs::create_dir_all(folder.path().join("20200101T000000Z-0123abcd/0")).unwrap();
-    let own = cluster.task();
-    let all = [name(&own, 1, 1), name(&other, 1, 0), name(&own, 1, 1), name(&own, 1, 1)];
-    assert_eq!(folder.names(), all);
-    let newest = name(&own, 2, 0);
-    assert_eq!(folder.names(), [&*all[1], &all[3], &newest]);
+    let own_task = cluster.task();
+    let names = [new_backup_name(&own_task, 1, 1), new_backup_name(&other_task, 1, 0), new_backup_name(&own_task, 1, 1), new_backup_name(&own_task, 1, 1)];
+    assert_eq!(folder.names(), names);
+    let newest = new_backup_name(&own_task, 2, 0);
+    assert_eq!(folder.names(), [&*names[1], &names[3], &newest]);
 
-    let forbid = |request: &str| request.starts_with("delete") && !request.ends_with("/0");
+    let is_forbidden = |request: &str| request.starts_with("delete") && !request.ends_with("/0");
     let locked =
-        folder.with_hook(move |r| if forbid(r) { Err(Error::Refused("locked".into())) } else { Ok(()) });
-    let backup = make(&own, &locked, 1, 0);
+        folder.with_hook(move |r| if is_forbidden(r) { Err(Error::Refused("locked".into())) } else { Ok(()) });
+    let backup = take_backup(&own_task, &locked, 1, 0);
     assert_eq!((backup.recent.len(), backup.warning.as_deref()), (4, Some("locked")));
 
     let load = |task: &Task, choice: BackupChoice, may_be_missing| {
         restore_backup(task, &folder.plain(), (&choice, may_be_missing))
             .map(|_| cluster.client().run("GET backups").text())
     };
-    assert_eq!(load(&other, BackupChoice::LatestOwn, false).unwrap(), "2");
-    assert_refused(load(&other, BackupChoice::Latest, false), "latest is ambiguous");
-    assert_eq!(load(&other, BackupChoice::Named(newest.clone()), false).unwrap(), "5");
+    assert_eq!(load(&other_task, BackupChoice::LatestOwn, false).unwrap(), "2");
+    assert_refused(load(&other_task, BackupChoice::Latest, false), "latest is ambiguous");
+    assert_eq!(load(&other_task, BackupChoice::Named(newest.clone()), false).unwrap(), "5");
     for may_be_missing in [false, true] {
-        assert_refused(load(&own, BackupChoice::Named(all[0].clone()), may_be_missing), &newest);
+        assert_refused(load(&own_task, BackupChoice::Named(names[0].clone()), may_be_missing), &newest);
     }
-    other.cluster.uid = "eeeeeeee-0000".to_owned();
-    assert_eq!(load(&other, BackupChoice::LatestOwn, true).unwrap(), "");
+    other_task.cluster.uid = "eeeeeeee-0000".to_owned();
+    assert_eq!(load(&other_task, BackupChoice::LatestOwn, true).unwrap(), "");
 }
 
 /// The fixtures in `tests/kept_backups` must never change. Run with `KEEP_BACKUP=NAME` to add a fixture

@@ -11,7 +11,7 @@ use crate::support::{
 };
 
 /// If this environment variable holds a task, the test acts as the backup child process.
-const TASK: &str = "STOPPED_BACKUP_TASK";
+const TASK_VARIABLE: &str = "STOPPED_BACKUP_TASK";
 
 /// The backup child process, which is killed on drop.
 struct Process(Child);
@@ -26,7 +26,7 @@ impl Drop for Process {
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn fork_exits_before_writes_resume() {
-    if let Ok(task) = std::env::var(TASK) {
+    if let Ok(task) = std::env::var(TASK_VARIABLE) {
         back_up(&serde_json::from_str(&task).unwrap(), &Folder::new().plain(), Consistency::Shard).unwrap();
         return;
     }
@@ -62,15 +62,15 @@ fn assert_survives(program: &str, replicas: u16, signal: &str) {
     with_background(write, || {
         let (folder, mut command) =
             (tempfile::tempdir().unwrap(), Command::new(std::env::current_exe().unwrap()));
-        command.args(["--ignored", "stopped_backup::"]).env(TASK, task).env("TMPDIR", folder.path());
+        command.args(["--ignored", "stopped_backup::"]).env(TASK_VARIABLE, task).env("TMPDIR", folder.path());
         let process = Process(command.spawn().unwrap());
         wait_until("the node forks", is_forked);
-        let (forks, at_fork) = (count(node, "total_forks"), writes());
+        let (forks, writes_at_fork) = (count(node, "total_forks"), writes());
         // This outlasts the dead man's switch, so the guard must have renewed it.
         wait_until("the fork has run for 5 s", || {
             is_forked() && count(node, "rdb_current_bgsave_time_sec") >= 5
         });
-        assert!(count(node, "total_forks") == forks && writes() > at_fork);
+        assert!(count(node, "total_forks") == forks && writes() > writes_at_fork);
         assert!(
             Command::new("kill")
                 .args(["-s", signal, &process.0.id().to_string()])
@@ -78,19 +78,19 @@ fn assert_survives(program: &str, replicas: u16, signal: &str) {
                 .unwrap()
                 .success()
         );
-        let (stopped, at_fault) = (Instant::now(), writes());
+        let (stopped, writes_at_fault) = (Instant::now(), writes());
         // Allow a few more writes, because the guard admits writers for up to 50 ms at a time. If the
         // reader is killed, the fork exits when it writes its next key.
         wait_until("the fork ends", || {
             let (writes, has_reader) = (writes(), count(node, "connected_slaves") > 0);
             assert!(
-                !has_reader || writes <= at_fault + 20,
+                !has_reader || writes <= writes_at_fault + 20,
                 "{program}, {signal}: writes resumed during the fork"
             );
             !is_forked()
         });
-        let (fork_ended, at_end) = (stopped.elapsed(), writes());
-        wait_until("writes resume", || writes() > at_end + 10);
+        let (fork_ended, writes_at_fork_exit) = (stopped.elapsed(), writes());
+        wait_until("writes resume", || writes() > writes_at_fork_exit + 10);
         let resumed_after = stopped.elapsed();
         println!(
             "{program}, {replicas} replicas, {signal}: fork ended after {fork_ended:.1?}, writes after {resumed_after:.1?}"

@@ -15,10 +15,10 @@ use crate::support::import::{Import, follow, source_at, start_target};
 use crate::support::{Client, Cluster, clusters, connect, contents, contents_at, redis, valkey, wait_until};
 
 /// Maximum number of attempts to generate a variant that is valid and has an effect.
-const ATTEMPTS: u64 = 60;
+const MAX_ATTEMPTS: u64 = 60;
 
 /// How many variants of each command have to reach the import.
-fn variants() -> u64 {
+fn variants_per_command() -> u64 {
     std::env::var("VARIANTS").map_or(6, |text| text.parse().unwrap())
 }
 
@@ -40,9 +40,9 @@ impl Trial<'_> {
     fn prepare(&mut self, command: &Command) -> Vec<String> {
         let tag = if self.rng.random_bool(0.5) { "{tag}" } else { "" };
         let keys = ["a", "b", "c"].map(|name| format!("{tag}{name}")).to_vec();
-        let any = ["string", "list", "set", "sorted-set", "hash", "stream"];
+        let all_types = ["string", "list", "set", "sorted-set", "hash", "stream"];
         let kind = if command.group == "generic" {
-            any[self.rng.random_range(0..any.len())]
+            all_types[self.rng.random_range(0..all_types.len())]
         } else {
             &command.group
         };
@@ -90,27 +90,27 @@ impl Trial<'_> {
             format!("DUMP {}", keys[0])
         };
         let payload = if let Value::Text(payload) = self.client.run(&dump) { payload } else { Vec::new() };
-        let other = self.other.primaries[0].addr();
+        let migrate_target = self.other.primaries[0].addr();
         let timeout = if command.name == "migrate" { "9000" } else { "0.001" };
         let fixed_values = [
             ("serialized-value", payload),
             ("function-code", "#!lua name=b\nredis.register_function('b', function() end)".into()),
-            ("host", other.ip().to_string().into()),
-            ("port", other.port().to_string().into()),
+            ("host", migrate_target.ip().to_string().into()),
+            ("port", migrate_target.port().to_string().into()),
             ("timeout", timeout.into()),
             // One dimension, for `VADD … FP32`.
             ("vector", 1.5_f32.to_le_bytes().into()),
         ];
-        let words = Generator { rng: &mut self.rng, keys, fixed_values: &fixed_values, declared_count: None }
+        let args = Generator { rng: &mut self.rng, keys, fixed_values: &fixed_values, declared_count: None }
             .generate(command);
         // The command would block waiting for a new entry.
-        if words.iter().any(|word| word.eq_ignore_ascii_case(b"BLOCK")) {
+        if args.iter().any(|arg| arg.eq_ignore_ascii_case(b"BLOCK")) {
             return false;
         }
-        self.last = words.join(&b' ').escape_ascii().to_string();
+        self.last = args.join(&b' ').escape_ascii().to_string();
         let before = self.offset();
         // Allow for a replication `PING`, which is 14 bytes.
-        self.client.0[0].call(&words).is_ok() && self.offset() > before + 14
+        self.client.0[0].call(&args).is_ok() && self.offset() > before + 14
     }
 
     /// Waits until the import has applied all writes or has ended. Uses two markers, because the first
@@ -129,7 +129,7 @@ impl Trial<'_> {
     fn try_variant(&mut self, command: &Command, seed: u64, import: &Import) -> bool {
         self.rng = StdRng::seed_from_u64(seed);
         let keys = self.prepare(command);
-        if !(0..ATTEMPTS).any(|_| self.send(command, &keys)) {
+        if !(0..MAX_ATTEMPTS).any(|_| self.send(command, &keys)) {
             return false;
         }
         self.wait_for(import);
@@ -142,11 +142,11 @@ impl Trial<'_> {
     /// Asserts that the target matches the source, or else a real replica of it. Some consumer group
     /// changes are not replicated, such as a new consumer that received no entries.
     fn assert_arrived(&mut self) {
-        let found = contents(self.target);
-        if found != contents(self.source) {
+        let actual = contents(self.target);
+        if actual != contents(self.source) {
             self.client.run("WAIT 1 0");
             let replica = Client(vec![connect(self.source.replicas[0].addr())]);
-            assert_eq!(found, contents_at(replica), "after {}", self.last);
+            assert_eq!(actual, contents_at(replica), "after {}", self.last);
         }
     }
 }
@@ -154,13 +154,13 @@ impl Trial<'_> {
 /// Returns the variants to try, each with its own seed. A variant's use of random numbers depends on
 /// the server's replies, which must not affect later variants.
 fn seeded_variants<'a>(commands: &'a [Command], rng: &mut StdRng) -> Vec<(&'a Command, u64)> {
-    let mut all = Vec::new();
+    let mut seeded = Vec::new();
     for command in commands {
-        for _ in 0..variants() {
-            all.push((command, rng.random()));
+        for _ in 0..variants_per_command() {
+            seeded.push((command, rng.random()));
         }
     }
-    all
+    seeded
 }
 
 /// Returns the commands that had a rejected variant, and the commands that never had an effect on the
@@ -179,18 +179,18 @@ fn try_all_commands(program: &str, target: Cluster) -> [String; 2] {
         rng: StdRng::seed_from_u64(seed),
         last: String::new(),
     };
-    let mut left = seeded_variants(&commands, &mut trial.rng);
+    let mut remaining = seeded_variants(&commands, &mut trial.rng);
     let (mut refused, mut tried) = (BTreeSet::new(), BTreeSet::new());
-    while !left.is_empty() {
+    while !remaining.is_empty() {
         trial.client.run("FLUSHALL");
         let mut current = "";
         let result = follow(&target.task(), &source_at(&source.primaries[0]), |import| {
-            while let Some((command, seed)) = left.pop() {
+            while let Some((command, seed)) = remaining.pop() {
                 current = &command.name;
                 tried.extend(trial.try_variant(command, seed, import).then_some(current));
                 if import.report().last_restart.is_some() {
                     // Skip this command's other variants, because each restart adds a retry delay.
-                    left.retain(|(other, _)| other.name != current);
+                    remaining.retain(|(other, _)| other.name != current);
                 }
                 if import.has_ended() || import.report().last_restart.is_some() {
                     break;
@@ -218,10 +218,10 @@ fn try_all_commands(program: &str, target: Cluster) -> [String; 2] {
 }
 
 #[track_caller]
-fn assert_subset(found: &str, expected: &str) {
-    let others: Vec<&str> =
-        found.split_whitespace().filter(|name| !expected.split(' ').any(|own| own == *name)).collect();
-    assert!(others.is_empty(), "unexpected commands: {others:?}");
+fn assert_subset(actual: &str, expected: &str) {
+    let unexpected: Vec<&str> =
+        actual.split_whitespace().filter(|name| !expected.split(' ').any(|allowed| allowed == *name)).collect();
+    assert!(unexpected.is_empty(), "unexpected commands: {unexpected:?}");
 }
 
 #[test]

@@ -71,8 +71,8 @@ fn imports_under_writes(name: &str, source: Cluster, target: Cluster) {
         for disconnects in 1..=2 {
             wait_for_writes();
             source.call_all("CLIENT KILL TYPE replica");
-            let continues = |primary| count(primary, "sync_partial_ok") == disconnects;
-            wait_until("the import resumes", || source.primaries.iter().all(continues));
+            let has_resumed = |primary| count(primary, "sync_partial_ok") == disconnects;
+            wait_until("the import resumes", || source.primaries.iter().all(has_resumed));
         }
         wait_for_writes();
     };
@@ -159,7 +159,7 @@ fn restarts_after_swapdb_or_backlog_overflow() {
         assert_eq!(count(server, "sync_full"), 2);
         assert!(import.report().last_restart.unwrap().contains("ran SWAPDB"));
         client.run("MULTI; CLIENT KILL TYPE replica; DEL deleted");
-        (0..8).for_each(|at| drop(client.call(&["SET", &at.to_string(), &"x".repeat(100_000)])));
+        (0..8).for_each(|i| drop(client.call(&["SET", &i.to_string(), &"x".repeat(100_000)])));
         client.run("EXEC");
         wait_until("the import restarts", || count(server, "sync_full") > 2);
     };
@@ -202,16 +202,16 @@ fn unsupported_import_fails_with_advice() {
     let [source, target, old] =
         clusters([Cluster::standalone(&valkey("8.0"), 0), start_target("8.1", (2, 0)), old]);
     let (server, mut client) = (&source.primaries[0], source.client());
-    let once = |target: &Cluster| import_once(&target.task(), &source_at(server));
+    let import_into = |target: &Cluster| import_once(&target.task(), &source_at(server));
     fill(&source);
     assert_refused(follow(&old.task(), &source_at(server), |_| {}), "Valkey 8.0.1 cannot follow");
-    once(&old).unwrap();
+    import_into(&old).unwrap();
     assert_equal(&old, &contents(&source));
-    let selects = |_: &Import| drop(client.run("SELECT 1; SET other 1"));
-    assert_refused(follow(&target.task(), &source_at(server), selects), "spec.restore.sourceDatabases");
-    assert_refused(once(&target), "keys in database 1");
+    let write_to_database_1 = |_: &Import| drop(client.run("SELECT 1; SET other 1"));
+    assert_refused(follow(&target.task(), &source_at(server), write_to_database_1), "spec.restore.sourceDatabases");
+    assert_refused(import_into(&target), "keys in database 1");
     client.run("CONFIG SET requirepass secret");
-    assert_refused(once(&target), "NOAUTH");
+    assert_refused(import_into(&target), "NOAUTH");
 }
 
 #[test]

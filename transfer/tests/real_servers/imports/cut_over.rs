@@ -14,7 +14,7 @@ use crate::support::{
 };
 
 /// An idle time that exceeds any gap between writes in these tests, even on a busy machine.
-const IDLE: Duration = Duration::from_secs(3);
+const IDLE_TIME: Duration = Duration::from_secs(3);
 
 fn redis_and_target(replicas: u16) -> [Cluster; 2] {
     clusters([Cluster::standalone(&redis(7), replicas), start_target("9.", (1, 0))])
@@ -48,7 +48,7 @@ fn cutover_waits_for_writers_but_ignores_expiry() {
         });
     };
     let loaded =
-        follow_with_idle_time(&target.task(), &source_at(&source.primaries[0]), IDLE, meanwhile).unwrap();
+        follow_with_idle_time(&target.task(), &source_at(&source.primaries[0]), IDLE_TIME, meanwhile).unwrap();
     assert_eq!(loaded.warning, None);
     assert_eq!(target.client().run("LLEN jobs"), source.client().run("LLEN jobs"));
     let keys = loaded.keys;
@@ -82,7 +82,7 @@ fn cutover_ignores_hash_field_expiry() {
     let script = "for at = 1, 900 do redis.call('HSETEX', at, 'PX', at * 100, 'FIELDS', 1, 'f', 1) end";
     source.client().call(&["EVAL", script, "0"]);
     let loaded =
-        follow_with_idle_time(&target.task(), &source_at(&source.primaries[0]), IDLE, |_| {}).unwrap();
+        follow_with_idle_time(&target.task(), &source_at(&source.primaries[0]), IDLE_TIME, |_| {}).unwrap();
     assert!(loaded.keys > 0 && loaded.is_complete);
 }
 
@@ -143,10 +143,10 @@ fn unresponsive_source_requires_forced_cutover() {
 #[test]
 #[ignore = "needs VALKEY_SERVERS and REDIS_7"]
 fn lag_is_unknown_while_source_loads() {
-    let slow = "key-load-delay 100000\nloading-process-events-interval-bytes 1024\nrdbcompression no";
+    let slow_load_config = "key-load-delay 100000\nloading-process-events-interval-bytes 1024\nrdbcompression no";
     let [mut source, target] =
-        clusters([Cluster::start(&redis(7), (1, 0), slow), start_target("9.", (1, 0))]);
-    (0..900).for_each(|at| drop(source.client().run(&format!("SETRANGE {at} 1024 x"))));
+        clusters([Cluster::start(&redis(7), (1, 0), slow_load_config), start_target("9.", (1, 0))]);
+    (0..900).for_each(|i| drop(source.client().run(&format!("SETRANGE {i} 1024 x"))));
     let imported = source_at(&source.primaries[0]);
     let restart = |import: &Import| {
         source.client().run("SAVE");

@@ -15,20 +15,20 @@ pub(super) struct Command {
 
 /// Returns all commands that the server marks as writes.
 pub(super) fn write_commands(server: &mut Connection) -> Vec<Command> {
-    let (table, mut all) = (server.call(&["COMMAND"]).unwrap(), Vec::new());
+    let (table, mut commands) = (server.call(&["COMMAND"]).unwrap(), Vec::new());
     for info in table.items().iter().flat_map(|info| info.items()[9].items().iter().chain([info])) {
         if info.items()[2].texts().any(|flag| flag == b"write") {
             let name = info.items()[0].text().to_lowercase();
             let docs = server.call(&["COMMAND", "DOCS", &name]).unwrap().items()[1].clone();
-            all.push(Command {
+            commands.push(Command {
                 name,
                 group: docs.field("group").text(),
                 arguments: docs.field("arguments").clone(),
             });
         }
     }
-    all.sort_by(|a, b| a.name.cmp(&b.name));
-    all
+    commands.sort_by(|a, b| a.name.cmp(&b.name));
+    commands
 }
 
 /// Generates one random command.
@@ -44,46 +44,46 @@ pub(super) struct Generator<'a> {
 
 impl Generator<'_> {
     pub(super) fn generate(mut self, command: &Command) -> Vec<Vec<u8>> {
-        let mut words: Vec<Vec<u8>> = command.name.split('|').map(Vec::from).collect();
-        self.add_all(&command.arguments, &mut words);
-        words
+        let mut argv: Vec<Vec<u8>> = command.name.split('|').map(Vec::from).collect();
+        self.add_all(&command.arguments, &mut argv);
+        argv
     }
 
-    fn add_all(&mut self, arguments: &Value, words: &mut Vec<Vec<u8>>) {
+    fn add_all(&mut self, arguments: &Value, argv: &mut Vec<Vec<u8>>) {
         for argument in arguments.items() {
             if !has_flag(argument, "optional") || self.rng.random_bool(0.4) {
-                self.add(argument, words);
+                self.add(argument, argv);
             }
         }
     }
 
-    fn add(&mut self, argument: &Value, words: &mut Vec<Vec<u8>>) {
+    fn add(&mut self, argument: &Value, argv: &mut Vec<Vec<u8>>) {
         let count = if has_flag(argument, "multiple") {
             self.declared_count.unwrap_or_else(|| self.rng.random_range(1..=3))
         } else {
             1
         };
-        for at in 0..count {
+        for i in 0..count {
             if let Value::Text(token) = argument.field("token")
-                && (at == 0 || has_flag(argument, "multiple_token"))
+                && (i == 0 || has_flag(argument, "multiple_token"))
             {
-                words.push(token.clone());
+                argv.push(token.clone());
             }
-            let parts = argument.field("arguments");
+            let children = argument.field("arguments");
             match argument.field("type").text().as_str() {
                 "pure-token" => {}
-                "block" => self.add_all(parts, words),
+                "block" => self.add_all(children, argv),
                 "oneof" => {
-                    let chosen = self.rng.random_range(0..parts.items().len());
-                    self.add(&parts.items()[chosen], words);
+                    let chosen = self.rng.random_range(0..children.items().len());
+                    self.add(&children.items()[chosen], argv);
                 }
-                kind => words.push(self.value(&argument.field("name").text().to_lowercase(), kind)),
+                kind => argv.push(self.value(&argument.field("name").text().to_lowercase(), kind)),
             }
         }
     }
 
     fn value(&mut self, name: &str, kind: &str) -> Vec<u8> {
-        if let Some((_, value)) = self.fixed_values.iter().find(|(fixed_values, _)| *fixed_values == name) {
+        if let Some((_, value)) = self.fixed_values.iter().find(|(fixed_name, _)| *fixed_name == name) {
             return value.clone();
         }
         if name.starts_with("num") && kind == "integer" {
@@ -113,5 +113,5 @@ impl Generator<'_> {
 }
 
 fn has_flag(argument: &Value, flag: &str) -> bool {
-    argument.field("flags").texts().any(|own| own == flag.as_bytes())
+    argument.field("flags").texts().any(|listed| listed == flag.as_bytes())
 }

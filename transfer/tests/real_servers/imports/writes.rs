@@ -51,7 +51,7 @@ fn replays_flush_without_full_sync() {
         }
     };
     let flush_one_shard = |_: &Import| {
-        (0..50).for_each(|at| drop(cluster.client().run(&format!("SET key:{at} 1"))));
+        (0..50).for_each(|i| drop(cluster.client().run(&format!("SET key:{i} 1"))));
         call(&cluster.primaries[1], "FLUSHALL");
     };
     let check = |source: &Cluster, flush: &dyn Fn(&Import)| {
@@ -79,8 +79,8 @@ fn maps_selected_database_to_0() {
     assert_eq!((loaded.keys, loaded.excluded_keys, count(&source.primaries[0], "sync_full")), (2, 3, 1));
     assert_eq!(["GET a", "GET b"].map(|read| target.client().run(read).text()), ["mine"; 2]);
 
-    let mixes = |_: &Import| drop(source.client().run("SELECT 2; RENAME tmp:2 d"));
-    assert_refused(follow(&target.task(), &imported, mixes), r#"both "d" and the excluded key "tmp:2""#);
+    let rename_excluded_key = |_: &Import| drop(source.client().run("SELECT 2; RENAME tmp:2 d"));
+    assert_refused(follow(&target.task(), &imported, rename_excluded_key), r#"both "d" and the excluded key "tmp:2""#);
     imported.settings.filter = filter(&[], &[2, 5]);
     assert_refused(
         import_once(&target.task(), &imported),
@@ -92,14 +92,14 @@ fn maps_selected_database_to_0() {
 #[ignore = "needs VALKEY_SERVERS"]
 fn pattern_matching_agrees_with_keys_command() {
     let (server, mut rng) = (Cluster::standalone(&valkey("9."), 0), StdRng::seed_from_u64(1));
-    let mut text = |alphabet: &[u8], longest| -> Vec<u8> {
-        (0..rng.random_range(1..=longest)).map(|_| alphabet[rng.random_range(0..alphabet.len())]).collect()
+    let mut random_text = |alphabet: &[u8], max_len| -> Vec<u8> {
+        (0..rng.random_range(1..=max_len)).map(|_| alphabet[rng.random_range(0..alphabet.len())]).collect()
     };
-    let (mut client, keys) = (server.client(), (0..300).map(|_| text(br"abc-]\*", 3)).collect::<Vec<_>>());
+    let (mut client, keys) = (server.client(), (0..300).map(|_| random_text(br"abc-]\*", 3)).collect::<Vec<_>>());
     for key in &keys {
         client.call(&[b"SET", &key[..], b"1"]);
     }
-    for pattern in (0..3000).map(|_| text(br"abc**?[[]]^-\", 6)) {
+    for pattern in (0..3000).map(|_| random_text(br"abc**?[[]]^-\", 6)) {
         let listed = client.call(&[b"KEYS", &pattern[..]]);
         for key in &keys {
             let is_listed = listed.texts().any(|name| name == key);

@@ -17,15 +17,15 @@ use crate::support::journal::{JournalPod, with_journal};
 use crate::support::{Cluster, back_up, call, clusters, connect, on_volume, valkey, wait_until};
 
 /// The name of the test, which re-executes itself as the journal Pod to measure memory usage.
-const NAME: &str = "journal::benchmark::by_hand_journal_vs_replica_and_pipe";
+const TEST_NAME: &str = "journal::benchmark::by_hand_journal_vs_replica_and_pipe";
 /// The settings of a member with a memory limit of about 4Gi.
 const SETTINGS: &str = "rdbcompression no\nhz 10\nclient-output-buffer-limit replica 512mb 0 0";
 /// Pairs of write count and value size in bytes.
-const DATA: [(usize, usize); 2] = [(1_000_000, 100), (100_000, 4000)];
+const DATASETS: [(usize, usize); 2] = [(1_000_000, 100), (100_000, 4000)];
 
-fn median(mut all: Vec<f64>) -> f64 {
-    all.sort_by(f64::total_cmp);
-    all[all.len() / 2]
+fn median(mut values: Vec<f64>) -> f64 {
+    values.sort_by(f64::total_cmp);
+    values[values.len() / 2]
 }
 
 fn archive_in(folder: &str) -> Archive {
@@ -42,7 +42,7 @@ impl Process {
             .envs([RETURN_BUFFERS])
             .env("JOURNAL", serde_json::to_string(&(cluster.task(), folder)).unwrap());
         let command =
-            command.args([NAME, "--ignored", "--nocapture"]).stdout(Stdio::null()).stderr(Stdio::piped());
+            command.args([TEST_NAME, "--ignored", "--nocapture"]).stdout(Stdio::null()).stderr(Stdio::piped());
         let mut child = command.spawn().unwrap();
         BufReader::new(child.stderr.take().unwrap()).read_line(&mut String::new()).unwrap();
         cluster.wait_for_forks();
@@ -72,8 +72,8 @@ fn wait_until_stored(cluster: &Cluster) {
 #[test]
 #[ignore = "needs VALKEY_SERVERS and VALKEY_CLI"]
 fn by_hand_journal_vs_replica_and_pipe() {
-    if let Ok(order) = std::env::var("JOURNAL") {
-        let (task, folder): (Task, String) = serde_json::from_str(&order).unwrap();
+    if let Ok(request_json) = std::env::var("JOURNAL") {
+        let (task, folder): (Task, String) = serde_json::from_str(&request_json).unwrap();
         let pod = JournalPod::from_task(task, archive_in(&folder), Duration::from_secs(1));
         wait_until("the journal requests a backup", || pod.report().wants_backup.is_some());
         eprintln!("ready");
@@ -84,7 +84,7 @@ fn by_hand_journal_vs_replica_and_pipe() {
     println!(
         "| data | writes: seconds, with a second replica, ratio | replay: seconds, with --pipe, ratio | peak memory after 1 and 5 runs |"
     );
-    for (writes, size) in DATA {
+    for (writes, size) in DATASETS {
         let shapes = [(3, 1), (3, 1), (3, 0)];
         let [journaled, mut replicated, target] =
             clusters(shapes.map(|shape| Cluster::start(&valkey("9."), shape, SETTINGS)));
@@ -144,7 +144,7 @@ fn by_hand_waitaof_vs_storage_write() {
         });
         let open = || s3_login().open(&s3_storage(s3_bucket(&bucket.endpoint))).unwrap();
         let (_pod, archive) = (JournalPod::recording(&cluster, open()), open());
-        let milliseconds = |mut work: Box<dyn FnMut() + '_>| {
+        let median_ms = |mut work: Box<dyn FnMut() + '_>| {
             let timed = |_| {
                 let began = Instant::now();
                 work();
@@ -152,11 +152,11 @@ fn by_hand_waitaof_vs_storage_write() {
             };
             median((0..200).map(timed).collect())
         };
-        let baseline = milliseconds(Box::new(|| archive.storage.put("probe", vec![0; 1000]).unwrap()));
+        let baseline = median_ms(Box::new(|| archive.storage.put("probe", vec![0; 1000]).unwrap()));
         for clients in [1, 16] {
             let client = || {
                 let mut node = connect(cluster.primaries[0].addr());
-                milliseconds(Box::new(move || assert!(durable_increment(&mut node, "b", "50000").is_some())))
+                median_ms(Box::new(move || assert!(durable_increment(&mut node, "b", "50000").is_some())))
             };
             let measured = std::thread::scope(|scope| {
                 let threads: Vec<_> = (0..clients).map(|_| scope.spawn(client)).collect();

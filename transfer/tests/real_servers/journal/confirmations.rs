@@ -18,7 +18,7 @@ use crate::support::{
 };
 
 /// A segment interval longer than any test, so that only `WAITAOF` makes the journal store a write.
-const NEVER: Duration = Duration::from_hours(1);
+const LONG_INTERVAL: Duration = Duration::from_hours(1);
 
 /// Increments a counter, and returns its value if the journal confirms the write within `limit_ms`.
 pub(super) fn durable_increment(node: &mut Connection, key: &str, limit_ms: &str) -> Option<i64> {
@@ -37,20 +37,20 @@ fn confirmed_writes_survive_total_loss() {
     let [mut source, target] =
         clusters([(2, 1), (3, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
     let folder = Folder::new();
-    let pod = JournalPod::start(&source, folder.plain(), NEVER);
+    let pod = JournalPod::start(&source, folder.plain(), LONG_INTERVAL);
     wait_until("the journal has started", || pod.report().has_begun);
     assert!(!is_confirmed(&source.primaries[0], "300"), "confirmation should require a backup");
     pod.back_up_on_request();
-    let (mut node, seen) = (connect(source.primaries[0].addr()), AtomicUsize::new(0));
+    let (mut node, confirmed_count) = (connect(source.primaries[0].addr()), AtomicUsize::new(0));
     let write = |_: &dyn Fn() -> bool| {
         std::iter::from_fn(|| durable_increment(&mut node, "{b}count", "30000"))
             .inspect(|_| {
-                seen.fetch_add(1, SeqCst);
+                confirmed_count.fetch_add(1, SeqCst);
             })
             .last()
     };
     let (confirmed, ()) = with_background(write, || {
-        wait_until("writes are confirmed", || seen.load(SeqCst) > 50);
+        wait_until("writes are confirmed", || confirmed_count.load(SeqCst) > 50);
         drop(pod);
         source.primaries.iter_mut().chain(&mut source.replicas).for_each(Server::kill);
     });
@@ -113,13 +113,13 @@ fn reader_never_counts_as_replica() {
 #[test]
 #[ignore = "needs VALKEY_SERVERS"]
 fn storage_outage_leaves_gap_until_next_backup() {
-    let small = "repl-backlog-size 1mb";
+    let small_backlog = "repl-backlog-size 1mb";
     let [source, target] =
-        clusters([(1, 0), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, small)));
+        clusters([(1, 0), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, small_backlog)));
     let (folder, is_down) = (Folder::new(), Arc::new(AtomicBool::new(false)));
-    let seen = Arc::clone(&is_down);
+    let outage_flag = Arc::clone(&is_down);
     let storage = folder.with_hook(move |_| {
-        if seen.load(SeqCst) { Err(Error::Unreachable("storage outage".into())) } else { Ok(()) }
+        if outage_flag.load(SeqCst) { Err(Error::Unreachable("storage outage".into())) } else { Ok(()) }
     });
     let pod = JournalPod::recording(&source, storage);
     source.client().run("SET {b}early 1");
@@ -135,7 +135,7 @@ fn storage_outage_leaves_gap_until_next_backup() {
     for _ in 0..20 {
         source.client().call(&["SET", "{b}large", &value]);
     }
-    let missed = now();
+    let time_in_gap = now();
     wait_until("the reason is reported", || pod.report().problem.as_deref() == Some("storage outage"));
     is_down.store(false, SeqCst);
     wait_until("the gap is reported", || {
@@ -150,7 +150,7 @@ fn storage_outage_leaves_gap_until_next_backup() {
     pod.wait_until_stored();
     let windows = pod.report().windows;
     assert_eq!(windows.len(), 2);
-    assert_refused(restore_at(&target, &folder.plain(), missed), &windows[0].to_string());
+    assert_refused(restore_at(&target, &folder.plain(), time_in_gap), &windows[0].to_string());
     restore_at(&target, &folder.plain(), early).unwrap();
     assert_equal(&target, &before);
     assert!(restore(&target.task(), &folder.plain()).unwrap().is_complete);
@@ -164,18 +164,18 @@ fn resumes_after_pod_replacement_or_crash() {
         [(1, 0), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "repl-backlog-size 16kb")),
     );
     let folder = Folder::new();
-    let first = JournalPod::start(&source, folder.plain(), NEVER);
+    let first = JournalPod::start(&source, folder.plain(), LONG_INTERVAL);
     first.back_up_on_request();
     let value = "v".repeat(1000);
     (0..500).for_each(|_| drop(source.client().call(&["APPEND", "{b}text", &value])));
     first.terminate();
-    let second = JournalPod::start(&source, folder.plain(), NEVER);
+    let second = JournalPod::start(&source, folder.plain(), LONG_INTERVAL);
     first.join().unwrap();
     second.wait_until_ready();
     assert!(is_confirmed(&source.primaries[0], "30000"));
     drop(second);
     source.client().run("INCR {b}meanwhile");
-    let third = JournalPod::start(&source, folder.plain(), NEVER);
+    let third = JournalPod::start(&source, folder.plain(), LONG_INTERVAL);
     third.wait_until_ready();
     assert!(is_confirmed(&source.primaries[0], "30000"));
     assert_eq!(third.report().windows.len(), 1);

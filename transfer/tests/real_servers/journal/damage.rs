@@ -18,16 +18,16 @@ use crate::support::{
 
 /// Returns all segment files under a directory, sorted.
 pub(super) fn segments_in(folder: &Path) -> Vec<PathBuf> {
-    let mut all = Vec::new();
+    let mut segments = Vec::new();
     for path in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
         if path.is_dir() {
-            all.extend(segments_in(&path));
+            segments.extend(segments_in(&path));
         } else if path.extension().is_some_and(|extension| extension == "seg") {
-            all.push(path);
+            segments.push(path);
         }
     }
-    all.sort();
-    all
+    segments.sort();
+    segments
 }
 
 /// Stores `count` increments, each in its own segment.
@@ -56,8 +56,8 @@ fn damaged_segment_fails_restore_and_warns_on_refill() {
         restore_backup(&task, &folder.plain(), (&BackupChoice::LatestOwn, true)).unwrap()
     };
     assert!(verified().damage.is_none() && verified().journal.is_some() && refill().is_complete);
-    let all = segments_in(&folder.path());
-    let (victim, other) = (&all[all.len() - 4], &all[all.len() - 3]);
+    let segments = segments_in(&folder.path());
+    let (victim, other) = (&segments[segments.len() - 4], &segments[segments.len() - 3]);
     let (intact, name) = (fs::read(victim).unwrap(), victim.file_name().unwrap().to_str().unwrap());
     let mut flipped = intact.clone();
     flipped[intact.len() / 2] ^= 1;
@@ -69,18 +69,18 @@ fn damaged_segment_fails_restore_and_warns_on_refill() {
         let refusal = restore(&target.task(), &folder.plain()).unwrap_err().to_string();
         assert!(refusal.contains(name) && verified().damage.unwrap().contains(name), "{refusal}");
         assert_eq!(target.client().run("GET count").text(), "untouched");
-        let advised = refusal.split("pointInTime to ").nth(1).unwrap().split(' ').next().unwrap();
+        let suggested_time = refusal.split("pointInTime to ").nth(1).unwrap().split(' ').next().unwrap();
         restore_at(
             &target,
             &folder.plain(),
-            Moment(advised.parse::<jiff::Timestamp>().unwrap().as_millisecond()),
+            Moment(suggested_time.parse::<jiff::Timestamp>().unwrap().as_millisecond()),
         )
         .unwrap();
         let loaded = refill();
         assert!(!loaded.is_complete && loaded.warning.unwrap().contains(name));
     }
     fs::write(victim, intact).unwrap();
-    all[all.len() - 3..].iter().try_for_each(fs::remove_file).unwrap();
+    segments[segments.len() - 3..].iter().try_for_each(fs::remove_file).unwrap();
     assert!(refill().warning.unwrap().contains("the last segments before"));
     let task =
         Task { journal: Some(JournalLink { last_segment, ..JournalLink::default() }), ..target.task() };
@@ -94,26 +94,26 @@ fn retention_deletes_only_unneeded_segments() {
     let [source, target] = clusters([(1, 0), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
     let folder = Folder::new();
     let pod = JournalPod::recording(&source, folder.plain());
-    let keep = Retention { pinned: [folder.names().remove(0)].into(), ..Retention::new(1, 0) };
-    let mut times = Vec::new();
+    let retention = Retention { pinned: [folder.names().remove(0)].into(), ..Retention::new(1, 0) };
+    let mut checkpoints = Vec::new();
     for count in [5, 220, 5] {
         write_segments(&source, count);
-        times.push((now(), contents(&source)));
+        checkpoints.push((now(), contents(&source)));
         pod.wait_until_stored();
         source.wait_for_forks();
-        back_up_retaining(&with_journal(source.task()), &folder.plain(), (&keep, Consistency::Shard))
+        back_up_retaining(&with_journal(source.task()), &folder.plain(), (&retention, Consistency::Shard))
             .unwrap();
     }
     write_segments(&source, 1);
     let last = now();
     pod.wait_until_stored();
     assert!(segments_in(&folder.path()).len() < 200, "no segment was deleted");
-    restore_at(&target, &folder.plain(), times[0].0).unwrap();
-    assert_equal(&target, &times[0].1);
-    assert_refused(restore_at(&target, &folder.plain(), times[1].0), "outside the recovery windows");
+    restore_at(&target, &folder.plain(), checkpoints[0].0).unwrap();
+    assert_equal(&target, &checkpoints[0].1);
+    assert_refused(restore_at(&target, &folder.plain(), checkpoints[1].0), "outside the recovery windows");
     restore_at(&target, &folder.plain(), last).unwrap();
     assert_equal(&target, &contents(&source));
-    let pinned = keep.pinned.first().unwrap();
+    let pinned = retention.pinned.first().unwrap();
     assert_eq!(verify(&folder.plain(), pinned, &Progress::default()).unwrap().damage, None);
 
     drop(pod);

@@ -39,19 +39,19 @@ struct History {
 impl History {
     /// Sends semicolon-separated commands to the node that has the key, and to the model.
     fn run(&self, key: &str, commands: &str) {
-        let asked = |server: &Server| {
+        let connect_if_serving = |server: &Server| {
             let mut node = connect(server.addr());
             node.call(&["ASKING"]).and_then(|_| node.call(&["EXISTS", key])).ok().map(|_| node)
         };
         let mut nodes =
-            [self.source.primaries.iter().find_map(asked).unwrap(), connect(self.model.primaries[0].addr())];
+            [self.source.primaries.iter().find_map(connect_if_serving).unwrap(), connect(self.model.primaries[0].addr())];
         for command in commands.split(';') {
-            let words: Vec<&str> = command.split_whitespace().collect();
+            let args: Vec<&str> = command.split_whitespace().collect();
             if !commands.starts_with("MULTI") {
                 nodes[0].call(&["ASKING"]).unwrap();
             }
             for node in &mut nodes {
-                node.call(&words).unwrap_or_else(|error| panic!("{command}: {error}"));
+                node.call(&args).unwrap_or_else(|error| panic!("{command}: {error}"));
             }
         }
     }
@@ -139,8 +139,8 @@ impl History {
             [("count", "INCR @"), ("text", "APPEND @ +"), ("fresh", "INCR @"), ("list", "DEL @")]
         {
             let key = format!("{{{tag}}}{key}");
-            let owner = connect(self.source.primaries[from].addr()).call(&["EXISTS", &key]).is_ok();
-            let mut node = connect(self.source.primaries[if owner { from } else { to }].addr());
+            let is_on_source = connect(self.source.primaries[from].addr()).call(&["EXISTS", &key]).is_ok();
+            let mut node = connect(self.source.primaries[if is_on_source { from } else { to }].addr());
             let command = command.replace('@', &key);
             node.call(&["ASKING"]).and_then(|_| node.call(&command.split(' ').collect::<Vec<_>>())).unwrap();
             call(&self.model.primaries[0], &command);
@@ -150,13 +150,13 @@ impl History {
         call(&self.source.primaries[to], &format!("CLUSTER SETSLOT {slot} NODE {}", ids[1]));
         wait_until("all primaries know the new owner", || {
             let ip = self.source.primaries[to].ip.to_string();
-            let knows = |server: &Server| {
+            let knows_new_owner = |server: &Server| {
                 connect(server.addr())
                     .call(&["EXISTS", tag])
                     .err()
                     .is_none_or(|e| e.to_string().contains(&format!("MOVED {slot} {ip}:")))
             };
-            self.source.primaries.iter().all(knows)
+            self.source.primaries.iter().all(knows_new_owner)
         });
         // Ignore errors, because a primary that has lost its last slot is a replica by now.
         drop(connect(self.source.primaries[from].addr()).call(&[
@@ -218,8 +218,8 @@ impl History {
 
 fn record_and_restore(line: &str) {
     let (program, is_valkey_9) = (valkey(line), line != "8.1");
-    let lines = if is_valkey_9 { "cluster-databases 4" } else { "" };
-    let [source, target] = clusters([(2, 1), (3, 0)].map(|shape| Cluster::start(&program, shape, lines)));
+    let config = if is_valkey_9 { "cluster-databases 4" } else { "" };
+    let [source, target] = clusters([(2, 1), (3, 0)].map(|shape| Cluster::start(&program, shape, config)));
     let (model, folder) = (Cluster::standalone(&program, 0), Folder::new());
     [&source, &model].into_iter().for_each(fill);
     let pod = JournalPod::start(&source, folder.encrypted(KEY, &[]), Duration::from_millis(100));
@@ -287,8 +287,8 @@ fn restores_before_and_after_single_shard_flush() {
     let folder = Folder::new();
     fill(&source);
     let pod = JournalPod::recording(&source, folder.plain());
-    for at in 0..500 {
-        source.client().run(&format!("SET {{b}}{at} flushall"));
+    for i in 0..500 {
+        source.client().run(&format!("SET {{b}}{i} flushall"));
     }
     pod.wait_until_stored();
     let before = contents(&source);

@@ -16,10 +16,10 @@ use crate::support::{Cluster, Folder, assert_refused, back_up_retaining, cluster
 /// Returns all files below a directory, in the order in which they were written.
 fn files_in(folder: &Path) -> Vec<PathBuf> {
     let paths = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
-    let mut all: Vec<PathBuf> =
+    let mut files: Vec<PathBuf> =
         paths.flat_map(|path| if path.is_dir() { files_in(&path) } else { vec![path] }).collect();
-    all.sort_by_key(|path| path.metadata().unwrap().modified().unwrap());
-    all
+    files.sort_by_key(|path| path.metadata().unwrap().modified().unwrap());
+    files
 }
 
 fn copy_without(original: &Folder, missing: &[PathBuf]) -> Folder {
@@ -59,7 +59,7 @@ fn restores_consistent_state() {
     };
     let first_pod = JournalPod::recording(&source, folder.plain());
     write();
-    let arrived = files_in(&folder.path()).len();
+    let replicated_count = files_in(&folder.path()).len();
     write();
     drop(first_pod);
     let end_of_first_run = segments_in(&folder.path()).pop().unwrap();
@@ -80,7 +80,7 @@ fn restores_consistent_state() {
     write();
     drop(second_pod);
 
-    let newest = files_in(&folder.path()).split_off(arrived);
+    let newest = files_in(&folder.path()).split_off(replicated_count);
     let mut random = StdRng::seed_from_u64(1);
     let mut cases: Vec<Vec<PathBuf>> = newest.iter().map(|file| vec![file.clone()]).collect();
     cases.extend((0..newest.len()).map(|first| newest[first..].to_vec()));

@@ -16,8 +16,8 @@ use crate::support::{
 
 const SECOND: Duration = Duration::from_secs(1);
 
-fn set_terms(node: &Server, terms: &ConfirmationPolicy) {
-    connect(node.addr()).call(&["CONFIG", "SET", CONFIRMATION_POLICY, &terms.to_setting()]).unwrap();
+fn set_policy(node: &Server, policy: &ConfirmationPolicy) {
+    connect(node.addr()).call(&["CONFIG", "SET", CONFIRMATION_POLICY, &policy.to_setting()]).unwrap();
 }
 
 #[test]
@@ -27,7 +27,7 @@ fn stale_primary_never_hides_confirmed_writes() {
         clusters([(1, 1), (1, 0)].map(|shape| Cluster::start(&valkey("9."), shape, "")));
     let folder = Folder::new();
     let pod = JournalPod::recording(&source, folder.plain());
-    set_terms(
+    set_policy(
         &source.primaries[0],
         &ConfirmationPolicy {
             in_sync: [source.replicas[0].addr().ip()].into(),
@@ -38,7 +38,7 @@ fn stale_primary_never_hides_confirmed_writes() {
     call(&source.replicas[0], "CONFIG SET primaryuser nobody primaryauth wrong");
     call(&source.replicas[0], "CLIENT KILL TYPE primary");
     assert!(!is_confirmed(&source.primaries[0], "300"), "confirmation should wait for the in-sync replica");
-    set_terms(&source.primaries[0], &ConfirmationPolicy::default());
+    set_policy(&source.primaries[0], &ConfirmationPolicy::default());
     assert!(is_confirmed(&source.primaries[0], "30000"));
 
     // Restart the journal, so that the next Pod has to recover its state from storage.
@@ -77,7 +77,7 @@ fn stale_primary_never_hides_confirmed_writes() {
     assert_eq!(state(), ["3", ""], "a stale primary's backup should not hide confirmed writes");
 
     let waived = pod.report().stale.values().next().map(|branch| branch.end.id.clone());
-    set_terms(&source.primaries[0], &ConfirmationPolicy { waived, ..ConfirmationPolicy::default() });
+    set_policy(&source.primaries[0], &ConfirmationPolicy { waived, ..ConfirmationPolicy::default() });
     assert!(is_confirmed(&source.primaries[0], "30000"));
     refill();
     assert_eq!(state(), ["3", "write"]);
@@ -90,9 +90,9 @@ fn storage_memory_or_key_change_stops_confirmations() {
     let (folder, primary) = (Folder::new(), &source.primaries[0]);
     let [first, second] = [b"1", b"2"].map(|digit| digit.repeat(32));
     let pod = JournalPod::recording(&source, folder.encrypted(&first, &[]));
-    set_terms(primary, &ConfirmationPolicy { storage: "other".into(), ..ConfirmationPolicy::default() });
+    set_policy(primary, &ConfirmationPolicy { storage: "other".into(), ..ConfirmationPolicy::default() });
     assert!(!is_confirmed(primary, "300"));
-    set_terms(primary, &ConfirmationPolicy::default());
+    set_policy(primary, &ConfirmationPolicy::default());
     assert!(is_confirmed(primary, "30000"));
 
     call(primary, "CONFIG SET maxmemory 100mb");
@@ -138,17 +138,17 @@ fn restore_into_stall_uses_last_complete_round() {
     wait_until("a round is missed", || count(stalling, "acl_access_denied_cmd") > 0);
     call(stalling, "INCR b");
     call(other, "INCR a");
-    let missed = count(stalling, "acl_access_denied_cmd");
-    wait_until("the second write is observed", || count(stalling, "acl_access_denied_cmd") > missed + 1);
-    let during = now();
-    wait_until("the clock advances", || now() > during);
+    let missed_rounds = count(stalling, "acl_access_denied_cmd");
+    wait_until("the second write is observed", || count(stalling, "acl_access_denied_cmd") > missed_rounds + 1);
+    let during_stall = now();
+    wait_until("the clock advances", || now() > during_stall);
     call(stalling, "ACL SETUSER _journal +info");
     pod.wait_until_stored();
 
-    let loaded = restore_at(&target, &folder.plain(), during).unwrap();
+    let loaded = restore_at(&target, &folder.plain(), during_stall).unwrap();
     assert_eq!(["GET b", "GET a"].map(|command| target.client().run(command).text()), ["", ""]);
     let reached = loaded.replayed_until.unwrap();
     assert!(
-        reached < during && loaded.warning.unwrap().starts_with(&format!("restored {}", reached.rfc_3339()))
+        reached < during_stall && loaded.warning.unwrap().starts_with(&format!("restored {}", reached.rfc_3339()))
     );
 }

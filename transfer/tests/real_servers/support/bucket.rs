@@ -67,7 +67,7 @@ impl Fault {
 }
 
 type Objects = BTreeMap<String, (Arc<Vec<u8>>, Timestamp)>;
-type Rule = dyn Fn(&Request) -> Option<Fault> + Send + Sync;
+type FaultInjector = dyn Fn(&Request) -> Option<Fault> + Send + Sync;
 
 /// A server on loopback. It runs until the tests end.
 pub(crate) struct Bucket {
@@ -76,15 +76,15 @@ pub(crate) struct Bucket {
 }
 
 impl Bucket {
-    pub(crate) fn start(rule: impl Fn(&Request) -> Option<Fault> + Send + Sync + 'static) -> Self {
+    pub(crate) fn start(injector: impl Fn(&Request) -> Option<Fault> + Send + Sync + 'static) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let this =
             Self { endpoint: format!("http://{}", listener.local_addr().unwrap()), objects: Arc::default() };
-        let (objects, rule) = (Arc::clone(&this.objects), Arc::new(rule));
+        let (objects, injector) = (Arc::clone(&this.objects), Arc::new(injector));
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
-                let (objects, rule) = (Arc::clone(&objects), Arc::clone(&rule));
-                std::thread::spawn(move || serve(stream, &objects, &*rule));
+                let (objects, injector) = (Arc::clone(&objects), Arc::clone(&injector));
+                std::thread::spawn(move || serve(stream, &objects, &*injector));
             }
         });
         this
@@ -122,7 +122,7 @@ pub(crate) fn s3_login() -> PodMounts {
     pod.with_file(folders::LOGIN, secret_keys::S3_SECRET, SECRET_KEY)
 }
 
-fn serve(stream: TcpStream, objects: &Mutex<Objects>, rule: &Rule) -> io::Result<()> {
+fn serve(stream: TcpStream, objects: &Mutex<Objects>, injector: &FaultInjector) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let mut stream = BufReader::new(stream);
     loop {
@@ -136,7 +136,7 @@ fn serve(stream: TcpStream, objects: &Mutex<Objects>, rule: &Rule) -> io::Result
             Some(Fault::Reply(status, text)) => {
                 (*status, Arc::new(text.clone().into_bytes()), Timestamp::now())
             }
-            _ => answer(&request, body, &mut objects.lock().unwrap()),
+            _ => handle_request(&request, body, &mut objects.lock().unwrap()),
         };
         let (status, content_range, body) = match requested_range(&request).filter(|_| status == 200) {
             Some((first, last)) => {
@@ -189,7 +189,7 @@ pub(crate) fn read_request(stream: &mut BufReader<TcpStream>) -> io::Result<(Req
 }
 
 /// Handles a request. Returns the status, the body and the object's modification time.
-fn answer(request: &Request, body: Vec<u8>, objects: &mut Objects) -> (u16, Arc<Vec<u8>>, Timestamp) {
+fn handle_request(request: &Request, body: Vec<u8>, objects: &mut Objects) -> (u16, Arc<Vec<u8>>, Timestamp) {
     let (key, now) = (request.key(), Timestamp::now());
     match request.method.as_str() {
         "PUT" => {
@@ -199,7 +199,7 @@ fn answer(request: &Request, body: Vec<u8>, objects: &mut Objects) -> (u16, Arc<
         "DELETE" => (objects.remove(&key).map_or(404, |_| 204), Arc::default(), now),
         _ if key.is_empty() => (200, Arc::new(listing(request, objects).into_bytes()), now),
         _ => {
-            objects.get(&key).map_or((404, Arc::default(), now), |(bytes, at)| (200, Arc::clone(bytes), *at))
+            objects.get(&key).map_or((404, Arc::default(), now), |(bytes, modified_at)| (200, Arc::clone(bytes), *modified_at))
         }
     }
 }
@@ -207,7 +207,7 @@ fn answer(request: &Request, body: Vec<u8>, objects: &mut Objects) -> (u16, Arc<
 fn listing(request: &Request, objects: &Objects) -> String {
     let query: BTreeMap<_, _> = request.url.query_pairs().collect();
     let (prefix, mut folders, mut xml) = (&*query["prefix"], BTreeSet::new(), String::new());
-    for (key, (bytes, at)) in objects {
+    for (key, (bytes, modified_at)) in objects {
         let Some(rest) = key.strip_prefix(prefix) else { continue };
         if let Some((folder, _)) = rest.split_once('/').filter(|_| query.contains_key("delimiter")) {
             folders.insert(folder);
@@ -215,7 +215,7 @@ fn listing(request: &Request, objects: &Objects) -> String {
             let size = bytes.len();
             write!(
                 xml,
-                "<Contents><Key>{key}</Key><Size>{size}</Size><LastModified>{at}</LastModified></Contents>"
+                "<Contents><Key>{key}</Key><Size>{size}</Size><LastModified>{modified_at}</LastModified></Contents>"
             )
             .unwrap();
         }

@@ -23,8 +23,8 @@ const SETTINGS: &str =
 
 /// Returns the Valkey binary for a version prefix such as "8.1".
 pub(crate) fn valkey(line: &str) -> String {
-    let mut all = binaries_by_version().into_iter();
-    all.find(|(version, _)| version.to_string().starts_with(line))
+    let mut binaries = binaries_by_version().into_iter();
+    binaries.find(|(version, _)| version.to_string().starts_with(line))
         .expect("VALKEY_SERVERS should include this version")
         .1
 }
@@ -57,9 +57,9 @@ pub(crate) fn count(server: &Server, name: &str) -> u64 {
 
 /// Waits for several started clusters to be ready. Starting them together saves time, because a new
 /// primary rejects keys for 2 s.
-pub(crate) fn clusters<const N: usize>(all: [Cluster; N]) -> [Cluster; N] {
-    all.iter().for_each(Cluster::wait_until_ready);
-    all
+pub(crate) fn clusters<const N: usize>(started: [Cluster; N]) -> [Cluster; N] {
+    started.iter().for_each(Cluster::wait_until_ready);
+    started
 }
 
 /// A cluster, or one standalone server.
@@ -220,10 +220,10 @@ pub(crate) struct Client(pub(crate) Vec<Connection>);
 
 impl Client {
     /// Tries a command on each primary until one does not reply `MOVED`.
-    pub(crate) fn call(&mut self, words: &[impl AsRef<[u8]>]) -> Value {
-        let mut replies = self.0.iter_mut().map(|primary| primary.call(words));
+    pub(crate) fn call(&mut self, args: &[impl AsRef<[u8]>]) -> Value {
+        let mut replies = self.0.iter_mut().map(|primary| primary.call(args));
         let reply = replies.find(|reply| !reply.as_ref().is_err_and(|e| e.to_string().contains(": MOVED ")));
-        reply.unwrap().unwrap_or_else(|error| panic!("{}: {error}", words[0].as_ref().escape_ascii()))
+        reply.unwrap().unwrap_or_else(|error| panic!("{}: {error}", args[0].as_ref().escape_ascii()))
     }
 
     /// Sends semicolon-separated commands, and returns the last reply.
@@ -235,9 +235,9 @@ impl Client {
         reply
     }
 
-    pub(crate) fn call_all(&mut self, words: &[&str]) {
+    pub(crate) fn call_all(&mut self, args: &[&str]) {
         for primary in &mut self.0 {
-            primary.call(words).unwrap();
+            primary.call(args).unwrap();
         }
     }
 }

@@ -13,7 +13,7 @@ const FAR_FUTURE_MS: u64 = 4_102_444_800_000;
 /// Writes every value type in every encoding, using only commands that Redis 7.0 supports.
 pub(crate) fn fill(cluster: &Cluster) {
     let mut client = cluster.client();
-    let many = |item: fn(u32) -> String| (0..600).map(item).collect::<Vec<_>>().join(" ");
+    let many_items = |item: fn(u32) -> String| (0..600).map(item).collect::<Vec<_>>().join(" ");
     let long = "long".repeat(5000);
     client.run(&format!(
         "SET text value; SET 7 7; SET -300 -300; SET 70000 70000; SET huge 9223372036854775807;
@@ -23,15 +23,15 @@ pub(crate) fn fill(cluster: &Cluster) {
          ZADD zset:small 0.1 a -inf b inf c; ZADD zset:large {}; GEOADD places 13.4 52.5 berlin;
          HSET hash:small a 1 b c; HSET hash:large {}; SET {{tag}}a 1; SET {{}}b 2",
         "name".repeat(30),
-        many(|at| format!("item-{at}-of-the-list")),
-        many(|at| format!("m{at}")),
-        many(|at| format!("{at}.25 m{at}")),
-        many(|at| format!("f{at} {at}")),
+        many_items(|i| format!("item-{i}-of-the-list")),
+        many_items(|i| format!("m{i}")),
+        many_items(|i| format!("{i}.25 m{i}")),
+        many_items(|i| format!("f{i} {i}")),
     ));
     client.call(&[&b"SET"[..], b"\0\xff\r\n", b"\r\n\0\xfe"]);
     client.call(&["SET", "", ""]);
-    for at in 1..=250 {
-        client.run(&format!("XADD stream {at}-1 field {at}"));
+    for i in 1..=250 {
+        client.run(&format!("XADD stream {i}-1 field {i}"));
     }
     client.run(
         "XDEL stream 7-1; XGROUP CREATE stream readers 0; XGROUP CREATE stream idle $;
@@ -39,8 +39,8 @@ pub(crate) fn fill(cluster: &Cluster) {
          XREADGROUP GROUP readers bob COUNT 3 STREAMS stream >; XGROUP CREATECONSUMER stream idle eve;
          XGROUP CREATE stream:empty readers $ MKSTREAM",
     );
-    for at in 0..50 {
-        client.run(&format!("SET key:{at} {at}"));
+    for i in 0..50 {
+        client.run(&format!("SET key:{i} {i}"));
     }
     let library = "#!lua name=shop\nredis.register_function('one', function() return 1 + 0 + 0 + 0 + 0 end)";
     client.call_all(&["FUNCTION", "LOAD", library]);
@@ -57,8 +57,8 @@ pub(crate) fn fill_valkey_9(cluster: &Cluster) {
 /// Writes 48 MiB to the first shard, which is more than fits into two parts plus the socket buffers.
 pub(crate) fn fill_large(cluster: &Cluster) {
     let mut client = cluster.client();
-    for at in 0..48 {
-        client.run(&format!("SETRANGE {{b}}{at} {} {at}", 1 << 20));
+    for i in 0..48 {
+        client.run(&format!("SETRANGE {{b}}{i} {} {i}", 1 << 20));
     }
 }
 
@@ -69,45 +69,45 @@ pub(crate) fn contents(cluster: &Cluster) -> BTreeMap<String, String> {
 
 /// Like [`contents`], for the servers that `client` is connected to.
 pub(crate) fn contents_at(client: Client) -> BTreeMap<String, String> {
-    let (mut all, mut libraries) = (BTreeMap::new(), BTreeSet::new());
+    let (mut summaries, mut libraries) = (BTreeMap::new(), BTreeSet::new());
     for mut node in client.0 {
         for database in node.info(&["keyspace"]).unwrap().used_databases() {
             node.call(&["SELECT", &database.to_string()]).unwrap();
-            for key in words(&node.call(&["KEYS", "*"]).unwrap()) {
-                all.insert(format!("{database} {}", key.escape_ascii()), describe(&mut node, &key));
+            for key in flatten_reply(&node.call(&["KEYS", "*"]).unwrap()) {
+                summaries.insert(format!("{database} {}", key.escape_ascii()), describe(&mut node, &key));
             }
         }
-        let mut texts = words(&node.call(&["FUNCTION", "LIST", "WITHCODE"]).unwrap());
+        let mut texts = flatten_reply(&node.call(&["FUNCTION", "LIST", "WITHCODE"]).unwrap());
         texts.retain(|text| text.starts_with(b"#!"));
         texts.sort();
         libraries.insert(digest(&texts));
     }
-    all.insert("libraries".to_owned(), Vec::from_iter(libraries).join(" "));
-    all
+    summaries.insert("libraries".to_owned(), Vec::from_iter(libraries).join(" "));
+    summaries
 }
 
 #[track_caller]
 pub(crate) fn assert_equal(cluster: &Cluster, expected: &BTreeMap<String, String>) {
-    let found = contents(cluster);
-    let names: BTreeSet<_> = found.keys().chain(expected.keys()).collect();
-    let pairs = names.into_iter().map(|name| (name, expected.get(name), found.get(name)));
-    let different: Vec<_> = pairs.filter(|(_, expected, found)| expected != found).take(10).collect();
+    let actual = contents(cluster);
+    let names: BTreeSet<_> = actual.keys().chain(expected.keys()).collect();
+    let pairs = names.into_iter().map(|name| (name, expected.get(name), actual.get(name)));
+    let different: Vec<_> = pairs.filter(|(_, expected, actual)| expected != actual).take(10).collect();
     assert!(different.is_empty(), "keys differ (name, expected, found): {different:#?}");
 }
 
 /// Returns a key's type, expiry and content digest. `DUMP` is unsuitable because it can differ for
 /// equal values.
 fn describe(node: &mut Connection, key: &[u8]) -> String {
-    let mut query = |before: &str, after: &[&[u8]]| {
-        let command = before.split(' ').map(str::as_bytes).chain([key]).chain(after.iter().copied());
+    let mut query = |name_args: &str, extra_args: &[&[u8]]| {
+        let command = name_args.split(' ').map(str::as_bytes).chain([key]).chain(extra_args.iter().copied());
         node.call(&command.collect::<Vec<_>>())
     };
     let (kind, expiry) = (query("TYPE", &[]).unwrap().text(), query("PEXPIRETIME", &[]).unwrap());
-    let sorted = |reply: Value| Vec::from_iter(BTreeSet::from_iter(words(&reply)));
+    let sorted = |reply: Value| Vec::from_iter(BTreeSet::from_iter(flatten_reply(&reply)));
     let mut content = Vec::new();
     match kind.as_str() {
-        "string" => content = words(&query("GET", &[]).unwrap()),
-        "list" => content = words(&query("LRANGE", &[b"0", b"-1"]).unwrap()),
+        "string" => content = flatten_reply(&query("GET", &[]).unwrap()),
+        "list" => content = flatten_reply(&query("LRANGE", &[b"0", b"-1"]).unwrap()),
         "set" => content = sorted(query("SMEMBERS", &[]).unwrap()),
         "zset" => {
             for pair in query("ZRANGE", &[b"0", b"-1", b"WITHSCORES"]).unwrap().items().chunks(2) {
@@ -120,41 +120,41 @@ fn describe(node: &mut Connection, key: &[u8]) -> String {
             let listed: Vec<&[u8]> = [b"FIELDS", count.as_bytes()].into_iter().chain(names).collect();
             // Fields do not expire on a server without this command.
             let times =
-                query("HPEXPIRETIME", &listed).map_or(vec![b"-1".to_vec(); fields.len()], |t| words(&t));
-            content = [words(&query("HMGET", &listed[2..]).unwrap()), times, fields.clone()].concat();
+                query("HPEXPIRETIME", &listed).map_or(vec![b"-1".to_vec(); fields.len()], |t| flatten_reply(&t));
+            content = [flatten_reply(&query("HMGET", &listed[2..]).unwrap()), times, fields.clone()].concat();
         }
         "stream" => {
-            content = words(&query("XRANGE", &[b"-", b"+"]).unwrap());
-            let info = words(&query("XINFO STREAM", &[]).unwrap());
-            content.extend(info.into_iter().skip_while(|word| word != b"last-generated-id").take(6));
+            content = flatten_reply(&query("XRANGE", &[b"-", b"+"]).unwrap());
+            let info = flatten_reply(&query("XINFO STREAM", &[]).unwrap());
+            content.extend(info.into_iter().skip_while(|item| item != b"last-generated-id").take(6));
             for group in query("XINFO GROUPS", &[]).unwrap().items() {
-                content.extend(words(group).into_iter().take(8));
+                content.extend(flatten_reply(group).into_iter().take(8));
                 let name = group.items()[1].text();
                 for entry in query("XPENDING", &[name.as_bytes(), b"-", b"+", b"1000000"]).unwrap().items() {
-                    content.extend([0, 1, 3].iter().flat_map(|at| words(&entry.items()[*at])));
+                    content.extend([0, 1, 3].iter().flat_map(|i| flatten_reply(&entry.items()[*i])));
                 }
             }
         }
-        "note-text" => content = words(&query("NOTE.GET", &[]).unwrap()),
+        "note-text" => content = flatten_reply(&query("NOTE.GET", &[]).unwrap()),
         other => panic!("{} has the type {other}", key.escape_ascii()),
     }
-    format!("{kind} {} {}", words(&expiry)[0].escape_ascii(), digest(&content))
+    format!("{kind} {} {}", flatten_reply(&expiry)[0].escape_ascii(), digest(&content))
 }
 
-fn words(reply: &Value) -> Vec<Vec<u8>> {
+fn flatten_reply(reply: &Value) -> Vec<Vec<u8>> {
     match reply {
         Value::Text(text) => vec![text.clone()],
         Value::Number(number) => vec![number.to_string().into()],
-        Value::List(items) => items.iter().flat_map(words).collect(),
+        Value::List(items) => items.iter().flat_map(flatten_reply).collect(),
         Value::Nil | Value::Error(_) => vec![Vec::new()],
     }
 }
 
-fn digest(words: &[Vec<u8>]) -> String {
+fn digest(values: &[Vec<u8>]) -> String {
     let mut hash = Context::new(&SHA256);
-    for word in words {
-        hash.update(&(word.len() as u64).to_le_bytes());
-        hash.update(word);
+    for value in values {
+        hash.update(&(value.len() as u64).to_le_bytes());
+        hash.update(value);
     }
     hex::encode(&hash.finish().as_ref()[..8])
 }

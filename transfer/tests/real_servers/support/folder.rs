@@ -146,8 +146,8 @@ impl Folder {
         self.with_hook(|_| Ok(()))
     }
 
-    pub(crate) fn encrypted(&self, key: &[u8], former: &[Vec<u8>]) -> Archive {
-        Archive { keys: Some(Keys::new(key, former).unwrap()), ..self.plain() }
+    pub(crate) fn encrypted(&self, key: &[u8], previous_keys: &[Vec<u8>]) -> Archive {
+        Archive { keys: Some(Keys::new(key, previous_keys).unwrap()), ..self.plain() }
     }
 
     /// Calls `hook` before each request, with a description such as "put NAME/0/000000.zst".
@@ -161,15 +161,15 @@ impl Folder {
     /// Runs `transfer`, and blocks the `nth` request whose path ends with `end` while `fault` runs.
     pub(crate) fn interrupt<T: Send>(
         &self,
-        (nth, end): (usize, &'static str),
+        (nth, path_suffix): (usize, &'static str),
         transfer: impl FnOnce(&Archive) -> T + Send,
         fault: impl FnOnce(),
     ) -> T {
-        let ((reach, reached), (resume, resumed)) = (mpsc::channel(), mpsc::channel::<()>());
-        let (seen, resumed) = (AtomicUsize::new(1), Mutex::new(resumed));
+        let ((reached_sender, reached), (resume_sender, resumed)) = (mpsc::channel(), mpsc::channel::<()>());
+        let (match_count, resumed) = (AtomicUsize::new(1), Mutex::new(resumed));
         let archive = self.with_hook(move |request| {
-            if request.ends_with(end) && seen.fetch_add(1, SeqCst) == nth {
-                reach.send(()).unwrap();
+            if request.ends_with(path_suffix) && match_count.fetch_add(1, SeqCst) == nth {
+                reached_sender.send(()).unwrap();
                 resumed.lock().unwrap().recv().unwrap_err();
             }
             Ok(())
@@ -178,7 +178,7 @@ impl Folder {
             let thread = scope.spawn(move || transfer(&archive));
             reached.recv().expect("the transfer should reach the fault injection point");
             fault();
-            drop(resume);
+            drop(resume_sender);
             thread.join().unwrap()
         })
     }

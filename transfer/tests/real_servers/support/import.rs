@@ -14,7 +14,7 @@ use valkey_cluster_transfer::{Following, ImportedServer, Progress, Result, impor
 use super::{Cluster, valkey, wait_until, with_background};
 
 /// A short cutover idle time, for tests that do not exercise the idle check.
-const IDLE: Duration = Duration::from_millis(50);
+const SHORT_IDLE_TIME: Duration = Duration::from_millis(50);
 
 /// Starts a cluster with the settings that it has during an import.
 pub(crate) fn start_target(line: &str, shape: (u16, u16)) -> Cluster {
@@ -48,7 +48,7 @@ pub(crate) fn follow(
     source: &ImportedServer,
     meanwhile: impl FnOnce(&Import),
 ) -> Result<Loaded> {
-    follow_with_idle_time(task, source, IDLE, meanwhile)
+    follow_with_idle_time(task, source, SHORT_IDLE_TIME, meanwhile)
 }
 
 pub(crate) fn follow_with_idle_time(
@@ -68,7 +68,7 @@ pub(crate) fn follow_with_idle_time(
         running.has_ended.store(true, SeqCst);
         result.inspect_err(|error| println!("{error}"))
     };
-    let steer = || {
+    let act_as_operator = || {
         running.wait_until_following();
         if !running.has_ended() {
             meanwhile(&running);
@@ -78,7 +78,7 @@ pub(crate) fn follow_with_idle_time(
         }
         running.wait_for_end();
     };
-    with_background(run, steer).0
+    with_background(run, act_as_operator).0
 }
 
 /// A running import in follow mode.
