@@ -29,7 +29,7 @@ pub enum ErrorKind {
     Refused,
     /// The connection broke.
     Reset,
-    /// Written, but too few replicas confirmed it in time. It does not count as acknowledged.
+    /// The write was applied, but too few replicas confirmed it in time. It does not count as acknowledged.
     Unconfirmed,
     /// Any other error. Its messages are kept.
     Other,

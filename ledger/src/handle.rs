@@ -30,7 +30,7 @@ const FLOWING_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval at which the progress counters are polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// See [`WriteChecker::start`].
+/// Entry point for running a write checker. See [`WriteChecker::start`].
 #[derive(Debug)]
 pub struct WriteChecker;
 

@@ -41,7 +41,7 @@ pub struct WriteReport {
 pub struct Mark {
     /// The mark's name.
     pub name: String,
-    /// When it was set.
+    /// The time at which the mark was set.
     pub at_ms: f64,
 }
 
@@ -144,7 +144,7 @@ pub struct GapReport {
 /// A counter that went backwards.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RegressionReport {
-    /// When it was detected.
+    /// The time at which the regression was detected.
     pub at_ms: f64,
     /// The last acknowledged value.
     pub acknowledged: u64,

@@ -84,7 +84,7 @@ impl StalledLanes {
     }
 }
 
-/// See [`StalledLanes::enter`].
+/// Counts a lane as stalled until it is dropped. See [`StalledLanes::enter`].
 #[derive(Debug)]
 pub(crate) struct StallGuard(Arc<StalledLanes>);
 
@@ -104,7 +104,7 @@ pub(crate) struct Hints {
     pub redirects: mpsc::UnboundedSender<SocketAddr>,
 }
 
-/// A known node.
+/// A node that is polled for the slot map.
 struct Node {
     addr: SocketAddr,
     connection: Option<Connection>,

@@ -27,7 +27,7 @@ const MAX_PARALLEL: usize = 4;
 /// The summary of one check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sample {
-    /// When the check began, relative to the sampler's start.
+    /// Start time of the check, relative to the sampler's start.
     pub at: Duration,
     /// Whether every node knew every other node, and all agreed.
     pub formed: bool,
@@ -62,7 +62,7 @@ pub struct Second {
     pub formed: bool,
 }
 
-/// See [`Sampler::start`].
+/// Starts a background task that checks the cluster periodically. See [`Sampler::start`].
 #[derive(Debug)]
 pub struct Sampler;
 

@@ -41,7 +41,7 @@ impl Endpoint {
 /// A `MOVED` or `ASK` redirect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Redirect {
-    /// This node owns the slot now.
+    /// The given node now owns the slot.
     Moved(Endpoint),
     /// Retry just this command on the given node, preceded by `ASKING`.
     Ask(Endpoint),

@@ -72,9 +72,9 @@ pub(crate) struct Router {
     ask_target: Option<SocketAddr>,
     /// Failed attempts and redirects since the last reply.
     failed_attempts: u32,
-    /// How many connections have been opened.
+    /// The number of connections opened so far, used to number the next one.
     opened: u32,
-    /// Held while this lane is stalled.
+    /// Held while this lane is stalled, which makes the topology task poll faster.
     stall_guard: Option<StallGuard>,
     /// How many replicas must confirm the current write.
     copies: u16,

@@ -24,9 +24,9 @@ struct Subject<'a> {
 /// The paths of a certificate and its key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Identity {
-    /// The certificate, PEM.
+    /// The certificate file, in PEM format.
     pub(crate) certificate: PathBuf,
-    /// Its private key, PEM.
+    /// The private key file, in PEM format.
     pub(crate) key: PathBuf,
 }
 

@@ -38,9 +38,9 @@ pub(crate) struct Service {
     pub(crate) name: String,
     /// The program and its arguments.
     pub(crate) command: Vec<String>,
-    /// The file to which its output is appended.
+    /// The file to which the service's output is appended.
     pub(crate) log: PathBuf,
-    /// Files that must exist before it is started.
+    /// Files that must exist before the service is started.
     pub(crate) when: Vec<PathBuf>,
 }
 

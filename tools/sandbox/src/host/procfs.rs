@@ -21,11 +21,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// A running process.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Process {
-    /// Its process id in this PID namespace.
+    /// The process ID in the caller's PID namespace.
     pub(crate) pid: i32,
-    /// The value of its [`MARK`] variable.
+    /// The value of the process's [`MARK`] environment variable.
     pub(crate) mark: String,
-    /// Whether it is the init process of another PID namespace.
+    /// Whether the process is PID 1 in a nested PID namespace.
     pub(crate) is_init: bool,
 }
 

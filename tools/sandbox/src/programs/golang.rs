@@ -34,6 +34,7 @@ pub(crate) struct GoProgram {
     /// Build tags, separated by commas.
     pub(crate) tags: &'static str,
     pub(crate) linker_flags: &'static str,
+    /// The expected build time, shown to the user.
     pub(crate) hint: &'static str,
     /// A hook that strips unused code from the given vendor directory.
     pub(crate) patch_vendor: Option<fn(&Path) -> Result<()>>,

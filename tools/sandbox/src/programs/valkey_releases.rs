@@ -36,7 +36,7 @@ const VERSION_TIMEOUT: Duration = Duration::from_mins(2);
 pub struct ValkeyRoot {
     /// The version as reported by `valkey-server --version`, e.g. `9.1.2`.
     pub version: String,
-    /// Its release line: `8.0`, `8.1` or `9.x`.
+    /// The release line: `8.0`, `8.1` or `9.x`.
     pub line: &'static str,
     /// The root of the file tree. Absolute symlinks in it resolve to host files, so use
     /// [`ValkeyRoot::command`] to run binaries.
