@@ -94,7 +94,7 @@ fn cannot_encrypt(_: ring::error::Unspecified) -> Error {
     Error::Refused("encryption failed".to_owned())
 }
 
-/// The key of one snapshot.
+/// Encrypts and decrypts one snapshot's parts with its derived key.
 pub(super) struct Cipher(LessSafeKey);
 
 impl Cipher {

@@ -22,9 +22,9 @@ pub struct Manifest {
     pub format: u32,
     /// The cluster that created the backup.
     pub cluster: ClusterKey,
-    /// When its first snapshot was requested.
+    /// When the backup's first snapshot was requested.
     pub started_at: Timestamp,
-    /// When its last part was stored.
+    /// When the backup's last part was stored.
     pub finished_at: Timestamp,
     /// Whether the snapshots are consistent per shard or across the cluster.
     pub consistency: Consistency,
@@ -61,7 +61,7 @@ pub struct Encryption {
 pub struct ShardFile {
     /// The shard's index in slot order, which is also its directory name.
     pub shard: usize,
-    /// The slots that it owns.
+    /// The slots that the shard owns.
     pub slots: Slots,
     /// Other shards' slots that this shard was importing (format 2). If the owner has the same key, the
     /// owner's copy wins. Keys in slots that are neither owned nor imported are leftovers and are

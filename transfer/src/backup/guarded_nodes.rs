@@ -25,7 +25,7 @@ use crate::parallel::Stop;
 /// Stand-in memory limit for a node that has none, in bytes.
 const UNLIMITED: u64 = 1 << 60;
 
-/// The nodes of a shard, while one of them forks for a backup.
+/// Connections to a shard's nodes, with the guard for the node that forks for a backup.
 pub(super) struct GuardedNodes {
     /// The primary, whose clients are throttled.
     pub(super) primary: Connection,

@@ -71,7 +71,7 @@ impl Source {
         Ok(Self { shard, stream, guard, info, modules })
     }
 
-    /// Makes the node fork now.
+    /// Starts the snapshot by making the node fork.
     pub(super) fn snapshot(mut self) -> Result<Snapshot> {
         request_snapshot(&mut self.stream, PSYNC)?;
         let position = read_full_resync(&mut self.stream, FORK_TIMEOUT)?;

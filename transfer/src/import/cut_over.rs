@@ -1,4 +1,4 @@
-//! Cutover checks: the source's writers have stopped, and both sides have the same data.
+//! Cutover checks: the source's writers have stopped, and the source and target have the same data.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::SeqCst;
@@ -26,7 +26,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// The decision on a cutover request.
 pub(super) enum Verdict {
-    /// It is too early to tell.
+    /// No cutover is requested, or the sources have not been idle for long enough yet.
     Undecided,
     /// The cutover is rejected for this reason, and the import keeps following.
     Refused(String),
@@ -153,7 +153,7 @@ impl<'a> CutOver<'a> {
         })
     }
 
-    /// Compares both sides, and leaves the streams paused at the offsets where the keys were counted.
+    /// Compares the source and target, and leaves the streams paused at the offsets where the keys were counted.
     fn compare(&mut self, monitor: &mut SourceMonitor<'_>) -> Result<Outcome> {
         let mut sampler = Sampler::new(self.sources, self.targets);
         let all_sources_reply = monitor.poll()?.iter().all(|observed| observed.state.is_some());
@@ -234,7 +234,7 @@ impl Drop for CutOver<'_> {
     }
 }
 
-/// Key counts for both sides, taken at the same replication offsets.
+/// Key counts for the source and target, taken at the same replication offsets.
 struct KeyCounts {
     at_source: u64,
     in_cluster: u64,

@@ -9,7 +9,7 @@ use valkey_cluster_core::protocol::rdb::quoted_key;
 
 use crate::parallel::locked;
 
-/// Watches the writes of one stream.
+/// Counts one stream's cross-slot and unsupported writes.
 pub(super) struct ReadinessCounter<'a> {
     findings: &'a Mutex<Findings>,
     transaction: Option<Transaction>,
@@ -18,7 +18,7 @@ pub(super) struct ReadinessCounter<'a> {
 /// The writes since a `MULTI`.
 #[derive(Default)]
 struct Transaction {
-    /// The slot of its first write, and a description of that write.
+    /// The slot of the transaction's first write, and a description of that write.
     first: Option<(u16, String)>,
     /// A description of the first write to another slot.
     other: Option<String>,

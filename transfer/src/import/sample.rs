@@ -44,7 +44,7 @@ pub(super) struct Sample {
     pub(super) is_forbidden: bool,
 }
 
-/// Reads keys on both sides.
+/// Reads keys from the source and the target.
 pub(super) struct Sampler<'a> {
     sources: &'a Sources<'a>,
     writer: Writer<'a>,
@@ -173,7 +173,7 @@ fn select(server: &mut Connection, database: u64) -> Result<()> {
     }
 }
 
-/// Returns commands whose replies must match on both sides, starting with `TYPE`.
+/// Returns commands whose replies must match on the source and the target, starting with `TYPE`.
 fn comparison_queries(server: &mut Connection, key: &[u8], kind: &str) -> Result<Vec<Vec<Vec<u8>>>> {
     let query = |name: &str, arguments: &str| -> Vec<Vec<u8>> {
         let arguments = arguments.split_whitespace().map(str::as_bytes);

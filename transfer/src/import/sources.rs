@@ -24,13 +24,13 @@ pub(super) struct Sources<'a> {
 
 pub(super) struct Source {
     pub(super) address: String,
-    /// The slots that it owns, or all slots for a standalone server.
+    /// The slots that the source owns, or all slots for a standalone server.
     pub(super) slots: Slots,
-    /// Its shard, if it is part of a cluster.
+    /// The source's shard, if it is part of a cluster.
     shard: Option<ShardNodes>,
-    /// Its `INFO` reply at the start of the import.
+    /// The source's `INFO` reply at the start of the import.
     pub(super) info: Info,
-    /// The name of its `PSYNC` command, which may have been renamed.
+    /// The name of the source's `PSYNC` command, which may have been renamed.
     pub(super) psync: String,
 }
 

@@ -16,7 +16,7 @@ pub(super) struct ObservedSource {
     pub(super) state: Option<SourceState>,
     /// Why the source may be missing the latest writes, or may not be sending them.
     pub(super) problem: Option<String>,
-    /// How long its shutdown has been waiting for replicas (Redis 7.0 and later).
+    /// How long the source's shutdown has been waiting for replicas (Redis 7.0 and later).
     pub(super) shutting_down_for: Option<Duration>,
 }
 

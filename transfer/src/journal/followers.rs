@@ -115,7 +115,7 @@ impl Followers {
         Self { context, all: BTreeMap::new() }
     }
 
-    /// Records a piece that a reader has received.
+    /// Records a chunk of the replication stream that a reader has received.
     pub(super) fn note(&mut self, piece: &Piece, recorder: &mut Recorder) {
         recorder.note_read(&piece.id, (piece.read, piece.last_write), &piece.flushes);
         let Some(follower) = self.all.get_mut(&piece.id) else { return };

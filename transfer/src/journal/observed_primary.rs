@@ -20,7 +20,7 @@ pub(super) struct ObservedPrimary {
     pub(super) replicas: Replicas,
     /// The number of replication clients that are not replicas, such as journal readers.
     pub(super) readers: u64,
-    /// Whether it is shutting down and waiting for its replicas.
+    /// Whether the primary is shutting down and waiting for its replicas.
     pub(super) is_shutting_down: bool,
     pub(super) clients: Clients,
 }
@@ -39,9 +39,9 @@ pub(super) struct Clients {
 /// The parsed reply from a primary or replica.
 pub(super) struct Reply {
     pub(super) id: NodeId,
-    /// The addresses of the nodes that it knows.
+    /// The IDs and addresses of the nodes in the `CLUSTER NODES` reply.
     pub(super) listed: Vec<(NodeId, String)>,
-    /// `None` for a replica.
+    /// The primary's state, or `None` for a replica.
     pub(super) observed: Option<ObservedPrimary>,
 }
 

@@ -31,7 +31,7 @@ pub(super) struct Outbox {
     pub(super) upload: Option<Upload>,
 }
 
-/// A closed segment.
+/// A segment whose contents are final and whose upload has started.
 pub(super) struct Upload {
     pub(super) header: Header,
     pub(super) confirmations: Confirmations,
@@ -39,7 +39,7 @@ pub(super) struct Upload {
     /// Whether a primary needed a new snapshot when the segment was closed. If so, the segment records
     /// the gap.
     pub(super) needs_snapshot: bool,
-    /// When its first write arrived.
+    /// Arrival time of the segment's first write.
     first_write: Option<Instant>,
     memory: usize,
 }

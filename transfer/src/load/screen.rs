@@ -1,4 +1,4 @@
-//! Screens keys from RDB files and imports. Skips the keys that the spec excludes, and collects the
+//! Validates keys from RDB files and imports. Skips the keys that the spec excludes, and collects the
 //! keys that the cluster cannot load, so that a single error can list them all.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,7 +22,7 @@ const MAX_LIST_BYTES: usize = 1000;
 /// How many names and patterns are kept for each reason.
 const MAX_EXAMPLES: usize = 200;
 
-/// Screens the keys for one load.
+/// Filters and validates the keys of one load.
 pub(crate) struct KeyValidator<'a> {
     pub(crate) filter: &'a KeyFilter,
     modules: &'a SourceModules,

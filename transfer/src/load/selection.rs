@@ -22,12 +22,12 @@ pub(crate) struct Selection<'a> {
     pub(crate) modules: &'a SourceModules,
     /// Existing keys that must not be overwritten.
     pub(crate) protected_keys: Option<&'a KeySet>,
-    /// Checks each key, unless the source is a backup.
+    /// Filters and validates each key. `None` if the source is a backup.
     pub(crate) screen: Option<&'a KeyValidator<'a>>,
 }
 
 impl Selection<'_> {
-    /// Returns the key's slot if the key is selected. Screening may still exclude it.
+    /// Returns the key's slot if the key is selected. The key validator may still exclude it.
     pub(super) fn slot_if_selected(&self, database: u64, key: &[u8]) -> Option<u16> {
         let is_protected =
             self.protected_keys.and_then(|by_database| by_database.get(&database)).is_some_and(|names| names.contains(key));

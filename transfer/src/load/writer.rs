@@ -32,7 +32,7 @@ pub(crate) struct Writer<'a> {
     last_keepalive: Instant,
 }
 
-/// Limits in bytes.
+/// Per-connection limits, in bytes.
 #[derive(Clone, Copy)]
 struct Limits {
     batch: usize,

@@ -58,7 +58,7 @@ pub struct Access {
 pub struct Login {
     /// The name of the user.
     pub user: String,
-    /// Its password.
+    /// The user's password.
     pub password: String,
 }
 

@@ -11,11 +11,11 @@ use crate::error::{Error, Result};
 /// The nodes of one shard, as another node lists them.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct ShardNodes {
-    /// The id of its primary.
+    /// The primary's node ID.
     pub(crate) id: NodeId,
-    /// The address of its primary.
+    /// The primary's address.
     pub(crate) primary: String,
-    /// The addresses of its replicas that are eligible for failover, which excludes stale replicas.
+    /// The addresses of the replicas that are eligible for failover, which excludes stale replicas.
     pub(crate) replicas: Vec<String>,
     pub(crate) slots: Slots,
 }

@@ -50,7 +50,7 @@ pub struct Listing {
 /// A file read from storage.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StoredFile {
-    /// Its content.
+    /// The file's contents.
     pub bytes: Vec<u8>,
     /// The modification time, according to the storage's clock.
     pub stored_at: Moment,
@@ -59,9 +59,9 @@ pub struct StoredFile {
 /// A file that is read in ranges.
 #[derive(Clone, Debug)]
 pub(crate) struct LargeFile {
-    /// Its path in the directory.
+    /// The path, relative to the storage directory.
     pub(crate) path: Path,
-    /// Its size in bytes.
+    /// The file size in bytes.
     pub(crate) size: u64,
 }
 

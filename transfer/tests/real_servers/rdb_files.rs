@@ -18,7 +18,7 @@ use crate::support::{
     redis, save_rdb, valkey,
 };
 
-/// A volume with files.
+/// A volume that holds the RDB files to load.
 struct Volume(PodMounts);
 
 impl Volume {

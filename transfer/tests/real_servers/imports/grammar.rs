@@ -6,7 +6,7 @@ use valkey_cluster_transfer::{Connection, Value};
 
 /// A write command or subcommand of a server.
 pub(super) struct Command {
-    /// Its name in lower case, such as `xgroup|create`.
+    /// The lowercase command name, such as `xgroup|create`.
     pub(super) name: String,
     /// The command group, such as `sorted-set`.
     pub(super) group: String,
