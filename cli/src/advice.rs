@@ -16,18 +16,18 @@ use valkey_cluster_core::resources::quantity::parse_thousandths;
 
 use crate::network_policies::contains;
 
-const ADMIT_WORKERS: &str = "add an ipBlock with the worker node addresses to spec.networking.allowedClients \
+const ALLOW_WORKERS_REMEDY: &str = "add an ipBlock with the worker node addresses to spec.networking.allowedClients \
                              or another NetworkPolicy";
 
 /// Warns about an update held back by `spec.canaryShards`, which is easy to forget while the cluster is
 /// Ready.
 pub(crate) fn held_update(cluster: &ValkeyCluster) -> Option<Advice> {
-    let (new, shards) = (&cluster.spec.image, cluster.spec.shards);
+    let (new_image, shards) = (&cluster.spec.image, cluster.spec.shards);
     let limit = cluster.spec.canary_shards.filter(|limit| *limit < shards)?;
-    let old = cluster.status.as_ref()?.image.as_ref().filter(|old| *old != new)?;
+    let old_image = cluster.status.as_ref()?.image.as_ref().filter(|old_image| *old_image != new_image)?;
     Some(Advice::new(
-        format!("spec.canaryShards limits {new} to {limit} of {shards} shards"),
-        format!("raise or remove it to continue, or set spec.image to {old} to roll back"),
+        format!("spec.canaryShards limits {new_image} to {limit} of {shards} shards"),
+        format!("raise or remove it to continue, or set spec.image to {old_image} to roll back"),
     ))
 }
 
@@ -59,14 +59,14 @@ pub(crate) fn unreserved_memory(desired: &Desired) -> Option<Advice> {
 
 /// Returns the advice for a spec. `clients` are the peers that may connect; `None` means all.
 pub fn spec_advice(desired: &Desired, clients: Option<&[NetworkPolicyPeer]>) -> Vec<Advice> {
-    let all = [
+    let cluster_advice = [
         nobody_can_log_in(desired),
         clients.and_then(|clients| external_clients_blocked(desired, clients)),
         cron_step_too_large(desired),
         databases_are_ignored(desired),
     ];
     let user_advice = desired.users.iter().map(|(name, user)| user_lacks_permissions(name, user));
-    all.into_iter().chain(user_advice).flatten().collect()
+    cluster_advice.into_iter().chain(user_advice).flatten().collect()
 }
 
 /// Returns a note that the gateway could not be checked against `clients`, because the spec does not
@@ -129,7 +129,7 @@ fn external_clients_blocked(desired: &Desired, clients: &[NetworkPolicyPeer]) ->
     }
     Some(Advice::new(
         "allowedClients only allows Pods, so external clients are blocked if NetworkPolicies are enforced",
-        ADMIT_WORKERS,
+        ALLOW_WORKERS_REMEDY,
     ))
 }
 
@@ -145,9 +145,9 @@ pub fn blocked_workers_advice(
         return None;
     }
     for worker in workers {
-        let listed = worker.status.iter().flat_map(|status| status.addresses.iter().flatten());
+        let addresses = worker.status.iter().flat_map(|status| status.addresses.iter().flatten());
         let worker_ips: Vec<IpAddr> =
-            listed.filter(|a| a.type_ == "InternalIP").filter_map(|a| a.address.parse().ok()).collect();
+            addresses.filter(|a| a.type_ == "InternalIP").filter_map(|a| a.address.parse().ok()).collect();
         let Some(first) = worker_ips.first() else { continue };
         if !worker_ips.iter().any(|ip| blocks.iter().any(|block| contains(block, *ip))) {
             let problem = format!(
@@ -155,7 +155,7 @@ pub fn blocked_workers_advice(
                  a worker's source IP rather than the client's",
                 worker.name_any()
             );
-            return Some(Advice::new(problem, ADMIT_WORKERS));
+            return Some(Advice::new(problem, ALLOW_WORKERS_REMEDY));
         }
     }
     None
@@ -176,9 +176,9 @@ fn databases_are_ignored(desired: &Desired) -> Option<Advice> {
 fn cron_step_too_large(desired: &Desired) -> Option<Advice> {
     let schedule = desired.backup.as_ref()?.schedule.as_ref()?;
     let fields = schedule.split_whitespace().zip([(60, "hour"), (24, "day")]);
-    for (field, (values, period)) in fields {
+    for (field, (max_step, period)) in fields {
         let step = field.split_once('/').and_then(|(_, step)| step.parse::<u32>().ok());
-        if step.is_some_and(|step| step > values) {
+        if step.is_some_and(|step| step > max_step) {
             return Some(Advice::new(
                 format!(
                     "{field} in spec.backup.schedule matches once every {period}, because cron steps do not \

@@ -29,8 +29,8 @@ const CONDITIONS: [&str; 14] = [
 pub(crate) fn parse_cluster_name(text: &str) -> Result<String, String> {
     let Some((kind, name)) = text.split_once('/') else { return Ok(text.to_owned()) };
     let kind = kind.to_ascii_lowercase();
-    let is_ours = ["vkc", "valkeycluster", "valkeyclusters"].contains(&kind.trim_end_matches(".valkey.io"));
-    is_ours
+    let is_cluster_kind = ["vkc", "valkeycluster", "valkeyclusters"].contains(&kind.trim_end_matches(".valkey.io"));
+    is_cluster_kind
         .then(|| name.to_owned())
         .ok_or_else(|| "expected NAME or vkc/NAME; use -n for the namespace".to_owned())
 }
@@ -39,8 +39,8 @@ pub(crate) fn parse_cluster_name(text: &str) -> Result<String, String> {
 pub(crate) fn parse_condition(text: &str) -> Result<String, String> {
     let notices = StatusReason::ALL.iter().filter(|reason| reason.severity() == Severity::Notice);
     let known: Vec<&str> = CONDITIONS.into_iter().chain(notices.map(StatusReason::as_str)).collect();
-    let found = known.iter().find(|name| name.eq_ignore_ascii_case(text));
-    found.map(|name| (*name).to_owned()).ok_or_else(|| format!("expected one of {}", known.join(", ")))
+    let matched = known.iter().find(|name| name.eq_ignore_ascii_case(text));
+    matched.map(|name| (*name).to_owned()).ok_or_else(|| format!("expected one of {}", known.join(", ")))
 }
 
 /// Parses a node ID and lowercases it to match Valkey's format.

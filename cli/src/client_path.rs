@@ -93,8 +93,8 @@ pub async fn test_client_path(
     // that.
     let own_endpoint = format!("{own_ip}:{CLIENT_PORT}");
     if let Reachability::Failed(why) = client.connect(&own_endpoint, None).await {
-        let how = if desired.template.tls.is_some() { "with" } else { "without" };
-        let why = format!("{pod} does not respond {how} TLS at its own address: {why}");
+        let with_or_without = if desired.template.tls.is_some() { "with" } else { "without" };
+        let why = format!("{pod} does not respond {with_or_without} TLS at its own address: {why}");
         path.connections.insert(own_endpoint, Reachability::Skipped(why));
         return Some(path);
     }

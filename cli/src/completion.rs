@@ -39,8 +39,8 @@ pub async fn completion_lines(words: &[String]) -> Vec<String> {
     let mut lines = command_completions(words);
     if lines.is_empty() {
         let names = tokio::time::timeout(LIST_TIMEOUT, cluster_names(words)).await;
-        let start = words.last().map_or("", String::as_str);
-        lines.extend(names.unwrap_or_default().into_iter().filter(|name| name.starts_with(start)));
+        let prefix = words.last().map_or("", String::as_str);
+        lines.extend(names.unwrap_or_default().into_iter().filter(|name| name.starts_with(prefix)));
     }
     lines.push(NO_FILES.to_owned());
     lines
@@ -50,9 +50,9 @@ pub async fn completion_lines(words: &[String]) -> Vec<String> {
 /// expected.
 pub fn command_completions(words: &[String]) -> Vec<String> {
     let Some((last, before)) = words.split_last() else { return Vec::new() };
-    let mut all = Arguments::command();
-    all.build();
-    let command = before.iter().fold(&all, |command, word| command.find_subcommand(word).unwrap_or(command));
+    let mut root = Arguments::command();
+    root.build();
+    let command = before.iter().fold(&root, |command, word| command.find_subcommand(word).unwrap_or(command));
     let line = |name: String, help: Option<&clap::builder::StyledStr>| {
         let help = help.map(ToString::to_string).unwrap_or_default();
         format!("{name}\t{}", help.lines().next().unwrap_or_default())
@@ -69,11 +69,11 @@ pub fn command_completions(words: &[String]) -> Vec<String> {
 /// Returns the cluster names in the namespace that the command line selects.
 async fn cluster_names(words: &[String]) -> Vec<String> {
     let line = std::iter::once(PROGRAM).chain(words.iter().map(String::as_str));
-    let Ok(found) = Arguments::command().ignore_errors(true).try_get_matches_from(line) else {
+    let Ok(arg_matches) = Arguments::command().ignore_errors(true).try_get_matches_from(line) else {
         return Vec::new();
     };
-    let Ok(mut selection) = KubeSelection::from_arg_matches(&found) else { return Vec::new() };
-    selection.user.take_if(|_| matches!(found.subcommand_name(), Some("cli" | "probe")));
+    let Ok(mut selection) = KubeSelection::from_arg_matches(&arg_matches) else { return Vec::new() };
+    selection.user.take_if(|_| matches!(arg_matches.subcommand_name(), Some("cli" | "probe")));
     let Ok(connection) = Connection::open(&selection).await else { return Vec::new() };
     let clusters = connection.clusters(false).await.unwrap_or_default();
     clusters.iter().map(kube::ResourceExt::name_any).collect()

@@ -46,12 +46,12 @@ impl Connection {
     /// # Errors
     /// If the kubeconfig cannot be used.
     pub async fn open(selection: &KubeSelection) -> Result<Self> {
-        let (base_client, limit) = (open_client(selection).await?, selection.effective_timeout());
+        let (base_client, timeout) = (open_client(selection).await?, selection.effective_timeout());
         check_name("namespace", base_client.default_namespace())?;
         Ok(Self {
             namespace: base_client.default_namespace().to_owned(),
-            client: with_timeout(with_retries(base_client.clone()), limit),
-            without_retries: with_timeout(base_client, limit),
+            client: with_timeout(with_retries(base_client.clone()), timeout),
+            without_retries: with_timeout(base_client, timeout),
         })
     }
 
@@ -220,20 +220,20 @@ impl Connection {
 
     /// Returns a not-found error that suggests similar names or another namespace.
     async fn unknown_cluster_error(&self, name: &str) -> anyhow::Error {
-        let sentence = format!("there is no ValkeyCluster {name} in namespace {}", self.namespace);
-        let Ok(local_clusters) = self.clusters(false).await else { return anyhow!(sentence) };
+        let message = format!("there is no ValkeyCluster {name} in namespace {}", self.namespace);
+        let Ok(local_clusters) = self.clusters(false).await else { return anyhow!(message) };
         let all_clusters = self.clusters(true).await.unwrap_or_default();
-        let other = all_clusters
+        let other_namespace = all_clusters
             .iter()
             .find(|cluster| cluster.name_any() == name)
             .and_then(kube::ResourceExt::namespace);
-        if let Some(namespace) = other {
-            return anyhow!("{sentence}; there is one in namespace {namespace}: add -n {namespace}");
+        if let Some(namespace) = other_namespace {
+            return anyhow!("{message}; there is one in namespace {namespace}: add -n {namespace}");
         }
         let names: Vec<String> = local_clusters.iter().map(kube::ResourceExt::name_any).collect();
         match nearest_names(name, &names) {
-            suggestions if suggestions.is_empty() => anyhow!("{sentence}, which has {} others", names.len()),
-            suggestions => anyhow!("{sentence}; similar names: {}", suggestions.join(", ")),
+            suggestions if suggestions.is_empty() => anyhow!("{message}, which has {} others", names.len()),
+            suggestions => anyhow!("{message}; similar names: {}", suggestions.join(", ")),
         }
     }
 }

@@ -41,8 +41,8 @@ fn may_allow(rule: &NetworkPolicyEgressRule, destination: &Destination) -> bool 
     let peers = rule.to.as_deref().unwrap_or_default();
     if destination.service().is_some() {
         // Rules refer to the Pod's port, which may differ from the Service port.
-        let has_other_port = has_port || !ports.iter().all(is_for_dns);
-        return has_other_port && (peers.is_empty() || !peers.iter().all(is_own_peer));
+        let may_match_port = has_port || !ports.iter().all(is_for_dns);
+        return may_match_port && (peers.is_empty() || !peers.iter().all(is_own_peer));
     }
     let mut blocks = peers.iter().filter_map(|peer| peer.ip_block.as_ref());
     has_port

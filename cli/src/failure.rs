@@ -3,7 +3,7 @@
 use anyhow::Result;
 
 /// Exit code if the cluster could not be read: no connection, no permission, or no such cluster.
-const UNREADABLE: i32 = 3;
+const EXIT_UNREADABLE: i32 = 3;
 
 /// An error with a specific exit code.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,7 +30,7 @@ pub fn exit_code(result: &Result<bool>) -> i32 {
         Err(error) => match error.downcast_ref() {
             Some(Failure::Refused(_)) => 1,
             Some(Failure::Usage(_)) => 2,
-            None => UNREADABLE,
+            None => EXIT_UNREADABLE,
         },
     }
 }

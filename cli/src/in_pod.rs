@@ -74,8 +74,8 @@ pub async fn wait_for_exit(
 
 /// Returns the command that starts `valkey-cli` with these arguments.
 pub fn valkey_cli_command(arguments: &[String]) -> Vec<String> {
-    let start = ["sh", "-c", SCRIPT, "valkey-cli"].map(str::to_owned);
-    start.into_iter().chain(arguments.iter().cloned()).collect()
+    let wrapper = ["sh", "-c", SCRIPT, "valkey-cli"].map(str::to_owned);
+    wrapper.into_iter().chain(arguments.iter().cloned()).collect()
 }
 
 /// Returns the parameters for attaching to the server container.
@@ -163,14 +163,14 @@ impl Nodes {
     async fn with_system_user(
         connection: &Connection,
         cluster: &ValkeyCluster,
-        choose: fn(Credentials) -> Login,
+        select_login: fn(Credentials) -> Login,
     ) -> Self {
         let is_restricted = spec_users(cluster).iter().any(|user| user.name == "default");
         let mut login = Login::default();
         if is_restricted {
             let secrets: Api<Secret> = Api::namespaced(connection.client.clone(), &connection.namespace);
             if let Ok(secret) = secrets.get(&secret_name(&cluster.name_any())).await {
-                login = Credentials::from_secret(&secret).map(choose).unwrap_or_default();
+                login = Credentials::from_secret(&secret).map(select_login).unwrap_or_default();
             }
         }
         Self { pods: connection.pods(), is_restricted, login, command_timeout: DEFAULT_TIMEOUT }
@@ -191,8 +191,8 @@ impl Nodes {
     ///
     /// # Errors
     /// If the exec permission is missing, or the node does not reply in time.
-    pub async fn reply(&self, pod: &str, words: &[&str]) -> Result<String, NoReply> {
-        Ok(self.run(pod, &self.login, &[&["-s", SOCKET], words].concat()).await?.replies)
+    pub async fn reply(&self, pod: &str, args: &[&str]) -> Result<String, NoReply> {
+        Ok(self.run(pod, &self.login, &[&["-s", SOCKET], args].concat()).await?.replies)
     }
 
     /// Runs `valkey-cli` with these arguments in a Pod.
@@ -226,8 +226,8 @@ impl Nodes {
     ///
     /// # Errors
     /// If [`Nodes::reply`] fails, or the node rejects the command.
-    pub async fn ask(&self, pod: &str, words: &[&str]) -> Result<String> {
-        let reply = self.reply(pod, words).await.with_context(|| pod.to_owned())?;
+    pub async fn ask(&self, pod: &str, args: &[&str]) -> Result<String> {
+        let reply = self.reply(pod, args).await.with_context(|| pod.to_owned())?;
         if ["NOAUTH", "NOPERM", "ERR", "WRONGPASS"].iter().any(|error| reply.starts_with(error)) {
             let error = reply.lines().next().unwrap_or_default();
             let why = match (self.is_restricted, &self.login.user) {

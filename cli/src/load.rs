@@ -91,9 +91,9 @@ pub fn unmeasured_reason(cluster: &ValkeyCluster) -> Option<String> {
         ));
     }
     let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
-    let found =
+    let no_statistics =
         conditions.find(|c| c.type_ == StatusReason::Unbalanced.as_str() && c.reason == NO_STATISTICS);
-    found.map(|condition| condition.message.clone())
+    no_statistics.map(|condition| condition.message.clone())
 }
 
 /// Returns the load from whichever Pod reported it.

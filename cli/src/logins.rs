@@ -50,9 +50,9 @@ impl AppUser {
 /// Returns the users that can log in without a certificate. Users with a known password and key prefix
 /// come first.
 pub async fn app_users(cache: &NamespaceCache, desired: &Desired) -> Vec<AppUser> {
-    let mut all = Vec::new();
+    let mut users = Vec::new();
     if !desired.users.contains_key("default") {
-        all.push(AppUser {
+        users.push(AppUser {
             name: "default".to_owned(),
             login: Ok(Login::default()),
             key_prefix: Some(String::new()),
@@ -69,10 +69,10 @@ pub async fn app_users(cache: &NamespaceCache, desired: &Desired) -> Vec<AppUser
             }
         };
         let login = password.map(|password| Login::new(name, password));
-        all.push(AppUser { name: name.clone(), login, key_prefix: key_prefix(user) });
+        users.push(AppUser { name: name.clone(), login, key_prefix: key_prefix(user) });
     }
-    all.sort_by_key(|user| (user.login.is_err(), user.key_prefix.is_none()));
-    all
+    users.sort_by_key(|user| (user.login.is_err(), user.key_prefix.is_none()));
+    users
 }
 
 /// Returns the prefix of a key pattern such as `shop:*`. Skips prefixes that contain `{`, since a hash
@@ -119,13 +119,13 @@ pub async fn user_password(connection: &Connection, cluster: &ValkeyCluster, use
     }
     let name = cluster.metadata.name.as_deref().unwrap_or_default();
     let users = spec_users(cluster);
-    let Some(found) = users.iter().find(|u| u.name == user) else {
+    let Some(user_spec) = users.iter().find(|u| u.name == user) else {
         let names: Vec<&str> = users.iter().map(|u| u.name.as_str()).collect();
         bail!("the spec has no user {user}; it has: {}", names.join(", "));
     };
-    let Some(secret) = found.secret(name) else { return Ok(String::new()) };
-    let default_key = if found.password_secret.generate { PASSWORD } else { user };
-    let key = found.password_secret.keys.first().map_or(default_key, String::as_str);
+    let Some(secret) = user_spec.secret(name) else { return Ok(String::new()) };
+    let default_key = if user_spec.password_secret.generate { PASSWORD } else { user };
+    let key = user_spec.password_secret.keys.first().map_or(default_key, String::as_str);
     let cache = NamespaceCache::new(connection);
     match read_password(&cache, &secret, key, "get secrets (kubectl valkey rights prints the Role)").await {
         Ok(password) => Ok(password),
@@ -134,8 +134,8 @@ pub async fn user_password(connection: &Connection, cluster: &ValkeyCluster, use
 }
 
 async fn read_password(cache: &NamespaceCache, secret: &str, key: &str, permission: &str) -> Known<String> {
-    let found = cache.secret(secret).await.map_err(|error| describe_error(&error, permission))?;
-    let data = found.data.unwrap_or_default();
+    let object = cache.secret(secret).await.map_err(|error| describe_error(&error, permission))?;
+    let data = object.data.unwrap_or_default();
     let bytes = data.get(key).ok_or_else(|| format!("the Secret {secret} has no key {key}"))?;
     let password = String::from_utf8_lossy(&bytes.0).trim_end_matches(['\r', '\n']).to_owned();
     if password.len() == "#".len() + 64 && password.starts_with('#') {

@@ -30,14 +30,14 @@ const MIN_REFRESH_INTERVAL: Duration = Duration::from_millis(100);
 /// # Errors
 /// If the initial list request fails.
 pub async fn member_addresses(connection: &Connection, cluster: &ValkeyCluster) -> Result<AddressMap> {
-    let is_stable =
+    let has_stable_addresses =
         cluster.status.as_ref().and_then(|status| status.addresses) == Some(AddressesSpec::Service);
     let (connection, cluster) = (connection.clone(), cluster.name_any());
-    let (publish, known) = watch::channel(read_addresses(&connection, &cluster, is_stable).await?);
+    let (publish, latest) = watch::channel(read_addresses(&connection, &cluster, has_stable_addresses).await?);
     let (refresh, mut refresh_requests) = mpsc::channel(1);
     tokio::spawn(async move {
         while refresh_requests.recv().await.is_some() {
-            if let Ok(addresses) = read_addresses(&connection, &cluster, is_stable).await {
+            if let Ok(addresses) = read_addresses(&connection, &cluster, has_stable_addresses).await {
                 publish.send_replace(addresses);
             }
             tokio::time::sleep(MIN_REFRESH_INTERVAL).await;
@@ -47,7 +47,7 @@ pub async fn member_addresses(connection: &Connection, cluster: &ValkeyCluster) 
         let by_name = || {
             // Fails if a refresh is already pending.
             let _ = refresh.try_send(());
-            known.borrow().get(endpoint.host.split('.').next()?).copied()
+            latest.borrow().get(endpoint.host.split('.').next()?).copied()
         };
         Some(SocketAddr::new(endpoint.host.parse().ok().or_else(by_name)?, CLIENT_PORT))
     }))
@@ -63,23 +63,23 @@ pub fn pod_address(pod: &Pod) -> Option<IpAddr> {
 async fn read_addresses(
     connection: &Connection,
     cluster: &str,
-    is_stable: bool,
+    has_stable_addresses: bool,
 ) -> Result<BTreeMap<String, IpAddr>> {
     let (pods, services) = tokio::join!(connection.members(cluster), connection.services(cluster));
-    let services = if is_stable { services? } else { services.unwrap_or_default() };
+    let services = if has_stable_addresses { services? } else { services.unwrap_or_default() };
     Ok(addresses_by_name(&pods?, &services))
 }
 
 /// Maps each hostname's first label to its IP address.
 fn addresses_by_name(pods: &[Pod], services: &[Service]) -> BTreeMap<String, IpAddr> {
-    let mut all = BTreeMap::new();
+    let mut addresses = BTreeMap::new();
     for pod in pods {
         let names = pod.spec.iter().filter_map(|spec| spec.hostname.clone()).chain([pod.name_any()]);
-        all.extend(names.filter_map(|name| Some((name, pod_address(pod)?))));
+        addresses.extend(names.filter_map(|name| Some((name, pod_address(pod)?))));
     }
     let stable = services.iter().filter(|service| service.annotations().contains_key(labels::SELECTED_POD));
-    all.extend(stable.filter_map(|service| Some((service.name_any(), cluster_ip(service)?))));
-    all
+    addresses.extend(stable.filter_map(|service| Some((service.name_any(), cluster_ip(service)?))));
+    addresses
 }
 
 #[cfg(test)]
@@ -97,8 +97,8 @@ mod tests {
             "spec": {"clusterIP": "10.96.0.1"},
         });
         let pods = [pod("valkey-c-0-0", "10.0.0.1"), pod("valkey-c-0-2", "10.0.0.2")];
-        let all = addresses_by_name(&pods, &[from_value(service).unwrap()]);
-        assert_eq!(all["valkey-c-0-0"].to_string(), "10.96.0.1");
-        assert_eq!(all["valkey-c-0-2"].to_string(), "10.0.0.2");
+        let addresses = addresses_by_name(&pods, &[from_value(service).unwrap()]);
+        assert_eq!(addresses["valkey-c-0-0"].to_string(), "10.96.0.1");
+        assert_eq!(addresses["valkey-c-0-2"].to_string(), "10.0.0.2");
     }
 }

@@ -77,10 +77,10 @@ pub(crate) fn restricting_spec<'a>(
 /// Returns the application peers that these policies allow on the client port; `None` if unrestricted.
 pub fn admitted_peers(
     policies: &[NetworkPolicy],
-    member: &BTreeMap<String, String>,
+    member_labels: &BTreeMap<String, String>,
 ) -> Option<Vec<NetworkPolicyPeer>> {
     let specs: Vec<_> =
-        policies.iter().filter_map(|policy| restricting_spec(policy, "Ingress", member)).collect();
+        policies.iter().filter_map(|policy| restricting_spec(policy, "Ingress", member_labels)).collect();
     if specs.is_empty() {
         return None;
     }
@@ -111,10 +111,10 @@ pub(crate) fn contains(block: &IPBlock, ip: IpAddr) -> bool {
     in_cidr(&block.cidr) && !block.except.iter().flatten().any(in_cidr)
 }
 
-fn foreign_egress_policies(policies: &[NetworkPolicy], member: &BTreeMap<String, String>) -> Vec<String> {
+fn foreign_egress_policies(policies: &[NetworkPolicy], member_labels: &BTreeMap<String, String>) -> Vec<String> {
     let foreign = policies.iter().filter(|policy| !labels::is_managed(*policy));
     foreign
-        .filter(|policy| restricting_spec(policy, "Egress", member).is_some())
+        .filter(|policy| restricting_spec(policy, "Egress", member_labels).is_some())
         .map(kube::ResourceExt::name_any)
         .collect()
 }

@@ -114,14 +114,14 @@ pub fn pod_selector() -> String {
 /// If they cannot be listed.
 pub async fn list_deployments(client: Client) -> kube::Result<Vec<Deployment>> {
     let deployments = Api::<Deployment>::all(client);
-    let mut found = Vec::new();
+    let mut items = Vec::new();
     for selector in [labels::operator_selector(), labels::deployment_selector()] {
-        if found.is_empty() {
+        if items.is_empty() {
             let selector: Selector = selector.into_iter().collect();
-            found = deployments.list(&ListParams::default().labels_from(&selector)).await?.items;
+            items = deployments.list(&ListParams::default().labels_from(&selector)).await?.items;
         }
     }
-    Ok(found)
+    Ok(items)
 }
 
 /// Returns the namespaces that an operator manages; `None` if it manages all.
@@ -142,9 +142,9 @@ pub fn managing_deployments<'a>(deployments: &'a [Deployment], namespace: &str) 
 /// Returns the namespace of the operator that manages `namespace`, falling back to the default install
 /// namespace.
 pub fn operator_namespace(deployments: &[Deployment], namespace: &str) -> String {
-    let found =
+    let operator_ns =
         managing_deployments(deployments, namespace).first().and_then(|deployment| deployment.namespace());
-    found.unwrap_or_else(|| NAMESPACE.to_owned())
+    operator_ns.unwrap_or_else(|| NAMESPACE.to_owned())
 }
 
 /// Returns the Pod API and Pod names of the operator that manages the selected namespace.

@@ -7,13 +7,13 @@ type Permission = (&'static str, &'static str, &'static [&'static str]);
 
 const CLUSTERS: &str = "valkeyclusters";
 const VALKEY_GROUP: &str = "valkey.io";
-const READ: Permission = (VALKEY_GROUP, CLUSTERS, &["get", "watch"]);
-const CHANGE: Permission = (VALKEY_GROUP, CLUSTERS, &["get", "patch", "watch"]);
+const READ_CLUSTER: Permission = (VALKEY_GROUP, CLUSTERS, &["get", "watch"]);
+const PATCH_CLUSTER: Permission = (VALKEY_GROUP, CLUSTERS, &["get", "patch", "watch"]);
 const PODS: Permission = ("", "pods", &["list"]);
 const NEW_POD: Permission = ("", "pods", &["create"]);
 const EXEC: Permission = ("", "pods/exec", &["create", "get"]);
 const LOGS: Permission = ("", "pods/log", &["get"]);
-const FORWARD: Permission = ("", "pods/portforward", &["create", "get"]);
+const PORT_FORWARD: Permission = ("", "pods/portforward", &["create", "get"]);
 const EVENTS: Permission = ("", "events", &["list"]);
 const SECRETS: Permission = ("", "secrets", &["get"]);
 const CLAIMS: Permission = ("", "persistentvolumeclaims", &["get"]);
@@ -23,7 +23,7 @@ const NEW_SERVICE: Permission = ("", "services", &["create"]);
 const ENDPOINTS: Permission = ("discovery.k8s.io", "endpointslices", &["list"]);
 const BUDGETS: Permission = ("policy", "poddisruptionbudgets", &["list"]);
 const NETWORKING_GROUP: &str = "networking.k8s.io";
-const LIST: Permission = (VALKEY_GROUP, CLUSTERS, &["list"]);
+const LIST_CLUSTERS: Permission = (VALKEY_GROUP, CLUSTERS, &["list"]);
 
 /// The permissions of a command.
 pub struct CommandPermissions {
@@ -33,20 +33,20 @@ pub struct CommandPermissions {
     /// Optional permissions in the namespace, each with its purpose.
     optional: &'static [(Permission, &'static str)],
     /// A description of the optional permissions outside the namespace.
-    outside: &'static str,
+    outside_namespace: &'static str,
 }
 
 const fn required_permissions(command: &'static str, required: &'static [Permission]) -> CommandPermissions {
-    CommandPermissions { command, required, optional: &[], outside: "" }
+    CommandPermissions { command, required, optional: &[], outside_namespace: "" }
 }
 
 /// The permissions of all commands.
 pub const COMMANDS: &[CommandPermissions] = &[
     CommandPermissions {
-        optional: &[(LIST, "without a name")],
-        outside: "to see whether an operator is active: list deployments, get leases in the operator's \
+        optional: &[(LIST_CLUSTERS, "without a name")],
+        outside_namespace: "to see whether an operator is active: list deployments, get leases in the operator's \
                   namespace",
-        ..required_permissions("status", &[READ])
+        ..required_permissions("status", &[READ_CLUSTER])
     },
     CommandPermissions {
         optional: &[
@@ -67,12 +67,12 @@ pub const COMMANDS: &[CommandPermissions] = &[
             (ENDPOINTS, "Service endpoints"),
             (PODS, "Pods"),
         ],
-        outside: "list nodes and, with spec.balance, the permissions for top --slots",
-        ..required_permissions("plan", &[READ])
+        outside_namespace: "list nodes and, with spec.balance, the permissions for top --slots",
+        ..required_permissions("plan", &[READ_CLUSTER])
     },
     CommandPermissions {
         optional: &[
-            (LIST, "without a name"),
+            (LIST_CLUSTERS, "without a name"),
             (PODS, "Pods"),
             (ENDPOINTS, "Service endpoints"),
             (NEW_POD, "a replacement Pod (dry run)"),
@@ -86,43 +86,43 @@ pub const COMMANDS: &[CommandPermissions] = &[
             (BUDGETS, "other budgets that select the Pods"),
             (EXEC, "client connectivity, writes and memory usage"),
         ],
-        outside: "get customresourcedefinitions, list nodes and deployments, create subjectaccessreviews, \
+        outside_namespace: "get customresourcedefinitions, list nodes and deployments, create subjectaccessreviews, \
                   get leases and list pods in the operator's namespace; with spec.deletionProtection, list \
                   validatingadmissionpolicybindings; for a namespaceSelector in allowedClients, list \
                   namespaces and pods",
-        ..required_permissions("check", &[READ])
+        ..required_permissions("check", &[READ_CLUSTER])
     },
-    required_permissions("pause", &[CHANGE]),
-    required_permissions("resume", &[CHANGE]),
-    required_permissions("restart", &[CHANGE]),
-    required_permissions("rotate-passwords", &[CHANGE, EVENTS]),
-    required_permissions("failover", &[CHANGE]),
-    required_permissions("gone", &[CHANGE]),
-    required_permissions("backup", &[CHANGE]),
-    required_permissions("rewind", &[CHANGE]),
-    required_permissions("import", &[CHANGE]),
+    required_permissions("pause", &[PATCH_CLUSTER]),
+    required_permissions("resume", &[PATCH_CLUSTER]),
+    required_permissions("restart", &[PATCH_CLUSTER]),
+    required_permissions("rotate-passwords", &[PATCH_CLUSTER, EVENTS]),
+    required_permissions("failover", &[PATCH_CLUSTER]),
+    required_permissions("gone", &[PATCH_CLUSTER]),
+    required_permissions("backup", &[PATCH_CLUSTER]),
+    required_permissions("rewind", &[PATCH_CLUSTER]),
+    required_permissions("import", &[PATCH_CLUSTER]),
     CommandPermissions {
         optional: &[(SECRETS, "password for --user")],
-        ..required_permissions("cli", &[READ, EXEC])
+        ..required_permissions("cli", &[READ_CLUSTER, EXEC])
     },
     CommandPermissions {
-        outside: "with --operator: list deployments, list pods and get pods/log in the operator's namespace",
-        ..required_permissions("logs", &[READ, PODS, LOGS])
+        outside_namespace: "with --operator: list deployments, list pods and get pods/log in the operator's namespace",
+        ..required_permissions("logs", &[READ_CLUSTER, PODS, LOGS])
     },
     CommandPermissions {
         optional: &[(SECRETS, "if the default user is restricted")],
-        outside: "with --slots, to cover the operator's full measurement window: list deployments; in the \
+        outside_namespace: "with --slots, to cover the operator's full measurement window: list deployments; in the \
                   operator's namespace, list pods, and create and get pods/portforward",
-        ..required_permissions("top", &[READ, PODS, EXEC])
+        ..required_permissions("top", &[READ_CLUSTER, PODS, EXEC])
     },
     CommandPermissions {
         optional: &[(PODS, "Pods"), (LOGS, "logs"), (EVENTS, "events"), (EXEC, "INFO and CLUSTER NODES")],
-        outside: "the permissions for check and logs",
-        ..required_permissions("bundle", &[READ])
+        outside_namespace: "the permissions for check and logs",
+        ..required_permissions("bundle", &[READ_CLUSTER])
     },
     CommandPermissions {
         optional: &[(SECRETS, "password for --user")],
-        ..required_permissions("probe", &[READ, PODS, FORWARD, SERVICES])
+        ..required_permissions("probe", &[READ_CLUSTER, PODS, PORT_FORWARD, SERVICES])
     },
 ];
 
@@ -151,8 +151,8 @@ pub fn role_manifest(command: Option<&str>, namespace: &str) -> String {
     for rule in &rules {
         text.extend([rule, "\n"]);
     }
-    for CommandPermissions { command, outside, .. } in selected.iter().filter(|c| !c.outside.is_empty()) {
-        let _ = writeln!(text, "# optional for {command}, with a ClusterRole: {outside}");
+    for CommandPermissions { command, outside_namespace, .. } in selected.iter().filter(|c| !c.outside_namespace.is_empty()) {
+        let _ = writeln!(text, "# optional for {command}, with a ClusterRole: {outside_namespace}");
     }
     text
 }

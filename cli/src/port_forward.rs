@@ -57,20 +57,20 @@ async fn open_port_forward(pods: &Api<Pod>, services: &Api<Service>, addr: Socke
 /// Returns the Pod that currently has this IP address.
 async fn pod_at(pods: &Api<Pod>, ip: IpAddr) -> Result<Option<String>> {
     let by_ip = ListParams::default().fields(&format!("status.podIP={ip}"));
-    let found = pods.list(&by_ip).await?.items;
+    let candidates = pods.list(&by_ip).await?.items;
     let alive = |pod: &Pod| {
         let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
         !matches!(phase, Some("Succeeded" | "Failed"))
     };
-    Ok(found.iter().find(|pod| alive(pod)).map(ResourceExt::name_any))
+    Ok(candidates.iter().find(|pod| alive(pod)).map(ResourceExt::name_any))
 }
 
 /// Returns the Pod that a stable address currently routes to.
 async fn pod_behind(services: &Api<Service>, ip: IpAddr) -> Result<String> {
     let by_cluster_label = ListParams::default().labels(labels::CLUSTER);
-    let all =
+    let cluster_services =
         services.list(&by_cluster_label).await.with_context(|| format!("no Pod has the address {ip}"))?;
-    let service = all.iter().find(|service| cluster_ip(service) == Some(ip));
+    let service = cluster_services.iter().find(|service| cluster_ip(service) == Some(ip));
     let pod = service.and_then(|service| service.annotations().get(labels::SELECTED_POD));
     pod.cloned().with_context(|| format!("no Pod has the address {ip}"))
 }

@@ -28,7 +28,7 @@ pub struct Problem {
 /// Returns the problems, failures first. A cause that breaks both the backups and the journal appears once.
 pub fn cluster_problems(cluster: &ValkeyCluster) -> Vec<Problem> {
     let Some(status) = &cluster.status else { return Vec::new() };
-    let mut all: Vec<Problem> = Vec::new();
+    let mut problems: Vec<Problem> = Vec::new();
     for condition in problem_conditions(status) {
         // The reason belongs to the first message only.
         let mut general_remedy = remedy_for_condition(cluster, condition);
@@ -38,20 +38,20 @@ pub fn cluster_problems(cluster: &ValkeyCluster) -> Vec<Problem> {
                 is_failure: cause_of(condition).severity() != Severity::Notice,
                 advice: split_advice(message),
             };
-            if all.iter().any(|earlier| has_same_cause(earlier, &problem)) {
+            if problems.iter().any(|earlier| has_same_cause(earlier, &problem)) {
                 continue;
             }
             if let Some(remedy) = general_remedy.take().filter(|_| problem.advice.next.is_empty()) {
                 problem.advice.next = remedy;
             }
-            all.push(problem);
+            problems.push(problem);
         }
     }
-    for problem in &mut all {
+    for problem in &mut problems {
         problem.advice.problem.insert_str(0, subject_of(&problem.reason));
     }
-    all.sort_by_key(|problem| !problem.is_failure);
-    all
+    problems.sort_by_key(|problem| !problem.is_failure);
+    problems
 }
 
 fn has_same_cause(earlier: &Problem, later: &Problem) -> bool {

@@ -67,12 +67,12 @@ async fn sample_primary(nodes: &Nodes, shard: Shard, pod: &str) -> Result<Vec<Sl
 pub fn load_between(shard: Shard, (before, after): (&str, &str), elapsed: Duration) -> Option<Vec<SlotLoad>> {
     let (before, after) = (parse_counters(before)?, parse_counters(after)?);
     let ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX).max(1);
-    let mut all = Vec::new();
+    let mut loads = Vec::new();
     for (slot, now) in &after {
         let Some(then) = before.get(slot) else { continue };
         let read = |counters: &BTreeMap<String, u64>, name: &str| counters.get(name).copied().unwrap_or(0);
         let rate = |name| read(now, name).saturating_sub(read(then, name)).saturating_mul(1000) / ms;
-        all.push(SlotLoad {
+        loads.push(SlotLoad {
             slot: *slot,
             shard,
             cpu: rate("cpu-usec").saturating_mul(1000),
@@ -80,7 +80,7 @@ pub fn load_between(shard: Shard, (before, after): (&str, &str), elapsed: Durati
             keys: read(now, "key-count"),
         });
     }
-    Some(all)
+    Some(loads)
 }
 
 fn parse_counters(reply: &str) -> Option<Counters> {
@@ -89,7 +89,7 @@ fn parse_counters(reply: &str) -> Option<Counters> {
     Some(
         slots
             .into_iter()
-            .map(|(slot, words)| (slot, words.chunks(2).filter_map(counter).collect()))
+            .map(|(slot, fields)| (slot, fields.chunks(2).filter_map(counter).collect()))
             .collect(),
     )
 }

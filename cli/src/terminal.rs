@@ -34,10 +34,10 @@ impl Screen {
     pub fn style(&self) -> Style {
         let plain = Style::plain(Timestamp::now());
         let Some(terminal) = &self.terminal else { return plain };
-        let set = |name: &str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
+        let is_set = |name: &str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
         let dumb = std::env::var_os("TERM").is_some_and(|term| term == "dumb");
         let width = terminal.size_checked().map(|(_, width)| usize::from(width)).filter(|width| *width > 0);
-        Style { color: !set("NO_COLOR") && !dumb, width, ..plain }
+        Style { color: !is_set("NO_COLOR") && !dumb, width, ..plain }
     }
 
     /// Redraws the screen in place. Without a terminal, appends the lines if they have changed.

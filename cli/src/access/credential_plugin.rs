@@ -80,7 +80,7 @@ impl CredentialPlugin {
 
     async fn authorization(&self) -> Result<HeaderValue> {
         let mut cached = self.cached.lock().await;
-        if cached.expiration_timestamp.as_ref().is_some_and(|end| end.0 <= Timestamp::now()) {
+        if cached.expiration_timestamp.as_ref().is_some_and(|expiry| expiry.0 <= Timestamp::now()) {
             *cached = run_plugin(&self.exec).await?;
         }
         let mut header =

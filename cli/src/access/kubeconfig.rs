@@ -35,14 +35,14 @@ pub(super) fn read_config(selection: &KubeSelection) -> Result<Config> {
         cluster.server = Some(in_cluster.cluster_url.to_string());
         in_cluster
     };
-    let loaded = ExecAuthCluster::try_from(&cluster)?;
-    if let Some(pem) = &loaded.certificate_authority_data {
+    let cluster_info = ExecAuthCluster::try_from(&cluster)?;
+    if let Some(pem) = &cluster_info.certificate_authority_data {
         let roots = CertificateDer::pem_slice_iter(pem).map(|root| root.map(|root| root.to_vec()));
         config.root_cert = Some(roots.collect::<Result<_, _>>().context("invalid certificate authority")?);
         config.root_cert_file = None;
     }
     if let Some(plugin) = user.exec.as_mut().filter(|plugin| plugin.provide_cluster_info) {
-        plugin.cluster = Some(loaded);
+        plugin.cluster = Some(cluster_info);
     }
     if let Some(namespace) = selection.named_namespace().or(non_empty(context.namespace.as_ref())) {
         namespace.clone_into(&mut config.default_namespace);
@@ -87,17 +87,17 @@ fn selected_context(file: &Kubeconfig, selection: &KubeSelection) -> Result<Cont
     let Some(name) = non_empty(selection.context.as_ref()).or(file.current_context.as_deref()) else {
         return Ok(Context::default());
     };
-    let found = file.contexts.iter().find(|named| named.name == name);
-    Ok(found.with_context(|| not_found_message("context", name))?.context.clone().unwrap_or_default())
+    let entry = file.contexts.iter().find(|named| named.name == name);
+    Ok(entry.with_context(|| not_found_message("context", name))?.context.clone().unwrap_or_default())
 }
 
 fn selected_cluster(file: &Kubeconfig, context: &Context, selection: &KubeSelection) -> Result<Cluster> {
     let mut cluster = Cluster::default();
     let server = non_empty(selection.server.as_ref());
     if let Some(name) = non_empty(selection.cluster.as_ref()).or(non_empty(Some(&context.cluster))) {
-        let found = file.clusters.iter().find(|named| named.name == name);
+        let entry = file.clusters.iter().find(|named| named.name == name);
         cluster =
-            found.with_context(|| not_found_message("cluster", name))?.cluster.clone().unwrap_or_default();
+            entry.with_context(|| not_found_message("cluster", name))?.cluster.clone().unwrap_or_default();
         ensure!(
             server.or(non_empty(cluster.server.as_ref())).is_some(),
             "the cluster {name} in the kubeconfig has no server: add one, or set --server"
@@ -117,11 +117,11 @@ fn selected_cluster(file: &Kubeconfig, context: &Context, selection: &KubeSelect
 
 fn selected_user(file: &Kubeconfig, context: &Context, selection: &KubeSelection) -> Result<AuthInfo> {
     let find = |name: &str| file.auth_infos.iter().find(|named| named.name == name);
-    let found = match non_empty(selection.user.as_ref()) {
+    let entry = match non_empty(selection.user.as_ref()) {
         Some(name) => Some(find(name).with_context(|| not_found_message("user", name))?),
         None => context.user.as_deref().and_then(find),
     };
-    let mut user = found.and_then(|named| named.auth_info.clone()).unwrap_or_default();
+    let mut user = entry.and_then(|named| named.auth_info.clone()).unwrap_or_default();
     if let Some(token) = non_empty(selection.token.as_ref()) {
         user.token = Some(token.into());
         user.auth_provider = None;

@@ -34,10 +34,10 @@ pub fn with_retries(client: Client) -> Client {
 
 /// Returns a client with a timeout for the response headers. Watches, log streams and exec sessions may
 /// run longer.
-pub fn with_timeout(client: Client, limit: Option<Duration>) -> Client {
-    let Some(limit) = limit else { return client };
+pub fn with_timeout(client: Client, timeout: Option<Duration>) -> Client {
+    let Some(timeout) = timeout else { return client };
     with_middleware(client, move |client, request| async move {
-        let reply = tokio::time::timeout(limit, client.send(request)).await;
-        Ok(reply.map_err(|_| format!("no reply within the --request-timeout of {limit:?}"))??)
+        let reply = tokio::time::timeout(timeout, client.send(request)).await;
+        Ok(reply.map_err(|_| format!("no reply within the --request-timeout of {timeout:?}"))??)
     })
 }

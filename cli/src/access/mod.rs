@@ -52,8 +52,8 @@ pub async fn open_client(selection: &KubeSelection) -> Result<Client> {
 /// that would log kubectl out, so it is only the fallback if this call fails.
 async fn renew_token_with_kubectl(selection: &KubeSelection) {
     let mut kubectl = tokio::process::Command::new("kubectl");
-    let limit = selection.effective_timeout().unwrap_or(CONNECT_TIMEOUT);
-    kubectl.args(["get", "--raw=/version", &format!("--request-timeout={}ms", limit.as_millis())]);
+    let timeout = selection.effective_timeout().unwrap_or(CONNECT_TIMEOUT);
+    kubectl.args(["get", "--raw=/version", &format!("--request-timeout={}ms", timeout.as_millis())]);
     if let Some(path) = &selection.kubeconfig {
         kubectl.arg("--kubeconfig").arg(path);
     }

@@ -28,27 +28,27 @@ pub(super) fn check_backups(
     now: Timestamp,
 ) -> Vec<Finding> {
     let name = facts.cluster.name_any();
-    let mut all = Vec::new();
-    all.extend(status.last_restore.as_ref().map(|restore| check_restore(&facts.cluster, restore, now)));
+    let mut findings = Vec::new();
+    findings.extend(status.last_restore.as_ref().map(|restore| check_restore(&facts.cluster, restore, now)));
     // The failure has its own finding, and anything else here would repeat or contradict it.
     if problem_conditions(status).any(|c| StatusReason::from(c.reason.as_str()).is_backup_failure()) {
-        return all;
+        return findings;
     }
     if let Some(backups) = &status.backup {
         let (last, next) = (describe_last_backup(backups, now), describe_next_backup(backups, now));
         let text = format!("last backup: {last}; next backup: {next}");
         if let Some(newest) = backups.recent.first() {
-            all.push(Finding::new(&name, Level::Ok, text));
-            all.push(unchecked_storage(&facts.cluster, &newest.name));
-            all.extend(check_changed_secrets(facts, newest.finished_at.0));
+            findings.push(Finding::new(&name, Level::Ok, text));
+            findings.push(unchecked_storage(&facts.cluster, &newest.name));
+            findings.extend(check_changed_secrets(facts, newest.finished_at.0));
         } else if status.restore.is_none() {
             let next = "see what the first backup is waiting for: kubectl valkey status";
-            all.push(Finding::new(&name, Level::Warning, text).with_next_step(next));
+            findings.push(Finding::new(&name, Level::Warning, text).with_next_step(next));
         }
     }
     if let Some(journal) = Journal::of(status) {
         let level = if journal.is_recording { Level::Ok } else { Level::Warning };
-        all.push(Finding::new(&name, level, journal.describe()));
+        findings.push(Finding::new(&name, level, journal.describe()));
         if facts
             .cluster
             .spec
@@ -56,7 +56,7 @@ pub(super) fn check_backups(
             .as_ref()
             .is_some_and(|spec| spec.on_shard_loss == ShardLossSpec::StartEmpty)
         {
-            all.push(
+            findings.push(
                 Finding::new(
                     &name,
                     Level::Warning,
@@ -66,27 +66,27 @@ pub(super) fn check_backups(
             );
         }
     }
-    all.extend(check_next_backup(facts));
-    all
+    findings.extend(check_next_backup(facts));
+    findings
 }
 
 /// Checks the prerequisites for the next backup.
 fn check_next_backup(facts: &ClusterFacts) -> Vec<Finding> {
     let name = facts.cluster.name_any();
-    let mut all = Vec::new();
+    let mut findings = Vec::new();
     for outcome in &facts.backup_needs {
         match outcome {
             CheckResult::Refused(_) => {
-                all.extend(check_reference(&name, "the next backup will fail", outcome));
+                findings.extend(check_reference(&name, "the next backup will fail", outcome));
             }
-            _ => all.extend(check_reference(&name, "needed for backups", outcome)),
+            _ => findings.extend(check_reference(&name, "needed for backups", outcome)),
         }
     }
-    if all.is_empty() && !facts.backup_needs.is_empty() {
+    if findings.is_empty() && !facts.backup_needs.is_empty() {
         let text = "the objects required for the next backup exist, and its Pod can be created";
-        all.push(Finding::new(&name, Level::Ok, text));
+        findings.push(Finding::new(&name, Level::Ok, text));
     }
-    all
+    findings
 }
 
 /// Notes that the storage is unchecked: the status only proves that the backup was complete when it was
@@ -102,7 +102,7 @@ fn unchecked_storage(cluster: &ValkeyCluster, backup: &str) -> Finding {
 fn check_changed_secrets(facts: &ClusterFacts, last_backup: Timestamp) -> Vec<Finding> {
     let (name, cluster_args) = (facts.cluster.name_any(), cluster_arguments(&facts.cluster));
     let encryption = facts.cluster.spec.backup.as_ref().and_then(|backup| backup.storage.encryption.as_ref());
-    let mut all = Vec::new();
+    let mut findings = Vec::new();
     for (secret, updated_at) in
         facts.backup_secrets.iter().filter(|(_, updated_at)| **updated_at >= last_backup)
     {
@@ -118,9 +118,9 @@ fn check_changed_secrets(facts: &ClusterFacts, last_backup: Timestamp) -> Vec<Fi
                  need it; then ",
             );
         }
-        all.push(Finding::new(&name, Level::Warning, text).with_next_step(next));
+        findings.push(Finding::new(&name, Level::Warning, text).with_next_step(next));
     }
-    all
+    findings
 }
 
 /// Whether a cluster has no backups even though it is not a cache (it never evicts keys).

@@ -26,9 +26,9 @@ pub(super) fn check_certificate(
                 .with_next_step("put a valid tls.crt, tls.key and ca.crt into the Secret"),
         ],
         Ok(certificate) => {
-            let mut all = vec![check_expiry(name, certificate.expires.as_second() - now.as_second())];
-            all.extend(check_service_name(desired, &certificate.names));
-            all
+            let mut findings = vec![check_expiry(name, certificate.expires.as_second() - now.as_second())];
+            findings.extend(check_service_name(desired, &certificate.names));
+            findings
         }
     }
 }
@@ -49,14 +49,14 @@ fn check_expiry(name: &str, remaining_s: i64) -> Finding {
 /// Warns if the certificate does not cover the Service name. Neither the nodes nor `valkey-cli` verify
 /// hostnames, so only applications would notice.
 fn check_service_name(desired: &Desired, names: &[String]) -> Option<Finding> {
-    let short = format!("{}.{}.svc", labels::common_name(&desired.key.name), desired.key.namespace);
-    let full = format!("{short}.{}", desired.access.cluster_domain);
-    if names.iter().any(|name| covers(name, &short) || covers(name, &full)) {
+    let short_name = format!("{}.{}.svc", labels::common_name(&desired.key.name), desired.key.namespace);
+    let fqdn = format!("{short_name}.{}", desired.access.cluster_domain);
+    if names.iter().any(|name| covers(name, &short_name) || covers(name, &fqdn)) {
         return None;
     }
     let text =
-        format!("the certificate is not valid for {short}, so clients that verify this name reject it");
-    let next = format!("issue it with the DNS names {short} and {full}");
+        format!("the certificate is not valid for {short_name}, so clients that verify this name reject it");
+    let next = format!("issue it with the DNS names {short_name} and {fqdn}");
     Some(Finding::new(&desired.key.name, Level::Warning, text).with_next_step(next))
 }
 

@@ -50,14 +50,14 @@ pub(super) fn check_admission(
 /// at all.
 pub fn check_peers(desired: &Desired, clients: &[AllowedPeer]) -> Vec<Finding> {
     let name = &desired.key.name;
-    let mut all = Vec::new();
+    let mut findings = Vec::new();
     for AllowedPeer { peer, is_matched } in
         clients.iter().filter(|allowed| desired.allowed_clients.contains(&allowed.peer))
     {
         let peer = describe_peer(peer);
         match is_matched {
             Ok(true) => {}
-            Ok(false) => all.push(
+            Ok(false) => findings.push(
                 Finding::new(
                     name,
                     Level::Warning,
@@ -69,7 +69,7 @@ pub fn check_peers(desired: &Desired, clients: &[AllowedPeer]) -> Vec<Finding> {
                 ),
             ),
             Err(why) => {
-                all.push(Finding::new(
+                findings.push(Finding::new(
                     name,
                     Level::Unchecked,
                     format!("whether a Pod matches {peer}: {why}"),
@@ -77,8 +77,8 @@ pub fn check_peers(desired: &Desired, clients: &[AllowedPeer]) -> Vec<Finding> {
             }
         }
     }
-    if all.is_empty() && clients.iter().all(|allowed| allowed.is_matched == Ok(false)) {
-        all.push(
+    if findings.is_empty() && clients.iter().all(|allowed| allowed.is_matched == Ok(false)) {
+        findings.push(
             Finding::new(
                 name,
                 Level::Warning,
@@ -87,44 +87,44 @@ pub fn check_peers(desired: &Desired, clients: &[AllowedPeer]) -> Vec<Finding> {
             .with_next_step("add your application's Pods to spec.networking.allowedClients"),
         );
     }
-    all
+    findings
 }
 
 /// Returns the findings from the login and connection tests.
 pub(super) fn check_path(desired: &Desired, path: &ClientPath) -> Vec<Finding> {
-    let mut all = check_logins(desired, path);
-    let mut failed: Vec<(&Reachability, bool, Vec<&str>)> = Vec::new();
+    let mut findings = check_logins(desired, path);
+    let mut failure_groups: Vec<(&Reachability, bool, Vec<&str>)> = Vec::new();
     for (endpoint, reachability) in
         path.connections.iter().filter(|(_, reachability)| **reachability != Reachability::Replied)
     {
         let is_external = is_external_name(desired, endpoint);
-        match failed
+        match failure_groups
             .iter_mut()
-            .find(|(known, group_is_external, _)| *known == reachability && *group_is_external == is_external)
+            .find(|(group_result, group_is_external, _)| *group_result == reachability && *group_is_external == is_external)
         {
             Some((.., endpoints)) => endpoints.push(endpoint),
-            None => failed.push((reachability, is_external, vec![endpoint])),
+            None => failure_groups.push((reachability, is_external, vec![endpoint])),
         }
     }
-    if failed.is_empty() {
+    if failure_groups.is_empty() {
         let redirect = if path.redirected_to.is_some() { " and follow a redirect" } else { "" };
         let text =
             format!("a client can reach {}{redirect}", format_count(path.connections.len(), "endpoint"));
-        all.push(Finding::new(&desired.key.name, Level::Ok, text));
+        findings.push(Finding::new(&desired.key.name, Level::Ok, text));
     }
-    for (reachability, is_external, endpoints) in failed {
-        all.push(check_connections(desired, &path.pod, (reachability, is_external), &endpoints));
+    for (reachability, is_external, endpoints) in failure_groups {
+        findings.push(check_connections(desired, &path.pod, (reachability, is_external), &endpoints));
     }
-    all
+    findings
 }
 
 fn check_logins(desired: &Desired, path: &ClientPath) -> Vec<Finding> {
     let name = &desired.key.name;
-    let (mut all, mut accepted) = (Vec::new(), Vec::new());
+    let (mut findings, mut accepted) = (Vec::new(), Vec::new());
     for (user, login) in &path.logins {
         match login {
             LoginResult::Accepted(_) => accepted.push(user.as_str()),
-            LoginResult::WithoutTopology => all.push(
+            LoginResult::WithoutTopology => findings.push(
                 Finding::new(
                     name,
                     Level::Warning,
@@ -134,7 +134,7 @@ fn check_logins(desired: &Desired, path: &ClientPath) -> Vec<Finding> {
                     "add cluster|slots, cluster|shards and cluster|nodes to its commands.allow in spec.users",
                 ),
             ),
-            LoginResult::Refused => all.push(
+            LoginResult::Refused => findings.push(
                 Finding::new(
                     name,
                     Level::Failure,
@@ -146,14 +146,14 @@ fn check_logins(desired: &Desired, path: &ClientPath) -> Vec<Finding> {
                 ),
             ),
             LoginResult::Skipped(why) => {
-                all.push(Finding::new(name, Level::Unchecked, format!("login as {user}: {why}")));
+                findings.push(Finding::new(name, Level::Unchecked, format!("login as {user}: {why}")));
             }
         }
     }
     if !accepted.is_empty() {
-        all.push(Finding::new(name, Level::Ok, format!("a client can log in as {}", accepted.join(", "))));
+        findings.push(Finding::new(name, Level::Ok, format!("a client can log in as {}", accepted.join(", "))));
     }
-    all
+    findings
 }
 
 /// Returns a single finding for a group of endpoints with the same result.

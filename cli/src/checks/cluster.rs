@@ -50,51 +50,51 @@ pub fn check_cluster(facts: &ClusterFacts, workers: &Known<Vec<Node>>, now: Time
                 .with_next_step("check the operator's log and which namespaces it watches"),
         ];
     };
-    let mut all = check_state(facts, status);
-    all.extend(check_last_loss(&facts.cluster, status, now));
-    all.extend(check_backups(facts, status, now));
-    all.extend(status.restore.iter().flat_map(|restore| check_loading(&facts.cluster, restore)));
-    all.extend(check_services(facts, status, now));
-    all.extend(check_unserved_slots(&facts.cluster, status));
-    all.extend(check_writes(facts, status));
+    let mut findings = check_state(facts, status);
+    findings.extend(check_last_loss(&facts.cluster, status, now));
+    findings.extend(check_backups(facts, status, now));
+    findings.extend(status.restore.iter().flat_map(|restore| check_loading(&facts.cluster, restore)));
+    findings.extend(check_services(facts, status, now));
+    findings.extend(check_unserved_slots(&facts.cluster, status));
+    findings.extend(check_writes(facts, status));
     match &facts.pods {
-        Ok(pods) => all.extend(check_members(&facts.cluster, status, pods)),
+        Ok(pods) => findings.extend(check_members(&facts.cluster, status, pods)),
         Err(why) => {
-            all.push(Finding::new(&name, Level::Unchecked, format!("Pods and client connectivity: {why}")));
+            findings.push(Finding::new(&name, Level::Unchecked, format!("Pods and client connectivity: {why}")));
         }
     }
-    let memory = desired(&in_effect(&facts.cluster)).ok().as_ref().and_then(unreserved_memory);
+    let memory_advice = desired(&in_effect(&facts.cluster)).ok().as_ref().and_then(unreserved_memory);
     for advice in
-        [held_update(&facts.cluster), leftover_point_in_time(&facts.cluster), memory].into_iter().flatten()
+        [held_update(&facts.cluster), leftover_point_in_time(&facts.cluster), memory_advice].into_iter().flatten()
     {
-        all.push(Finding::new(&name, Level::Warning, advice.problem).with_next_step(advice.next));
+        findings.push(Finding::new(&name, Level::Warning, advice.problem).with_next_step(advice.next));
     }
-    all.extend(check_needs(facts));
-    all.extend(facts.foreign_selectors.iter().cloned());
-    all.extend(facts.eviction.as_ref().map(|outcome| check_eviction(&facts.cluster, outcome)));
+    findings.extend(check_needs(facts));
+    findings.extend(facts.foreign_selectors.iter().cloned());
+    findings.extend(facts.eviction.as_ref().map(|outcome| check_eviction(&facts.cluster, outcome)));
     match workers {
-        Ok(workers) => all.extend(check_cordoned_workers(&name, status, workers)),
-        Err(why) => all.push(Finding::new(&name, Level::Unchecked, format!("workers: {why}"))),
+        Ok(workers) => findings.extend(check_cordoned_workers(&name, status, workers)),
+        Err(why) => findings.push(Finding::new(&name, Level::Unchecked, format!("workers: {why}"))),
     }
     // If the spec is invalid, the status already explains why.
     if let Ok(desired) = desired(&in_effect(&facts.cluster)) {
         if desired.replicas == 0 {
-            all.push(single_copy_warning(&name));
+            findings.push(single_copy_warning(&name));
         } else {
-            all.extend(check_spread(&name, status));
+            findings.extend(check_spread(&name, status));
         }
-        all.extend(check_failover(&name, &desired, status));
-        all.extend(check_missing_backup(&name, &desired));
-        all.extend(check_memory(facts, &desired));
-        all.extend(check_open_access(&name, &desired));
+        findings.extend(check_failover(&name, &desired, status));
+        findings.extend(check_missing_backup(&name, &desired));
+        findings.extend(check_memory(facts, &desired));
+        findings.extend(check_open_access(&name, &desired));
         let workers = workers.as_deref().unwrap_or_default();
-        all.extend(check_admission(&desired, &facts.policies, workers, status.state == Some(State::Ready)));
-        all.extend(facts.client_path.iter().flat_map(|path| check_path(&desired, path)));
-        all.extend(check_copies_while_paused(&facts.cluster, &desired, status));
-        all.extend(facts.certificate.iter().flat_map(|read| check_certificate(&desired, read, now)));
+        findings.extend(check_admission(&desired, &facts.policies, workers, status.state == Some(State::Ready)));
+        findings.extend(facts.client_path.iter().flat_map(|path| check_path(&desired, path)));
+        findings.extend(check_copies_while_paused(&facts.cluster, &desired, status));
+        findings.extend(facts.certificate.iter().flat_map(|certificate| check_certificate(&desired, certificate, now)));
     }
-    all.extend(facts.is_protected.as_ref().map(|is_protected| check_protection(&name, is_protected)));
-    all
+    findings.extend(facts.is_protected.as_ref().map(|is_protected| check_protection(&name, is_protected)));
+    findings
 }
 
 /// Reports the problems in the status with their remedies, or confirms that there are none.
@@ -114,40 +114,40 @@ fn check_state(facts: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Findin
         Finding::new(&name, level, format!("{network}{} ({reason})", advice.problem))
             .with_next_step(advice.next)
     });
-    let mut all: Vec<Finding> = problems.collect();
+    let mut findings: Vec<Finding> = problems.collect();
     if pause_condition(status).is_some() {
         let next = remedy_for(cluster, StatusReason::Paused.as_str()).unwrap_or_default();
         let backups = if cluster.spec.backup.is_some() { ", and no backups are taken" } else { "" };
         let text = format!("the cluster is paused: nothing is repaired{backups}");
-        all.push(Finding::new(&name, Level::Warning, text).with_next_step(next));
+        findings.push(Finding::new(&name, Level::Warning, text).with_next_step(next));
     }
     if cluster.metadata.generation > status.observed_generation {
         let next = format!(
             "if this persists, look for a rejected status update: kubectl valkey logs {} --operator",
             cluster_arguments(cluster)
         );
-        all.push(
+        findings.push(
             Finding::new(&name, Level::Warning, "the status does not reflect the latest spec yet")
                 .with_next_step(next),
         );
     }
     match status.state {
-        Some(State::Ready) if all.is_empty() => {
-            all.push(Finding::new(&name, Level::Ok, "Ready, no problems reported"));
+        Some(State::Ready) if findings.is_empty() => {
+            findings.push(Finding::new(&name, Level::Ok, "Ready, no problems reported"));
         }
         // Another finding says why the shards are closed.
         Some(State::Initializing)
             if status.restore.as_ref().is_some_and(|restore| restore.progress.is_some()) => {}
         Some(State::Initializing | State::Reconciling) if status.reason != StatusReason::Paused.as_str() => {
             let next = format!("watch the progress: kubectl valkey status {} -w", cluster_arguments(cluster));
-            all.push(
+            findings.push(
                 Finding::new(&name, Level::Warning, format!("{state}: {}", status.message))
                     .with_next_step(next),
             );
         }
         _ => {}
     }
-    all
+    findings
 }
 
 fn check_last_loss(cluster: &ValkeyCluster, status: &ValkeyClusterStatus, now: Timestamp) -> Option<Finding> {
@@ -206,7 +206,7 @@ fn check_copies_while_paused(
 fn check_writes(facts: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Finding> {
     let (name, cluster_args) = (facts.cluster.name_any(), cluster_arguments(&facts.cluster));
     let failure = |text: String| Finding::new(&name, Level::Failure, text);
-    let findings = facts.primaries.iter().filter_map(|primary| {
+    let write_findings = facts.primaries.iter().filter_map(|primary| {
         let subject = format!("{} of shard {}", primary.pod, primary.shard);
         let cli = format!("kubectl valkey cli {cluster_args} --pod {}", primary.pod);
         match &primary.write {
@@ -237,33 +237,33 @@ fn check_writes(facts: &ClusterFacts, status: &ValkeyClusterStatus) -> Vec<Findi
             }
         }
     });
-    let mut all: Vec<Finding> = findings.collect();
-    all.dedup();
+    let mut findings: Vec<Finding> = write_findings.collect();
+    findings.dedup();
     // The test write is a deletion, which succeeds even on a node that is out of memory.
     let is_full =
         facts.primaries.iter().any(|primary| primary.memory.is_some_and(|memory| memory.is_full(true)));
-    if all.is_empty() && !facts.primaries.is_empty() && !are_all_closed(status) && !is_full {
+    if findings.is_empty() && !facts.primaries.is_empty() && !are_all_closed(status) && !is_full {
         let scope =
             if status.restore.is_some() { "the primaries of the open shards" } else { "all primaries" };
-        all.push(Finding::new(&name, Level::Ok, format!("{scope} accept writes")));
+        findings.push(Finding::new(&name, Level::Ok, format!("{scope} accept writes")));
     }
-    all
+    findings
 }
 
 /// Warns about members in the status whose Pod no longer exists, and about Pods stuck on finalizers.
 fn check_members(cluster: &ValkeyCluster, status: &ValkeyClusterStatus, pods: &[Pod]) -> Vec<Finding> {
     let name = cluster.name_any();
-    let has_ended = |pod: &&Pod| {
+    let is_stuck = |pod: &&Pod| {
         let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
         pod.metadata.deletion_timestamp.is_some() && phase != Some("Running") && !pod.finalizers().is_empty()
     };
-    let stuck_pods = pods.iter().filter(has_ended).map(|pod| Finding::held_by_finalizers(&name, pod));
-    let listed = status
+    let stuck_pods = pods.iter().filter(is_stuck).map(|pod| Finding::held_by_finalizers(&name, pod));
+    let status_pods = status
         .topology
         .iter()
         .flat_map(|s| s.primary.iter().map(|p| &p.pod).chain(s.replicas.iter().map(|r| &r.pod)));
     let missing_pods: Vec<&str> =
-        listed.filter(|name| pods.iter().all(|pod| pod.name_any() != **name)).map(String::as_str).collect();
+        status_pods.filter(|name| pods.iter().all(|pod| pod.name_any() != **name)).map(String::as_str).collect();
     let missing = (!missing_pods.is_empty()).then(|| {
         Finding::new(
             &name,
@@ -308,7 +308,7 @@ fn single_copy_warning(name: &str) -> Finding {
 
 fn check_memory(facts: &ClusterFacts, desired: &Desired) -> Vec<Finding> {
     let name = facts.cluster.name_any();
-    let unlimited = valkey_conf::memory_limit(desired).is_none().then(|| {
+    let limit_finding = valkey_conf::memory_limit(desired).is_none().then(|| {
         Finding::new(
             &name,
             Level::Warning,
@@ -317,10 +317,10 @@ fn check_memory(facts: &ClusterFacts, desired: &Desired) -> Vec<Finding> {
         .with_next_step("set spec.resources.limits.memory")
     });
     let is_full = |used: u64, limit: u64| limit > 0 && used * 100 >= limit * FULL_PERCENT;
-    let full = facts.primaries.iter().filter(|p| p.memory.is_some_and(|m| is_full(m.used, m.limit)));
-    let full: Vec<&str> = full.map(|primary| primary.pod.as_str()).collect();
-    let used = if !full.is_empty() {
-        let text = format!("at least {FULL_PERCENT}% of maxmemory is in use on {}", full.join(", "));
+    let full_pods = facts.primaries.iter().filter(|p| p.memory.is_some_and(|m| is_full(m.used, m.limit)));
+    let full_pods: Vec<&str> = full_pods.map(|primary| primary.pod.as_str()).collect();
+    let used = if !full_pods.is_empty() {
+        let text = format!("at least {FULL_PERCENT}% of maxmemory is in use on {}", full_pods.join(", "));
         Some(Finding::new(&name, Level::Warning, text).with_next_step("add memory or shards"))
     } else if facts.primaries.iter().any(|primary| primary.memory.is_none()) {
         Some(Finding::new(
@@ -329,20 +329,20 @@ fn check_memory(facts: &ClusterFacts, desired: &Desired) -> Vec<Finding> {
             "memory usage: requires the pods/exec permission and a reply from every primary",
         ))
     } else {
-        unlimited.is_none().then(|| Finding::new(&name, Level::Ok, "all primaries have free memory"))
+        limit_finding.is_none().then(|| Finding::new(&name, Level::Ok, "all primaries have free memory"))
     };
-    unlimited.into_iter().chain(used).collect()
+    limit_finding.into_iter().chain(used).collect()
 }
 
 /// Returns a warning if a client needs neither a password nor a certificate.
 fn check_open_access(name: &str, desired: &Desired) -> Option<Finding> {
     let needs_certificate =
         desired.template.tls.as_ref().is_some_and(|tls| tls.client_auth == ClientAuth::Required);
-    let named = desired.users.iter().filter(|(_, user)| user.enabled && user.passwords == Passwords::Any);
+    let listed_users = desired.users.iter().filter(|(_, user)| user.enabled && user.passwords == Passwords::Any);
     let implicit_default = (!desired.users.contains_key("default")).then_some("default");
-    let open: Vec<&str> = implicit_default.into_iter().chain(named.map(|(name, _)| name.as_str())).collect();
-    (!open.is_empty() && !needs_certificate).then(|| {
-        Finding::new(name, Level::Warning, format!("no password is needed for the user {}", open.join(", ")))
+    let passwordless: Vec<&str> = implicit_default.into_iter().chain(listed_users.map(|(name, _)| name.as_str())).collect();
+    (!passwordless.is_empty() && !needs_certificate).then(|| {
+        Finding::new(name, Level::Warning, format!("no password is needed for the user {}", passwordless.join(", ")))
             .with_next_step("list the user in spec.users, with a passwordSecret or with enabled: false")
     })
 }
@@ -380,9 +380,9 @@ fn check_cordoned_workers(name: &str, status: &ValkeyClusterStatus, workers: &[N
     let cordoned = |n: &&Node| n.spec.as_ref().is_some_and(|spec| spec.unschedulable == Some(true));
     let cordoned: Vec<String> = workers.iter().filter(cordoned).map(kube::ResourceExt::name_any).collect();
     let shards = || status.topology.iter();
-    let used = shards()
+    let member_workers = shards()
         .flat_map(|s| s.primary.iter().map(|p| &p.worker).chain(s.replicas.iter().map(|r| &r.worker)));
-    let mut names: Vec<&String> = used.filter(|worker| cordoned.contains(worker)).collect();
+    let mut names: Vec<&String> = member_workers.filter(|worker| cordoned.contains(worker)).collect();
     names.sort();
     names.dedup();
     let names: Vec<&str> = names.into_iter().map(String::as_str).collect();

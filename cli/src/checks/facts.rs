@@ -125,7 +125,7 @@ pub struct Primary {
 /// Reads the facts about the installation.
 pub async fn read_installation(connection: &Connection) -> Installation {
     let client = || connection.client.clone();
-    let all = ListParams::default();
+    let params = ListParams::default();
     let definitions = Api::<CustomResourceDefinition>::all(client());
     let (definition, operator, workers) = tokio::join!(
         definitions.get_opt(ValkeyCluster::crd_name()),
@@ -134,7 +134,7 @@ pub async fn read_installation(connection: &Connection) -> Installation {
     );
     let operator_ns = operator.operator_namespace();
     let pods =
-        Api::<Pod>::namespaced(client(), &operator_ns).list(&all.labels(&operator::pod_selector())).await;
+        Api::<Pod>::namespaced(client(), &operator_ns).list(&params.labels(&operator::pod_selector())).await;
     Installation {
         definition: known(definition, "get customresourcedefinitions"),
         pods: known(pods.map(|list| list.items), &format!("list pods in {operator_ns}")),
@@ -257,20 +257,20 @@ async fn add_needs(
     status: &ValkeyClusterStatus,
     facts: &mut ClusterFacts,
 ) {
-    let all = needs::read_needs(cache, operator, desired).await;
-    facts.new_pod = needs::try_new_member(&cache.connection, &all).await;
-    facts.member_needs = needs::try_member_references(cache, &all).await;
-    facts.backup_needs = needs::try_backup(cache, desired, &all).await;
-    facts.backup_secrets = needs::read_backup_secrets(cache, &all).await;
+    let prerequisites = needs::read_needs(cache, operator, desired).await;
+    facts.new_pod = needs::try_new_member(&cache.connection, &prerequisites).await;
+    facts.member_needs = needs::try_member_references(cache, &prerequisites).await;
+    facts.backup_needs = needs::try_backup(cache, desired, &prerequisites).await;
+    facts.backup_secrets = needs::read_backup_secrets(cache, &prerequisites).await;
     if !status.formed || status.restore.as_ref().is_some_and(|restore| restore.reason == RestoreCause::Create)
     {
-        facts.restore_needs = needs::try_restore(cache, &all).await;
+        facts.restore_needs = needs::try_restore(cache, &prerequisites).await;
     }
     if let Ok(live) = &facts.services {
-        facts.missing_service = needs::try_missing_service(&cache.connection, &all, live).await;
+        facts.missing_service = needs::try_missing_service(&cache.connection, &prerequisites, live).await;
     }
-    facts.foreign_selectors = find_foreign_selectors(cache, desired, &all).await;
-    facts.policies = read_policy_facts(cache, desired, &all).await;
+    facts.foreign_selectors = find_foreign_selectors(cache, desired, &prerequisites).await;
+    facts.policies = read_policy_facts(cache, desired, &prerequisites).await;
 }
 
 /// Whether the deletion protection policy has a binding. Kubernetes 1.29 does not serve this API.
@@ -304,8 +304,8 @@ async fn read_certificate(cache: &NamespaceCache, name: &str) -> Result<Certific
 fn parse_certificate(secret: &Secret) -> Result<Certificate, String> {
     let now = Moment(Timestamp::now().as_millisecond());
     let (store, trust) = certificates::read_desired_certificates(secret, None, now)?;
-    let end = store.earliest_expiry(&trust).ok_or("the certificate has no expiry date")?;
-    let expires = Timestamp::from_millisecond(end.0).map_err(|error| error.to_string())?;
+    let expiry = store.earliest_expiry(&trust).ok_or("the certificate has no expiry date")?;
+    let expires = Timestamp::from_millisecond(expiry.0).map_err(|error| error.to_string())?;
     Ok(Certificate { expires, names: certificates::leaf_dns_names(&store, &trust.leaf).to_vec() })
 }
 

@@ -10,10 +10,10 @@ use super::{Finding, Level};
 
 /// Returns the findings about `spec.failoverPolicy`, the in-sync replicas and the spread of the primaries.
 pub(super) fn check_failover(name: &str, desired: &Desired, status: &ValkeyClusterStatus) -> Vec<Finding> {
-    let mut all = Vec::new();
+    let mut findings = Vec::new();
     if let Some(worker) = quorum_critical_worker(status).filter(|_| desired.replicas > 0) {
         let premise = format!("at least half of the primaries are on {worker}: if it is lost");
-        all.push(if desired.failover.is_unfenced {
+        findings.push(if desired.failover.is_unfenced {
             Finding::new(
                 name,
                 Level::Warning,
@@ -31,7 +31,7 @@ pub(super) fn check_failover(name: &str, desired: &Desired, status: &ValkeyClust
     for shard in status.shards_without_promotable_replica().filter(|_| desired.replicas > 0) {
         let text = format!("no replica of shard {shard} may be promoted, because none is in sync");
         let next = "wait for a replica to sync, and leave the primary's worker alone until then";
-        all.push(Finding::new(name, Level::Warning, text).with_next_step(next));
+        findings.push(Finding::new(name, Level::Warning, text).with_next_step(next));
     }
     if let Some(ms) = desired.failover.give_up_after_ms.filter(|_| is_store_without_backup(desired)) {
         let text = format!(
@@ -40,9 +40,9 @@ pub(super) fn check_failover(name: &str, desired: &Desired, status: &ValkeyClust
             ms / 1000
         );
         let next = "remove spec.failoverPolicy.giveUpShardAfterSeconds, unless this is a cache";
-        all.push(Finding::new(name, Level::Warning, text).with_next_step(next));
+        findings.push(Finding::new(name, Level::Warning, text).with_next_step(next));
     }
-    all
+    findings
 }
 
 /// Returns a worker that hosts at least half of the primaries, provided that one of them has a replica
@@ -92,8 +92,8 @@ mod tests {
         let members = json!([{"node": "a", "pod": "p", "ip": "10.0.0.1"}]);
         let set = json!({"shard": 2, "primary": "a", "epoch": 1, "since": "2026-01-01T00:00:00Z", "members": members});
         let status = from_value(json!({"inSync": [set]})).unwrap();
-        let found = |replicas| check_failover("c", &Desired { replicas, ..Desired::default() }, &status);
-        assert!(found(0).is_empty() && found(1)[0].text.starts_with("no replica of shard 2"));
+        let findings_for = |replicas| check_failover("c", &Desired { replicas, ..Desired::default() }, &status);
+        assert!(findings_for(0).is_empty() && findings_for(1)[0].text.starts_with("no replica of shard 2"));
     }
 
     #[test]

@@ -24,7 +24,7 @@ pub(crate) async fn find_foreign_selectors(
     let Some(member) = needs.pods.iter().find(|needed| needed.purpose == Purpose::Member) else {
         return Vec::new();
     };
-    let pods = Pods { desired, labels: member.pod.labels() };
+    let pods = MemberPods { desired, labels: member.pod.labels() };
     let services = pods.selected_by(cache.services().await, |service| {
         let match_labels = service.spec.as_ref()?.selector.clone().filter(|labels| !labels.is_empty())?;
         Some(LabelSelector { match_labels: Some(match_labels), match_expressions: None })
@@ -36,13 +36,13 @@ pub(crate) async fn find_foreign_selectors(
     [services, budgets, policies].concat()
 }
 
-struct Pods<'a> {
+struct MemberPods<'a> {
     desired: &'a Desired,
     /// The labels of one member.
     labels: &'a BTreeMap<String, String>,
 }
 
-impl Pods<'_> {
+impl MemberPods<'_> {
     fn selected_by<K: Resource<DynamicType = ()>>(
         &self,
         objects: &Known<Vec<K>>,
@@ -111,7 +111,7 @@ mod tests {
     fn level(kind: &str, match_labels: &Value) -> Option<Level> {
         let mut desired = Desired { shards: 2, budget: true, ..Desired::default() };
         desired.key.name = "cache".to_owned();
-        let pods = Pods { desired: &desired, labels: &labels::member_selector(&desired.key) };
+        let pods = MemberPods { desired: &desired, labels: &labels::member_selector(&desired.key) };
         let selector = serde_json::from_value(json!({ "matchLabels": match_labels })).unwrap();
         pods.check_selector(kind, "other", &selector).map(|finding| finding.level)
     }

@@ -37,35 +37,35 @@ fn unchecked_finding(what: &str, why: &str) -> Finding {
 }
 
 /// Returns the installation findings, omitting any that are just a consequence of another.
-pub fn check_installation(found: &Installation, now: Timestamp) -> Vec<Finding> {
-    let OperatorState { namespace, deployments, .. } = &found.operator;
-    let install = install_advice(found);
-    let mut all = vec![match &found.definition {
-        Ok(found) => check_crd(found.as_ref(), &install),
+pub fn check_installation(installed: &Installation, now: Timestamp) -> Vec<Finding> {
+    let OperatorState { namespace, deployments, .. } = &installed.operator;
+    let install_step = install_advice(installed);
+    let mut findings = vec![match &installed.definition {
+        Ok(installed) => check_crd(installed.as_ref(), &install_step),
         Err(why) => unchecked_finding("CustomResourceDefinition", why),
     }];
-    let running = match deployments {
-        Ok(deployments) => check_deployments(found, deployments, &install),
+    let deployment_finding = match deployments {
+        Ok(deployments) => check_deployments(installed, deployments, &install_step),
         Err(why) => unchecked_finding("operator Deployment", why),
     };
-    let is_running = running.level != Level::Failure;
-    all.push(running);
+    let is_running = deployment_finding.level != Level::Failure;
+    findings.push(deployment_finding);
     if deployments
         .as_ref()
         .is_ok_and(|deployments| operator::managing_deployments(deployments, namespace).is_empty())
     {
-        return all;
+        return findings;
     }
-    let denied = found.missing_permissions.as_deref().unwrap_or_default();
-    all.extend((is_running && denied.is_empty()).then(|| check_leader(found, now)));
-    all.push(match &found.missing_permissions {
-        Ok(_) => check_permissions(denied, &install),
+    let denied = installed.missing_permissions.as_deref().unwrap_or_default();
+    findings.extend((is_running && denied.is_empty()).then(|| check_leader(installed, now)));
+    findings.push(match &installed.missing_permissions {
+        Ok(_) => check_permissions(denied, &install_step),
         Err(why) => unchecked_finding("operator permissions", why),
     });
-    all
+    findings
 }
 
-fn check_permissions(denied: &[String], install: &str) -> Finding {
+fn check_permissions(denied: &[String], install_step: &str) -> Finding {
     if denied.is_empty() {
         return operator_finding(Level::Ok, "the operator has all required permissions");
     }
@@ -75,16 +75,16 @@ fn check_permissions(denied: &[String], install: &str) -> Finding {
         Level::Failure,
         format!("the operator is missing permissions: {}{more}", listed.join(", ")),
     )
-    .with_next_step(install)
+    .with_next_step(install_step)
 }
 
-fn check_leader(found: &Installation, now: Timestamp) -> Finding {
-    let lease = match &found.operator.lease {
+fn check_leader(facts: &Installation, now: Timestamp) -> Finding {
+    let lease = match &facts.operator.lease {
         Ok(lease) => lease,
         Err(why) => return unchecked_finding("leader", why),
     };
     let exists =
-        |holder: &str| found.pods.as_ref().map_or(true, |pods| pods.iter().any(|p| p.name_any() == holder));
+        |holder: &str| facts.pods.as_ref().map_or(true, |pods| pods.iter().any(|p| p.name_any() == holder));
     let why = match operator::lease_holder(lease.as_ref(), now) {
         Ok(holder) if exists(holder) => {
             return operator_finding(Level::Ok, format!("{holder} is the leader"));
@@ -92,7 +92,7 @@ fn check_leader(found: &Installation, now: Timestamp) -> Finding {
         Ok(holder) => format!("{holder} holds the Lease but is not an operator Pod"),
         Err(why) => why,
     };
-    let (operator_ns, selector) = (found.operator.operator_namespace(), operator::pod_selector());
+    let (operator_ns, selector) = (facts.operator.operator_namespace(), operator::pod_selector());
     operator_finding(Level::Failure, format!("no leader: {why}")).with_next_step(format!(
         "read the log: kubectl logs -n {operator_ns} -l {selector}\nif it says Unauthorized, \
          replace the Pods: kubectl delete \
@@ -102,12 +102,12 @@ fn check_leader(found: &Installation, now: Timestamp) -> Finding {
 
 /// Explains how to install or update the namespace's operator using its original installation method. A
 /// different method would add a second operator or conflict with the first.
-fn install_advice(found: &Installation) -> String {
-    let OperatorState { namespace, deployments: Ok(deployments), .. } = &found.operator else {
+fn install_advice(facts: &Installation) -> String {
+    let OperatorState { namespace, deployments: Ok(deployments), .. } = &facts.operator else {
         return "update the operator the way you installed it, with helm upgrade or kubectl apply".to_owned();
     };
     // Helm keeps the CRD when it uninstalls the operator.
-    let installed_crd = found.definition.as_ref().ok().and_then(Option::as_ref);
+    let installed_crd = facts.definition.as_ref().ok().and_then(Option::as_ref);
     let previous_release = installed_crd.map(|crd| RELEASE_ANNOTATIONS.map(|key| crd.annotations().get(key)));
     match (operator::managing_deployments(deployments, namespace).first(), previous_release) {
         (Some(operator), _) if operator.labels().get(MANAGED_BY).is_some_and(|manager| manager == "Helm") => {
@@ -139,12 +139,12 @@ fn install_advice(found: &Installation) -> String {
     }
 }
 
-fn check_crd(found: Option<&CustomResourceDefinition>, install: &str) -> Finding {
-    let Some(found) = found else {
+fn check_crd(installed: Option<&CustomResourceDefinition>, install_step: &str) -> Finding {
+    let Some(installed) = installed else {
         return operator_finding(Level::Failure, "the ValkeyCluster CRD is not installed")
-            .with_next_step(install);
+            .with_next_step(install_step);
     };
-    if !crd::is_ours(found) {
+    if !crd::is_ours(installed) {
         let text = "the ValkeyCluster CRD belongs to another operator";
         return operator_finding(Level::Failure, text).with_next_step("do not install this operator over it");
     }
@@ -155,36 +155,36 @@ fn check_crd(found: Option<&CustomResourceDefinition>, install: &str) -> Finding
             .and_then(|v| v.schema.as_ref()?.open_api_v3_schema.clone())
             .unwrap_or_default()
     };
-    match missing_fields(&schema(found), &schema(&crd())).as_slice() {
+    match missing_fields(&schema(installed), &schema(&crd())).as_slice() {
         [] => operator_finding(Level::Ok, "the CustomResourceDefinition has all fields"),
         fields => {
             let text =
                 format!("the CustomResourceDefinition is too old: it is missing {}", fields.join(", "));
-            operator_finding(Level::Failure, text).with_next_step(install)
+            operator_finding(Level::Failure, text).with_next_step(install_step)
         }
     }
 }
 
 /// Returns the paths of the fields missing from the first schema, omitting their children.
-fn missing_fields(found: &JSONSchemaProps, expected: &JSONSchemaProps) -> Vec<String> {
+fn missing_fields(installed: &JSONSchemaProps, expected: &JSONSchemaProps) -> Vec<String> {
     let no_properties = BTreeMap::new();
-    let existing = found.properties.as_ref().unwrap_or(&no_properties);
+    let existing = installed.properties.as_ref().unwrap_or(&no_properties);
     let missing_paths = |(name, expected): (&String, &JSONSchemaProps)| match existing.get(name) {
         None => vec![name.clone()],
-        Some(found) => {
-            missing_fields(found, expected).into_iter().map(|rest| format!("{name}.{rest}")).collect()
+        Some(installed) => {
+            missing_fields(installed, expected).into_iter().map(|rest| format!("{name}.{rest}")).collect()
         }
     };
     expected.properties.iter().flatten().flat_map(missing_paths).collect()
 }
 
 /// Checks the operator Deployments that manage the namespace.
-fn check_deployments(found: &Installation, deployments: &[Deployment], install: &str) -> Finding {
-    let managers = operator::managing_deployments(deployments, &found.operator.namespace);
-    match (managers.as_slice(), operator::absence_reason(deployments, &found.operator.namespace)) {
+fn check_deployments(facts: &Installation, deployments: &[Deployment], install_step: &str) -> Finding {
+    let managers = operator::managing_deployments(deployments, &facts.operator.namespace);
+    match (managers.as_slice(), operator::absence_reason(deployments, &facts.operator.namespace)) {
         ([only], None) => {
             let name = operator::qualified_name(only);
-            match deployment_obstacle(only, found) {
+            match deployment_obstacle(only, facts) {
                 Some((why, next)) => {
                     operator_finding(Level::Warning, format!("a Pod of {name} is missing: {why}"))
                         .with_next_step(next)
@@ -192,14 +192,14 @@ fn check_deployments(found: &Installation, deployments: &[Deployment], install: 
                 None => operator_finding(Level::Ok, format!("{name} is available")),
             }
         }
-        ([only], Some(absent)) => match deployment_obstacle(only, found) {
+        ([only], Some(absent)) => match deployment_obstacle(only, facts) {
             Some((why, next)) => {
                 operator_finding(Level::Failure, format!("{absent}: {why}")).with_next_step(next)
             }
             None => operator_finding(Level::Failure, absent)
-                .with_next_step(format!("kubectl describe pods -n {}", found.operator.operator_namespace())),
+                .with_next_step(format!("kubectl describe pods -n {}", facts.operator.operator_namespace())),
         },
-        ([], absent) => operator_finding(Level::Failure, absent.unwrap_or_default()).with_next_step(install),
+        ([], absent) => operator_finding(Level::Failure, absent.unwrap_or_default()).with_next_step(install_step),
         (several, _) => {
             let names: Vec<String> = several.iter().map(|d| operator::qualified_name(d)).collect();
             let text = format!("{} operators manage the same clusters: {}", names.len(), names.join(", "));
@@ -209,8 +209,8 @@ fn check_deployments(found: &Installation, deployments: &[Deployment], install: 
 }
 
 /// Returns why the Deployment's Pods are not running, and the next step.
-fn deployment_obstacle(deployment: &Deployment, found: &Installation) -> Option<(String, String)> {
-    let (name, operator_ns) = (deployment.name_any(), found.operator.operator_namespace());
+fn deployment_obstacle(deployment: &Deployment, facts: &Installation) -> Option<(String, String)> {
+    let (name, operator_ns) = (deployment.name_any(), facts.operator.operator_namespace());
     if deployment.spec.as_ref().and_then(|spec| spec.replicas) == Some(0) {
         return Some((
             "it is scaled to 0".to_owned(),
@@ -223,7 +223,7 @@ fn deployment_obstacle(deployment: &Deployment, found: &Installation) -> Option<
             "create the operator's PriorityClass, raise its namespace quota, or exempt it from the policy";
         return Some((refusal.message.clone().unwrap_or_default(), next.to_owned()));
     }
-    found.pods.iter().flatten().find_map(|pod| pod_obstacle(pod, &operator_ns))
+    facts.pods.iter().flatten().find_map(|pod| pod_obstacle(pod, &operator_ns))
 }
 
 fn pod_obstacle(pod: &Pod, operator_ns: &str) -> Option<(String, String)> {

@@ -38,25 +38,25 @@ pub(super) fn check_loading(cluster: &ValkeyCluster, restore: &RestoreStatus) ->
             "the shards are closed to clients until the data from spec.restore is loaded".to_owned()
         }
     };
-    let mut all = vec![Finding::new(&name, Level::Ok, text)];
-    all.extend(restore.import.iter().flat_map(|import| check_import(&name, import)));
-    all
+    let mut findings = vec![Finding::new(&name, Level::Ok, text)];
+    findings.extend(restore.import.iter().flat_map(|import| check_import(&name, import)));
+    findings
 }
 
 fn check_import(name: &str, import: &ImportStatus) -> Vec<Finding> {
-    let mut all = Vec::new();
+    let mut findings = Vec::new();
     let next = "fix this on the source; the import then resumes automatically";
     if let Some(why) = &import.cut_over_refused {
-        all.push(
+        findings.push(
             Finding::new(name, Level::Failure, format!("the cutover is blocked: {why}")).with_next_step(next),
         );
     } else if let Some(problem) = &import.source_problem {
-        all.push(Finding::new(name, Level::Failure, format!("import: {problem}")).with_next_step(next));
+        findings.push(Finding::new(name, Level::Failure, format!("import: {problem}")).with_next_step(next));
     }
-    if let Some(found) = describe_readiness(&import.readiness) {
+    if let Some(summary) = describe_readiness(&import.readiness) {
         let example = import.readiness.examples.first().map(|example| format!(", such as {example}"));
-        let text = format!("{found}{}", example.unwrap_or_default());
-        all.push(Finding::new(name, Level::Warning, text).with_next_step(READINESS_REMEDY));
+        let text = format!("{summary}{}", example.unwrap_or_default());
+        findings.push(Finding::new(name, Level::Warning, text).with_next_step(READINESS_REMEDY));
     }
-    all
+    findings
 }

@@ -10,20 +10,20 @@ use crate::check_result::CheckResult;
 
 pub(super) fn check_needs(facts: &ClusterFacts) -> Vec<Finding> {
     let name = &facts.cluster.name_any();
-    let mut all = vec![check_new_pod(name, &facts.new_pod)];
-    all.extend(
+    let mut findings = vec![check_new_pod(name, &facts.new_pod)];
+    findings.extend(
         facts
             .member_needs
             .iter()
             .filter_map(|outcome| check_reference(name, "needed for the Valkey Pods", outcome)),
     );
-    all.extend(
+    findings.extend(
         facts
             .restore_needs
             .iter()
             .filter_map(|outcome| check_reference(name, "needed for spec.restore", outcome)),
     );
-    all
+    findings
 }
 
 fn check_new_pod(name: &str, outcome: &CheckResult) -> Finding {

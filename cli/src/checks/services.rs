@@ -25,25 +25,25 @@ pub(super) fn check_services(
     now: Timestamp,
 ) -> Vec<Finding> {
     let name = &facts.cluster.name_any();
-    let mut all = Vec::new();
+    let mut findings = Vec::new();
     if status.formed && !are_all_closed(status) {
-        all.push(check_endpoints(facts));
+        findings.push(check_endpoints(facts));
     }
     let lacks_address =
         problem_conditions(status).any(|c| c.reason == StatusReason::AddressUnusable.as_str());
     if status.formed && !lacks_address {
-        all.push(check_addresses(&facts.cluster, status));
+        findings.push(check_addresses(&facts.cluster, status));
     }
-    all.extend(check_missing(facts, status));
+    findings.extend(check_missing_service(facts, status));
     match &facts.services {
         Ok(services) => {
-            all.extend(check_balancers(name, services, now));
-            all.extend(check_traffic_policies(name, services));
-            all.extend(services.iter().find_map(|service| check_deleted(name, service)));
+            findings.extend(check_balancers(name, services, now));
+            findings.extend(check_traffic_policies(name, services));
+            findings.extend(services.iter().find_map(|service| check_deleted(name, service)));
         }
-        Err(why) => all.push(Finding::new(name, Level::Unchecked, format!("Services: {why}"))),
+        Err(why) => findings.push(Finding::new(name, Level::Unchecked, format!("Services: {why}"))),
     }
-    all
+    findings
 }
 
 fn check_endpoints(facts: &ClusterFacts) -> Finding {
@@ -98,7 +98,7 @@ fn check_addresses(cluster: &ValkeyCluster, status: &ValkeyClusterStatus) -> Fin
 }
 
 /// Reports a missing Service that the operator will not create, unless the status already mentions it.
-fn check_missing(facts: &ClusterFacts, status: &ValkeyClusterStatus) -> Option<Finding> {
+fn check_missing_service(facts: &ClusterFacts, status: &ValkeyClusterStatus) -> Option<Finding> {
     let (service, outcome) = facts.missing_service.as_ref()?;
     let (cause, reason) = match outcome {
         CheckResult::Refused(why) if problem_conditions(status).any(|c| c.message.contains(why)) => {

@@ -30,7 +30,7 @@ const MAX_ARCHIVE_BYTES: usize = 50 << 20;
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// Placeholder for a redacted value.
-const REMOVED: &str = "(removed)";
+const REDACTED: &str = "(removed)";
 
 /// The tar archive, with a list of the files that could not be collected.
 struct Archive {
@@ -88,8 +88,8 @@ async fn add_members(archive: &mut Archive, pods: &Api<Pod>, nodes: &Nodes, memb
         let name = pod.name_any();
         archive.add(&format!("pods/{name}.yaml"), redacted_yaml(pod))?;
         archive.add(&format!("logs/{name}.txt"), read_log(pods, &name).await)?;
-        for (file, words) in [("info", ["info", "everything"]), ("nodes", ["cluster", "nodes"])] {
-            archive.add(&format!("{file}/{name}.txt"), nodes.ask(&name, &words).await)?;
+        for (file, args) in [("info", ["info", "everything"]), ("nodes", ["cluster", "nodes"])] {
+            archive.add(&format!("{file}/{name}.txt"), nodes.ask(&name, &args).await)?;
         }
     }
     Ok(())
@@ -127,26 +127,26 @@ pub fn redacted_yaml(object: impl serde::Serialize) -> Result<String> {
 /// Redacts environment variable and HTTP header values, and removes manifest copies and
 /// `managedFields`. Also redacts commands and arguments, except in the server container, where the
 /// operator generates them.
-fn redact_secrets(value: &mut Value, in_server: bool) {
+fn redact_secrets(value: &mut Value, in_server_container: bool) {
     match value {
         Value::Object(fields) => {
-            let in_server = in_server || fields.get("name").is_some_and(|name| name == SERVER);
+            let in_server_container = in_server_container || fields.get("name").is_some_and(|name| name == SERVER);
             fields.remove("managedFields");
             fields.remove(LAST_APPLIED);
             fields.remove("lastWorkingSpec");
             for list in ["env", "httpHeaders"] {
                 let variables = fields.get_mut(list).and_then(Value::as_array_mut);
                 let values = variables.into_iter().flatten().filter_map(|variable| variable.get_mut("value"));
-                values.for_each(|value| *value = Value::from(REMOVED));
+                values.for_each(|value| *value = Value::from(REDACTED));
             }
             for list in ["command", "args"] {
-                if let Some(words) = fields.get_mut(list).filter(|words| words.is_array() && !in_server) {
-                    *words = json!([REMOVED]);
+                if let Some(args) = fields.get_mut(list).filter(|args| args.is_array() && !in_server_container) {
+                    *args = json!([REDACTED]);
                 }
             }
-            fields.values_mut().for_each(|value| redact_secrets(value, in_server));
+            fields.values_mut().for_each(|value| redact_secrets(value, in_server_container));
         }
-        Value::Array(items) => items.iter_mut().for_each(|value| redact_secrets(value, in_server)),
+        Value::Array(items) => items.iter_mut().for_each(|value| redact_secrets(value, in_server_container)),
         _ => {}
     }
 }

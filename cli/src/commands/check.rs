@@ -45,19 +45,19 @@ async fn check_all_namespaces(connection: &Connection) -> Result<Vec<Finding>> {
     if namespaces.is_empty() {
         namespaces.insert(connection.namespace.clone());
     }
-    let mut all = Vec::new();
+    let mut findings = Vec::new();
     for namespace in namespaces {
-        let found =
+        let namespace_findings =
             check_namespace(&Connection { namespace: namespace.clone(), ..connection.clone() }, None).await?;
-        for finding in found {
+        for finding in namespace_findings {
             if finding.about != installation::OPERATOR {
-                all.push(Finding { about: format!("{namespace}/{}", finding.about), ..finding });
-            } else if !all.contains(&finding) {
-                all.push(finding);
+                findings.push(Finding { about: format!("{namespace}/{}", finding.about), ..finding });
+            } else if !findings.contains(&finding) {
+                findings.push(finding);
             }
         }
     }
-    Ok(all)
+    Ok(findings)
 }
 
 /// Checks the installation and either the named cluster or all clusters in the namespace.
@@ -81,8 +81,8 @@ pub async fn check_namespace(connection: &Connection, name: Option<&str>) -> Res
     let cache = NamespaceCache::new(connection);
     for object in clusters {
         let inactive = installed.operator.inactivity(now);
-        let found = Box::pin(facts::read_cluster_facts(&cache, &installed.operator, object, inactive)).await;
-        findings.extend(cluster::check_cluster(&found, &installed.workers, now));
+        let cluster_facts = Box::pin(facts::read_cluster_facts(&cache, &installed.operator, object, inactive)).await;
+        findings.extend(cluster::check_cluster(&cluster_facts, &installed.workers, now));
     }
     Ok(findings)
 }

@@ -18,7 +18,7 @@ const TICK: Duration = Duration::from_secs(1);
 /// standby takes over within this time.
 const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Redraws the status on every change until `reached` returns a result. On timeout, prints what it was
+/// Redraws the status on every change until `check_done` returns a result. On timeout, prints what it was
 /// waiting for and returns `false`. The status is only trusted while an operator is active.
 ///
 /// # Errors
@@ -26,22 +26,22 @@ const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(20);
 pub async fn follow_until(
     connection: &Connection,
     name: &str,
-    what: &str,
+    waiting_for: &str,
     timeout: Option<Duration>,
-    mut reached: impl FnMut(&ValkeyCluster) -> Option<bool>,
+    mut check_done: impl FnMut(&ValkeyCluster) -> Option<bool>,
 ) -> Result<bool> {
     let mut cluster = Box::new(connection.cluster(name).await?);
     let mut changes = connection.changes(&cluster);
     let mut screen = Screen::default();
     let deadline = timeout.map(|timeout| Instant::now() + timeout);
-    let (mut checked_at, mut active_at, mut inactive) = (None, Instant::now(), None);
+    let (mut checked_at, mut active_at, mut inactive_reason) = (None, Instant::now(), None);
     loop {
-        let result = reached(&cluster);
+        let result = check_done(&cluster);
         if result.is_some() || checked_at.is_none_or(|at: Instant| at.elapsed() >= 2 * TICK) {
-            inactive = Box::pin(OperatorState::read(connection)).await.inactivity(Timestamp::now());
+            inactive_reason = Box::pin(OperatorState::read(connection)).await.inactivity(Timestamp::now());
             checked_at = Some(Instant::now());
         }
-        let result = if inactive.is_some() {
+        let result = if inactive_reason.is_some() {
             (result.is_some() && active_at.elapsed() >= TAKEOVER_TIMEOUT).then_some(false)
         } else {
             active_at = Instant::now();
@@ -50,8 +50,8 @@ pub async fn follow_until(
         // When output is redirected, print one line per stage and the full status at the end.
         if screen.is_terminal() || result.is_some() {
             let style = screen.style();
-            screen.draw(&render_status(&cluster, inactive.as_deref(), &style));
-        } else if inactive.is_some() {
+            screen.draw(&render_status(&cluster, inactive_reason.as_deref(), &style));
+        } else if inactive_reason.is_some() {
             screen.draw(&["Unknown: no operator is active".to_owned()]);
         } else {
             screen.draw(&[stage_line(&cluster)]);
@@ -70,8 +70,8 @@ pub async fn follow_until(
             () = sleep(TICK) => {}
             () = timed_out => {
                 let style = screen.style();
-                screen.draw(&render_status(&cluster, inactive.as_deref(), &style));
-                print_timeout(connection, name, what);
+                screen.draw(&render_status(&cluster, inactive_reason.as_deref(), &style));
+                print_timeout(connection, name, waiting_for);
                 return Ok(false);
             }
         }
@@ -79,10 +79,10 @@ pub async fn follow_until(
 }
 
 /// Prints what timed out and how to find the cause.
-pub fn print_timeout(connection: &Connection, name: &str, what: &str) {
+pub fn print_timeout(connection: &Connection, name: &str, waiting_for: &str) {
     let namespace = &connection.namespace;
     print_note(format_args!(
-        "timed out waiting for {what}; to find the cause: kubectl valkey check {name} -n {namespace}"
+        "timed out waiting for {waiting_for}; to find the cause: kubectl valkey check {name} -n {namespace}"
     ));
 }
 
@@ -98,8 +98,8 @@ fn stage_line(cluster: &ValkeyCluster) -> String {
 pub fn has_condition(cluster: &ValkeyCluster, condition: &str) -> bool {
     let Some(status) = &cluster.status else { return false };
     let state = || status.state.is_some_and(|state| state.to_string().eq_ignore_ascii_case(condition));
-    let found = status.conditions.iter().find(|c| c.type_.eq_ignore_ascii_case(condition));
-    is_current(cluster) && found.map_or_else(state, |c| c.status == "True")
+    let matching = status.conditions.iter().find(|c| c.type_.eq_ignore_ascii_case(condition));
+    is_current(cluster) && matching.map_or_else(state, |c| c.status == "True")
 }
 
 /// Whether the status reflects the latest spec.

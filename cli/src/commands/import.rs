@@ -17,7 +17,7 @@ use crate::failure::Failure;
 use crate::render::import::{READINESS_REMEDY, describe_readiness};
 use crate::terminal::{print_line, print_note, print_sentence};
 
-const STILL_REQUESTED: &str =
+const CUTOVER_PENDING_NOTE: &str =
     "the cutover will happen as soon as possible, unless you set spec.restore.server.follow to true";
 
 /// The outcome of a cutover.
@@ -39,9 +39,9 @@ pub async fn cut_over(connection: &Connection, args: &RequestArguments, force: b
     refuse_if_paused(&cluster)?;
     let lag = cluster.status.as_ref().and_then(|status| status.restore.as_ref()?.lag_bytes);
     if !force {
-        let Some(import) = current_import(&cluster) else { return Err(cannot_check(lag.is_some())) };
+        let Some(import) = current_import(&cluster) else { return Err(unverifiable_error(lag.is_some())) };
         if let Some(problem) = &import.source_problem {
-            return Err(refusal(problem, &import.readiness));
+            return Err(blocked_error(problem, &import.readiness));
         }
         if lag.is_none() {
             print_note("the cutover will wait for the full sync to complete");
@@ -50,7 +50,7 @@ pub async fn cut_over(connection: &Connection, args: &RequestArguments, force: b
     let began = Instant::now();
     patch_cluster(connection, &args.name, follow_patch(false, force)).await?;
     if args.wait.no_wait {
-        print_note(STILL_REQUESTED);
+        print_note(CUTOVER_PENDING_NOTE);
         return Ok(true);
     }
     match wait_for_cutover(connection, args, force).await? {
@@ -58,10 +58,10 @@ pub async fn cut_over(connection: &Connection, args: &RequestArguments, force: b
             report_cutover(&args.name, *last, began.elapsed().as_secs_f64(), force)
         }
         Some(CutoverOutcome::Refused(import)) => {
-            Err(refusal(&import.cut_over_refused.unwrap_or_default(), &import.readiness))
+            Err(blocked_error(&import.cut_over_refused.unwrap_or_default(), &import.readiness))
         }
         None => {
-            print_note(STILL_REQUESTED);
+            print_note(CUTOVER_PENDING_NOTE);
             Ok(false)
         }
     }
@@ -88,9 +88,9 @@ async fn wait_for_cutover(
     args: &RequestArguments,
     force: bool,
 ) -> Result<Option<CutoverOutcome>> {
-    let (name, limit) = (&args.name, Some(args.wait.timeout));
+    let (name, timeout) = (&args.name, Some(args.wait.timeout));
     let mut outcome = None;
-    let has_ended = |cluster: &ValkeyCluster| {
+    let check_done = |cluster: &ValkeyCluster| {
         let status = cluster.status.as_ref()?;
         outcome = Some(match refused_import(cluster).filter(|_| !force && is_current(cluster)) {
             Some(import) => CutoverOutcome::Refused(import.clone()),
@@ -101,7 +101,7 @@ async fn wait_for_cutover(
         });
         Some(true)
     };
-    if !follow_until(connection, name, "the cluster to become Ready", limit, has_ended).await? {
+    if !follow_until(connection, name, "the cluster to become Ready", timeout, check_done).await? {
         return Ok(None);
     }
     if !matches!(outcome, Some(CutoverOutcome::Refused(_))) {
@@ -110,7 +110,7 @@ async fn wait_for_cutover(
     patch_cluster(connection, name, follow_patch(true, false)).await?;
     let is_cancelled =
         |cluster: &ValkeyCluster| (is_current(cluster) && refused_import(cluster).is_none()).then_some(true);
-    follow_until(connection, name, "the import to resume", limit, is_cancelled).await?;
+    follow_until(connection, name, "the import to resume", timeout, is_cancelled).await?;
     // The cutover checks may have passed just before the patch.
     match connection.cluster(name).await?.status.filter(|status| status.restore.is_none()) {
         Some(status) => Ok(status.last_restore.map(|last| CutoverOutcome::Opened(Box::new(last)))),
@@ -119,7 +119,7 @@ async fn wait_for_cutover(
 }
 
 /// Returns the error for a cutover that cannot be verified because `status.restore.import` is missing.
-fn cannot_check(is_following: bool) -> anyhow::Error {
+fn unverifiable_error(is_following: bool) -> anyhow::Error {
     let why = if is_following {
         "the import was started by an earlier release, which cannot verify the cutover; make sure that all \
          writers have stopped and add --force, or upgrade the operator and delete the import Pod to start \
@@ -131,7 +131,7 @@ fn cannot_check(is_following: bool) -> anyhow::Error {
     Failure::Refused(why.to_owned()).into()
 }
 
-fn refusal(why: &str, readiness: &ReadinessReport) -> anyhow::Error {
+fn blocked_error(why: &str, readiness: &ReadinessReport) -> anyhow::Error {
     print_readiness(readiness);
     Failure::Refused(format!(
         "the cutover is blocked, and the import keeps following the source: {why}. Then run this command \
@@ -141,8 +141,8 @@ fn refusal(why: &str, readiness: &ReadinessReport) -> anyhow::Error {
 }
 
 fn print_readiness(readiness: &ReadinessReport) {
-    if let Some(found) = describe_readiness(readiness) {
-        print_sentence(&format!("warning: {found}; {READINESS_REMEDY}"));
+    if let Some(summary) = describe_readiness(readiness) {
+        print_sentence(&format!("warning: {summary}; {READINESS_REMEDY}"));
         for example in &readiness.examples {
             print_line(&format!("  {example}"));
         }

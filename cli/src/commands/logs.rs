@@ -51,10 +51,10 @@ pub async fn run(connection: &Connection, name: &str, selection: Selection) -> R
         (BTreeSet::new(), BTreeSet::new(), JoinSet::new());
     if selection.operator {
         match operator::list_pods(connection).await {
-            Ok((pods, found)) => {
+            Ok((pods, pod_names)) => {
                 let cluster_filter = (name.to_owned(), connection.namespace.clone());
-                print_operator_tail(&pods, &found, &cluster_filter, selection.tail).await;
-                for pod in found.into_iter().filter(|_| selection.follow) {
+                print_operator_tail(&pods, &pod_names, &cluster_filter, selection.tail).await;
+                for pod in pod_names.into_iter().filter(|_| selection.follow) {
                     readers.spawn(print_pod_log(
                         pods.clone(),
                         pod,
@@ -82,8 +82,8 @@ pub async fn run(connection: &Connection, name: &str, selection: Selection) -> R
         tokio::time::sleep(POD_POLL_INTERVAL).await;
         // A container that is still being created has no log. Forget its Pod so that the next poll
         // retries it.
-        while let Some(ended) = readers.try_join_next() {
-            let Ok(Some(LogOpenError { uid, why })) = ended else { continue };
+        while let Some(joined) = readers.try_join_next() {
+            let Ok(Some(LogOpenError { uid, why })) = joined else { continue };
             seen_pods.remove(&uid);
             if reported_errors.insert(why.clone()) {
                 print_note(why);

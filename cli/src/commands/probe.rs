@@ -42,19 +42,19 @@ pub async fn run(connection: &Connection, arguments: &ProbeArguments) -> Result<
     options.timeout += TUNNEL_LATENCY;
     options.key_prefix.clone_from(&arguments.prefix);
     options.counts_startup_gap = false;
-    let writes = WriteChecker::start(options).await.context("cannot write to the cluster")?;
-    if let Err(error) = writes.wait_started().await {
+    let checker = WriteChecker::start(options).await.context("cannot write to the cluster")?;
+    if let Err(error) = checker.wait_started().await {
         let advice =
             if error.to_string().contains("NOPERM") { "; use --prefix to set the key prefix" } else { "" };
         print_note(format_args!("error: {error:#}{advice}"));
-        if writes.counters(LaneKind::Plain).acked > 0 {
-            writes.stop().await?;
+        if checker.counters(LaneKind::Plain).acked > 0 {
+            checker.stop().await?;
         }
         return Ok(false);
     }
-    let outcome = run_while_writing(&writes, arguments).await;
+    let outcome = run_while_writing(&checker, arguments).await;
     // This also removes the keys.
-    let report = writes.stop().await?;
+    let report = checker.stop().await?;
     print_line(&result_line(&report));
     if let Err(error) = &outcome {
         print_note(format_args!("error: {error:#}"));
@@ -63,15 +63,15 @@ pub async fn run(connection: &Connection, arguments: &ProbeArguments) -> Result<
 }
 
 /// Runs the `--while` command during the writes, then waits until writes succeed again.
-async fn run_while_writing(writes: &WriteCheckerHandle, arguments: &ProbeArguments) -> Result<()> {
-    print_note(format_args!("writing to {} keys across all shards", writes.lanes().len()));
+async fn run_while_writing(checker: &WriteCheckerHandle, arguments: &ProbeArguments) -> Result<()> {
+    print_note(format_args!("writing to {} keys across all shards", checker.lanes().len()));
     let mut succeeded = true;
-    if let Some((program, words)) = program_and_arguments(&arguments.command).split_first() {
-        let status = Command::new(program).args(words).status().await;
+    if let Some((program, args)) = program_and_arguments(&arguments.command).split_first() {
+        let status = Command::new(program).args(args).status().await;
         succeeded = status.with_context(|| (*program).to_owned())?.success();
     }
     tokio::time::sleep(arguments.duration).await;
-    writes.wait_flowing().await?;
+    checker.wait_flowing().await?;
     ensure!(succeeded, "the --while command failed");
     Ok(())
 }
@@ -80,7 +80,7 @@ async fn run_while_writing(writes: &WriteCheckerHandle, arguments: &ProbeArgumen
 fn program_and_arguments(command: &[String]) -> Vec<&str> {
     match command {
         [line] if line.contains(' ') && !std::path::Path::new(line).exists() => vec!["sh", "-c", line],
-        words => words.iter().map(String::as_str).collect(),
+        args => args.iter().map(String::as_str).collect(),
     }
 }
 
@@ -91,17 +91,17 @@ fn seed_address(pod: &Pod) -> Option<String> {
 
 /// Formats the report as one line.
 pub fn result_line(report: &WriteReport) -> String {
-    let all = &report.judged;
+    let totals = &report.judged;
     let longest = report.plain().flat_map(|lane| lane.gaps.iter().map(move |gap| (gap, lane.slot)));
     let longest = longest.max_by(|(a, _), (b, _)| a.length_ms.total_cmp(&b.length_ms));
     let location = longest.map(|(gap, slot)| format!(" (slot {slot}, after {:.1} s)", gap.start_ms / 1000.0));
-    let unread = if all.unread > 0 { format!("  {} not read back", all.unread) } else { String::new() };
+    let unread = if totals.unread > 0 { format!("  {} not read back", totals.unread) } else { String::new() };
     format!(
         "{} writes acknowledged in {:.1} s  {} lost{unread}  longest gap {:.0} ms{}",
-        all.acked,
+        totals.acked,
         report.duration_ms / 1000.0,
-        all.lost,
-        all.longest_gap_ms,
+        totals.lost,
+        totals.longest_gap_ms,
         location.unwrap_or_default()
     )
 }

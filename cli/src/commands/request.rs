@@ -20,7 +20,7 @@ use crate::forecast::{is_changing, request_timestamp};
 use crate::terminal::print_note;
 
 /// Reason of the event emitted once all nodes use the new passwords.
-const SETTLED: &str = "PasswordsSettled";
+const PASSWORDS_SETTLED: &str = "PasswordsSettled";
 /// Polling interval for events.
 const EVENT_POLL_INTERVAL: std::time::Duration = std::time::Duration::from_millis(500);
 
@@ -62,11 +62,11 @@ pub fn pause_patch(paused: bool) -> Value {
 /// If the cluster cannot be changed.
 pub async fn set_paused(connection: &Connection, args: &RequestArguments, paused: bool) -> Result<bool> {
     patch_cluster(connection, &args.name, pause_patch(paused)).await?;
-    let reached = |cluster: &ValkeyCluster| {
+    let check_done = |cluster: &ValkeyCluster| {
         (is_current(cluster) && has_condition(cluster, "Paused") == paused).then_some(true)
     };
-    let what = if paused { "the operator to pause" } else { "the operator to resume" };
-    follow_request(connection, &args.name, what, args.wait, reached).await
+    let waiting_for = if paused { "the operator to pause" } else { "the operator to resume" };
+    follow_request(connection, &args.name, waiting_for, args.wait, check_done).await
 }
 
 /// Replaces all Pods.
@@ -80,22 +80,22 @@ pub async fn restart_pods(connection: &Connection, args: &RequestArguments) -> R
         json!({ "spec": { "restartedAt": request_timestamp(Timestamp::now()) } }),
     )
     .await?;
-    let reached =
+    let check_done =
         |cluster: &ValkeyCluster| (has_condition(cluster, "Ready") && !is_changing(cluster)).then_some(true);
-    follow_request(connection, &args.name, "all Pods to be replaced", args.wait, reached).await
+    follow_request(connection, &args.name, "all Pods to be replaced", args.wait, check_done).await
 }
 
 async fn follow_request(
     connection: &Connection,
     name: &str,
-    what: &str,
+    waiting_for: &str,
     wait: Wait,
-    reached: impl FnMut(&ValkeyCluster) -> Option<bool>,
+    check_done: impl FnMut(&ValkeyCluster) -> Option<bool>,
 ) -> Result<bool> {
     if wait.no_wait {
         return Ok(true);
     }
-    follow_until(connection, name, what, Some(wait.timeout), reached).await
+    follow_until(connection, name, waiting_for, Some(wait.timeout), check_done).await
 }
 
 /// Rotates the passwords in the generated Secrets.
@@ -111,10 +111,10 @@ pub async fn rotate_generated_passwords(connection: &Connection, args: &RequestA
     refuse_if_paused(&cluster)?;
     let request = format!("{:.6}", Timestamp::now());
     patch_cluster(connection, &args.name, annotation_patch(ROTATE_GENERATED, Some(&request))).await?;
-    let reached = |cluster: &ValkeyCluster| {
+    let check_done = |cluster: &ValkeyCluster| {
         cluster.status.as_ref()?.generated_secrets.values().all(|last| *last == request).then_some(true)
     };
-    let is_done = follow_request(connection, &args.name, "the new passwords", args.wait, reached).await?;
+    let is_done = follow_request(connection, &args.name, "the new passwords", args.wait, check_done).await?;
     if is_done && !args.wait.no_wait {
         print_note(
             "restart the applications, and then remove the key previous-password from each generated Secret",
@@ -155,7 +155,7 @@ pub async fn rotate_passwords(connection: &Connection, args: &RequestArguments) 
 /// Returns the resource versions of the events that report a completed rotation.
 async fn settled_events(connection: &Connection, name: &str) -> Result<Vec<Option<String>>> {
     let events: Api<Event> = Api::namespaced(connection.client.clone(), &connection.namespace);
-    let params = ListParams::default().fields(&format!("involvedObject.name={name},reason={SETTLED}"));
+    let params = ListParams::default().fields(&format!("involvedObject.name={name},reason={PASSWORDS_SETTLED}"));
     let list = events.list(&params).await.map_err(|error| connection.explain_error(&error, "list events"))?;
     Ok(list.items.iter().map(kube::ResourceExt::resource_version).collect())
 }
@@ -169,7 +169,7 @@ fn requested_hand_over(cluster: &ValkeyCluster) -> Option<&HandOver> {
 /// ignores an identical request until the earlier one is cleared.
 pub fn is_repeated_request(cluster: &ValkeyCluster, target: &str) -> bool {
     let annotated = cluster.annotations().get(HAND_OVER).is_some_and(|value| value == target);
-    annotated || requested_hand_over(cluster).is_some_and(|found| found.request == target)
+    annotated || requested_hand_over(cluster).is_some_and(|hand_over| hand_over.request == target)
 }
 
 /// Requests a planned failover.
@@ -200,19 +200,19 @@ pub async fn request_failover(
         }
     }
     patch_cluster(connection, name, annotation_patch(HAND_OVER, Some(target))).await?;
-    let reached = |cluster: &ValkeyCluster| {
-        let found = requested_hand_over(cluster).filter(|found| found.request == target)?;
-        match found.state {
+    let check_done = |cluster: &ValkeyCluster| {
+        let hand_over = requested_hand_over(cluster).filter(|hand_over| hand_over.request == target)?;
+        match hand_over.state {
             HandOverState::Pending => None,
             HandOverState::Done => Some(true),
             HandOverState::Refused => Some(false),
         }
     };
-    let done = follow_request(connection, name, "the failover to complete", wait, reached).await?;
+    let succeeded = follow_request(connection, name, "the failover to complete", wait, check_done).await?;
     if !keep && !wait.no_wait {
         patch_cluster(connection, name, annotation_patch(HAND_OVER, None)).await?;
     }
-    Ok(done)
+    Ok(succeeded)
 }
 
 /// Declares nodes dead, keeping earlier declarations. Withdraws any declaration that the operator
@@ -227,27 +227,27 @@ pub async fn declare_nodes_dead(
     wait: Wait,
 ) -> Result<bool> {
     let cluster = connection.cluster(name).await?;
-    let before = cluster.annotations().get(GONE).cloned().unwrap_or_default();
-    let mut all: Vec<&str> = before.split(',').map(str::trim).filter(|id| !id.is_empty()).collect();
-    all.extend(nodes.iter().map(String::as_str).filter(|id| !before.contains(id)));
-    patch_cluster(connection, name, annotation_patch(GONE, Some(&all.join(",")))).await?;
-    let reached = |cluster: &ValkeyCluster| {
-        let found = &cluster.status.as_ref()?.gone;
+    let old_annotation = cluster.annotations().get(GONE).cloned().unwrap_or_default();
+    let mut dead_ids: Vec<&str> = old_annotation.split(',').map(str::trim).filter(|id| !id.is_empty()).collect();
+    dead_ids.extend(nodes.iter().map(String::as_str).filter(|id| !old_annotation.contains(id)));
+    patch_cluster(connection, name, annotation_patch(GONE, Some(&dead_ids.join(",")))).await?;
+    let check_done = |cluster: &ValkeyCluster| {
+        let declarations = &cluster.status.as_ref()?.gone;
         let states: Option<Vec<GoneState>> =
-            nodes.iter().map(|id| Some(found.iter().find(|node| node.node == *id)?.state)).collect();
+            nodes.iter().map(|id| Some(declarations.iter().find(|node| node.node == *id)?.state)).collect();
         Some(states?.iter().all(|state| *state == GoneState::Believed))
     };
     let is_accepted =
-        follow_request(connection, name, "the operator to check the nodes", wait, reached).await?;
+        follow_request(connection, name, "the operator to check the nodes", wait, check_done).await?;
     if !is_accepted {
         let verdicts = connection.cluster(name).await?.status.map(|status| status.gone).unwrap_or_default();
         let is_refused =
             |id: &str| verdicts.iter().any(|node| node.node == id && node.state != GoneState::Believed);
-        all.retain(|id| !is_refused(id));
+        dead_ids.retain(|id| !is_refused(id));
         patch_cluster(
             connection,
             name,
-            annotation_patch(GONE, Some(all.join(",")).filter(|ids| !ids.is_empty()).as_deref()),
+            annotation_patch(GONE, Some(dead_ids.join(",")).filter(|ids| !ids.is_empty()).as_deref()),
         )
         .await?;
     }

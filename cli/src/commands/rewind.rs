@@ -50,11 +50,11 @@ pub async fn run(connection: &Connection, arguments: &RewindArguments) -> Result
         return Ok(true);
     }
     let mut final_status = None;
-    let reached = |cluster: &ValkeyCluster| {
+    let check_done = |cluster: &ValkeyCluster| {
         final_status = outcome(cluster, &request).cloned();
         final_status.as_ref().map(|_| true)
     };
-    follow_until(connection, name, "the rewind, which continues", Some(wait.timeout), reached).await?;
+    follow_until(connection, name, "the rewind, which continues", Some(wait.timeout), check_done).await?;
     let Some(final_status) = final_status else { return Ok(false) };
     if final_status.number != request.number || final_status.to != request.to.rfc_3339() {
         return Err(

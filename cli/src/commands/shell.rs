@@ -34,26 +34,26 @@ pub async fn run(connection: &Connection, arguments: &CliArguments) -> Result<bo
         Some(user) => user_password(connection, &cluster, user).await?,
         None => String::new(),
     };
-    let mut words = connection_options(&cluster);
+    let mut args = connection_options(&cluster);
     let is_command =
-        |word: &String| !word.starts_with('-') && !["auth", "hello"].contains(&word.to_lowercase().as_str());
+        |arg: &String| !arg.starts_with('-') && !["auth", "hello"].contains(&arg.to_lowercase().as_str());
     if arguments.user.is_none()
         && arguments.arguments.first().is_some_and(is_command)
         && let Some(why) = missing_login(&cluster)
     {
         print_note(why);
         // Without this option, `valkey-cli` prints NOAUTH and succeeds.
-        words.push("-e".to_owned());
+        args.push("-e".to_owned());
     }
-    words.extend(arguments.user.iter().flat_map(|user| ["--user".to_owned(), user.clone()]));
-    words.extend(arguments.arguments.iter().cloned());
+    args.extend(arguments.user.iter().flat_map(|user| ["--user".to_owned(), user.clone()]));
+    args.extend(arguments.arguments.iter().cloned());
     // Raw terminal mode requires `stty`, which Windows lacks.
     let is_terminal = cfg!(unix) && std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
     let tty = arguments.arguments.is_empty() && is_terminal;
-    let (mut process, can_close_input) = start_valkey_cli(connection, &pod, &words, tty).await?;
+    let (mut process, can_close_input) = start_valkey_cli(connection, &pod, &args, tty).await?;
     // Given a command, `valkey-cli` only reads stdin if an option tells it to, and options come first.
     let input = match arguments.arguments.first() {
-        Some(word) if !word.starts_with('-') => Input::Unused,
+        Some(arg) if !arg.starts_with('-') => Input::Unused,
         _ if can_close_input || std::io::stdin().is_terminal() => Input::Stream,
         _ => Input::Buffered(read_all_input().await?),
     };
@@ -77,7 +77,7 @@ enum Input {
 async fn start_valkey_cli(
     connection: &Connection,
     pod: &str,
-    words: &[String],
+    args: &[String],
     tty: bool,
 ) -> Result<(AttachedProcess, bool)> {
     let (protocol_sender, protocol) = watch::channel(None);
@@ -90,7 +90,7 @@ async fn start_valkey_cli(
         }
     });
     let pods = Connection { client, ..connection.clone() }.pods();
-    let started = pods.exec(pod, in_pod::valkey_cli_command(words), &in_pod::attach_params(tty)).await;
+    let started = pods.exec(pod, in_pod::valkey_cli_command(args), &in_pod::attach_params(tty)).await;
     let process = started.map_err(|error| connection.explain_error(&error, "create and get pods/exec"))?;
     let can_close_input = protocol.borrow().as_ref().is_some_and(|name| name != PROTOCOL_4);
     Ok((process, can_close_input))
@@ -124,14 +124,14 @@ fn chosen_pod(cluster: &ValkeyCluster, arguments: &CliArguments) -> Result<Strin
 /// instead of followed, since the Pod may not be able to reach them.
 pub fn connection_options(cluster: &ValkeyCluster) -> Vec<String> {
     let tls = cluster.spec.networking.as_ref().and_then(|networking| networking.tls.as_ref());
-    let words: &[&str] = match tls.map(|tls| tls.client_auth) {
+    let args: &[&str] = match tls.map(|tls| tls.client_auth) {
         None => &["-c"],
         Some(ClientAuthSpec::Required) => &["-s", SOCKET],
         Some(ClientAuthSpec::Optional | ClientAuthSpec::Disabled) => &["-c", "--tls", "--insecure"],
     };
     let is_external =
         cluster.spec.networking.as_ref().is_some_and(|networking| networking.external.is_some());
-    words.iter().filter(|word| !is_external || **word != "-c").map(|word| (*word).to_owned()).collect()
+    args.iter().filter(|arg| !is_external || **arg != "-c").map(|arg| (*arg).to_owned()).collect()
 }
 
 /// Sends the password, then relays this process's standard streams to and from the Pod.
@@ -153,37 +153,37 @@ async fn relay_streams(process: &mut AttachedProcess, password: &str, input: Inp
     in_pod::wait_for_exit(process, output).await
 }
 
-async fn send_input(mut to: impl AsyncWrite + Unpin, password: String, input: Input) -> std::io::Result<()> {
+async fn send_input(mut writer: impl AsyncWrite + Unpin, password: String, input: Input) -> std::io::Result<()> {
     let length = if let Input::Buffered(bytes) = &input { Some(bytes.len()) } else { None };
-    to.write_all(in_pod::stdin_header(&password, length).as_bytes()).await?;
+    writer.write_all(in_pod::stdin_header(&password, length).as_bytes()).await?;
     match input {
         Input::Unused => Ok(()),
-        Input::Buffered(bytes) => to.write_all(&bytes).await,
+        Input::Buffered(bytes) => writer.write_all(&bytes).await,
         Input::Stream => {
-            let copied = tokio::io::copy(&mut tokio::io::stdin(), &mut to).await;
-            to.shutdown().await.and(copied.map(drop))
+            let copied = tokio::io::copy(&mut tokio::io::stdin(), &mut writer).await;
+            writer.shutdown().await.and(copied.map(drop))
         }
     }
 }
 
 /// Copies the output that follows the start marker. Anything before it may be the echoed password.
-async fn copy_output(mut from: impl AsyncRead + Unpin) -> std::io::Result<()> {
-    let mut to = tokio::io::stdout();
-    let (mut buffer, mut started) = (vec![0; 4096], false);
+async fn copy_output(mut reader: impl AsyncRead + Unpin) -> std::io::Result<()> {
+    let mut writer = tokio::io::stdout();
+    let (mut buffer, mut seen_marker) = (vec![0; 4096], false);
     loop {
-        let length = from.read(&mut buffer).await?;
+        let length = reader.read(&mut buffer).await?;
         let bytes = buffer.get(..length).unwrap_or_default();
         if bytes.is_empty() {
             return Ok(());
         }
         let skipped = match bytes.iter().position(|byte| *byte == in_pod::START_MARKER) {
-            _ if started => 0,
+            _ if seen_marker => 0,
             Some(at) => at + 1,
             None => continue,
         };
-        started = true;
-        to.write_all(bytes.get(skipped..).unwrap_or_default()).await?;
-        to.flush().await?;
+        seen_marker = true;
+        writer.write_all(bytes.get(skipped..).unwrap_or_default()).await?;
+        writer.flush().await?;
     }
 }
 

@@ -28,8 +28,8 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 pub async fn run(connection: &Connection, arguments: &StatusArguments) -> Result<bool> {
     let Some(name) = &arguments.name else { return show_all_clusters(connection, arguments).await };
     if let Some(condition) = &arguments.until {
-        let reached = |cluster: &ValkeyCluster| follow::has_condition(cluster, condition).then_some(true);
-        return follow::follow_until(connection, name, condition, Some(arguments.timeout), reached).await;
+        let check_done = |cluster: &ValkeyCluster| follow::has_condition(cluster, condition).then_some(true);
+        return follow::follow_until(connection, name, condition, Some(arguments.timeout), check_done).await;
     }
     if arguments.watch {
         return follow::follow_until(connection, name, "", None, |_| None).await;
@@ -68,9 +68,9 @@ async fn show_all_clusters(connection: &Connection, arguments: &StatusArguments)
         let inactive_reason =
             |cluster: &ValkeyCluster| inactive.get(&cluster.namespace()?).map(String::as_str);
         if arguments.output != Output::Text {
-            let all: Vec<Value> =
+            let documents: Vec<Value> =
                 clusters.iter().map(|cluster| status_document(cluster, inactive_reason(cluster))).collect();
-            return print_document(&Value::from(all), arguments.output);
+            return print_document(&Value::from(documents), arguments.output);
         }
         let style = screen.style();
         let lines = match clusters.as_slice() {

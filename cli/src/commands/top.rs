@@ -23,7 +23,7 @@ use crate::slot_sample::sample_slots;
 use crate::terminal::{Screen, print_line, print_note};
 
 /// Sampling interval for CPU usage.
-const INTERVAL: Duration = Duration::from_secs(1);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 /// Threshold for highlighting memory usage, as a percentage of `maxmemory`.
 const FULL_PERCENT: u64 = 90;
 
@@ -47,8 +47,8 @@ pub async fn run(connection: &Connection, name: &str) -> Result<bool> {
     }
     let lags: BTreeMap<IpAddr, u64> = samples.iter().flat_map(|sample| replica_lags(&sample.now)).collect();
     let rows: Vec<Vec<Cell>> = samples.iter().map(|sample| member_row(sample, &lags)).collect();
-    let head = ["SHARD", "MEMBER", "ROLE", "OPS/S", "CPU", "MEMORY", "MAXMEMORY", "CLIENTS", "LAG"];
-    print_line(&render_table(&Screen::default().style(), &head, &rows).join("\n"));
+    let headers = ["SHARD", "MEMBER", "ROLE", "OPS/S", "CPU", "MEMORY", "MAXMEMORY", "CLIENTS", "LAG"];
+    print_line(&render_table(&Screen::default().style(), &headers, &rows).join("\n"));
     Ok(complete)
 }
 
@@ -79,7 +79,7 @@ pub async fn show_slots(connection: &Connection, name: &str) -> Result<bool> {
     Ok(true)
 }
 
-/// Two `INFO` replies from a member, [`INTERVAL`] apart.
+/// Two `INFO` replies from a member, [`SAMPLE_INTERVAL`] apart.
 struct Sample {
     pod: String,
     ip: Option<IpAddr>,
@@ -91,7 +91,7 @@ async fn sample_member(nodes: &Nodes, member: &Pod) -> Result<Sample> {
     let (pod, ip) =
         (member.name_any(), member.status.as_ref().and_then(|status| status.pod_ip.as_ref()?.parse().ok()));
     let before = nodes.info(&pod).await?;
-    tokio::time::sleep(INTERVAL).await;
+    tokio::time::sleep(SAMPLE_INTERVAL).await;
     Ok(Sample { now: nodes.info(&pod).await?, pod, ip, before })
 }
 
@@ -110,21 +110,21 @@ fn member_row(Sample { pod, ip, before, now }: &Sample, lags: &BTreeMap<IpAddr, 
     let text = |name: &str| now.get(name).unwrap_or("-").to_owned();
     let number = |name: &str| now.number::<u64>(name).unwrap_or(0);
     let (used, maxmemory) = (number("used_memory"), number("maxmemory"));
-    let memory =
+    let memory_tone =
         if maxmemory > 0 && used * 100 >= maxmemory * FULL_PERCENT { Tone::Bad } else { Tone::Plain };
-    let primary = now.get("role") == Some("master");
+    let is_primary = now.get("role") == Some("master");
     let lag = ip
         .and_then(|ip| lags.get(&ip))
-        .map_or(if primary { "-" } else { "no link" }.to_owned(), |lag| format_bytes(*lag));
+        .map_or(if is_primary { "-" } else { "no link" }.to_owned(), |lag| format_bytes(*lag));
     let cpu_us = |info: &Info| info.main_thread_us(false).unwrap_or(0);
-    let milliseconds = cpu_us(now).saturating_sub(cpu_us(before)) / 1000;
+    let cpu_ms = cpu_us(now).saturating_sub(cpu_us(before)) / 1000;
     vec![
         shard.into(),
         pod.as_str().into(),
-        if primary { "primary" } else { "replica" }.into(),
+        if is_primary { "primary" } else { "replica" }.into(),
         text("instantaneous_ops_per_sec").into(),
-        format!("{}%", milliseconds / 10).into(),
-        Cell::new(memory, format_bytes(used)),
+        format!("{}%", cpu_ms / 10).into(),
+        Cell::new(memory_tone, format_bytes(used)),
         if maxmemory > 0 { format_bytes(maxmemory) } else { "none".to_owned() }.into(),
         text("connected_clients").into(),
         lag.into(),

@@ -18,7 +18,7 @@ pub(super) fn for_change(old: &ValkeyCluster, before: &Desired, after: &Desired)
     let has_services = new_mode == Some(Addresses::Service);
     let grows = count_services(after) > count_services(before);
     let loses_primary_service = before.access.has_primary_service && !after.access.has_primary_service;
-    let all = [
+    let notes = [
         (has_services && (old_mode != new_mode || grows)).then(|| service_count_note(after)),
         (old_mode != new_mode).then(|| {
             "all addresses change once: afterwards, restart applications that never refresh the topology"
@@ -29,7 +29,7 @@ pub(super) fn for_change(old: &ValkeyCluster, before: &Desired, after: &Desired)
         }),
         loses_primary_service.then(|| "clients without cluster mode lose the primary Service".to_owned()),
     ];
-    all.into_iter().flatten().collect()
+    notes.into_iter().flatten().collect()
 }
 
 fn count_services(desired: &Desired) -> usize {

@@ -89,7 +89,7 @@ pub fn with_types(patch: &Value, typed: &Value) -> Value {
 
 /// Returns the value at a path.
 pub fn value_at<'a>(value: &'a Value, path: &[String]) -> Option<&'a Value> {
-    path.iter().try_fold(value, |at, key| at.get(key))
+    path.iter().try_fold(value, |parent, key| parent.get(key))
 }
 
 /// Sets the value at a path, or removes it.

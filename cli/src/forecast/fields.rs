@@ -20,16 +20,16 @@ fn unknown_fields_at(path: &str, value: &Value, schema: &JSONSchemaProps) -> Vec
         (Value::Object(fields), Some(known), _)
             if schema.x_kubernetes_preserve_unknown_fields != Some(true) =>
         {
-            let field = |(name, value): (&String, &Value)| match known.get(name) {
+            let check_field = |(name, value): (&String, &Value)| match known.get(name) {
                 Some(schema) => unknown_fields_at(&format!("{path}.{name}"), value, schema),
                 None => vec![unknown_field_message(path, name, &known.keys().cloned().collect::<Vec<_>>())],
             };
-            fields.iter().flat_map(field).collect()
+            fields.iter().flat_map(check_field).collect()
         }
         (Value::Array(items), _, Some(JSONSchemaPropsOrArray::Schema(schema))) => items
             .iter()
             .enumerate()
-            .flat_map(|(at, item)| unknown_fields_at(&format!("{path}[{at}]"), item, schema))
+            .flat_map(|(index, item)| unknown_fields_at(&format!("{path}[{index}]"), item, schema))
             .collect(),
         _ => Vec::new(),
     }

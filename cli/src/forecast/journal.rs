@@ -17,8 +17,8 @@ fn journal_settings(desired: &Desired) -> Option<(&BackupSettings, u32)> {
 pub(super) fn notes(before: Option<&Desired>, after: &Desired) -> Vec<String> {
     let old_journal = before.and_then(journal_settings);
     let Some((backup, interval_s)) = journal_settings(after) else {
-        let off = "writes are no longer stored between backups, and WAITAOF times out";
-        return old_journal.map(|_| off.to_owned()).into_iter().collect();
+        let disabled_note = "writes are no longer stored between backups, and WAITAOF times out";
+        return old_journal.map(|_| disabled_note.to_owned()).into_iter().collect();
     };
     let mut notes = Vec::new();
     if old_journal.is_none_or(|(_, previous)| previous != interval_s) {

@@ -61,26 +61,26 @@ fn parse_text(text: &str) -> Result<Vec<Value>> {
 
 /// Returns the errors that `kubectl apply` would report before the CRD's validation rules run.
 pub fn kubectl_errors(manifest: &Value) -> Vec<String> {
-    let mut all = Vec::new();
+    let mut errors = Vec::new();
     if text_at(manifest, "/apiVersion") != Some(API_VERSION) {
-        all.push(format!("apiVersion must be {API_VERSION}"));
+        errors.push(format!("apiVersion must be {API_VERSION}"));
     }
     for (field, _) in manifest.as_object().into_iter().flatten() {
         if !TOP_FIELDS.contains(&field.as_str()) {
-            all.push(format!("unknown field {field}; remove it, or indent it under spec"));
+            errors.push(format!("unknown field {field}; remove it, or indent it under spec"));
         }
     }
-    all.extend(manifest.get("metadata").into_iter().flat_map(unknown_metadata));
+    errors.extend(manifest.get("metadata").into_iter().flat_map(unknown_metadata));
     for map in ["labels", "annotations"] {
         let entries = manifest.pointer(&format!("/metadata/{map}")).and_then(Value::as_object);
         for (key, value) in
             entries.into_iter().flatten().filter(|(_, value)| !value.is_string() && !value.is_null())
         {
-            all.push(format!("metadata.{map}.{key} cannot be {value}; expected a double-quoted string"));
+            errors.push(format!("metadata.{map}.{key} cannot be {value}; expected a double-quoted string"));
         }
     }
-    all.extend(manifest.get("spec").into_iter().flat_map(wrong_types::explain_wrong_types));
-    all
+    errors.extend(manifest.get("spec").into_iter().flat_map(wrong_types::explain_wrong_types));
+    errors
 }
 
 fn unknown_metadata(provided: &Value) -> Vec<String> {
@@ -88,13 +88,13 @@ fn unknown_metadata(provided: &Value) -> Vec<String> {
     else {
         return Vec::new();
     };
-    let mut all = Vec::new();
+    let mut errors = Vec::new();
     for (field, value) in provided.as_object().into_iter().flatten() {
         if !value.is_null() && known.get(field).is_none() {
-            all.push(format!("unknown field metadata.{field}; check its spelling and indentation"));
+            errors.push(format!("unknown field metadata.{field}; check its spelling and indentation"));
         }
     }
-    all
+    errors
 }
 
 /// Finds the cluster's manifest in the documents, including inside a `List`. Like `kubectl apply`,
@@ -147,6 +147,6 @@ fn describe_objects(objects: &[&Value]) -> String {
             text_at(object, "/metadata/name").unwrap_or("without a name")
         ))
     };
-    let found: Vec<String> = objects.iter().filter_map(describe).take(MAX_LISTED).collect();
-    if found.is_empty() { "no Kubernetes objects".to_owned() } else { found.join(", ") }
+    let descriptions: Vec<String> = objects.iter().filter_map(describe).take(MAX_LISTED).collect();
+    if descriptions.is_empty() { "no Kubernetes objects".to_owned() } else { descriptions.join(", ") }
 }

@@ -106,35 +106,35 @@ pub fn forecast_creation(new: &ValkeyCluster) -> Forecast {
     }
 }
 
-/// Forecasts the change from `old` to `new`. `running` is the nodes' Valkey version, which determines
+/// Forecasts the change from `old` to `new`. `running_version` is the nodes' Valkey version, which determines
 /// the settings that can change without a restart.
 pub fn forecast_change(
     old: &ValkeyCluster,
     new: &ValkeyCluster,
     measured: &Measured,
-    running: Option<Version>,
+    running_version: Option<Version>,
 ) -> Forecast {
     let old = &*in_effect(old);
     let (before, after) = match (desired(old), desired(new)) {
         (Ok(before), Ok(after)) => (before, after),
         (_, Err(why)) | (Err(why), _) => return Forecast { refused: vec![why], ..Forecast::default() },
     };
-    let pods = pod_changes(old, &before, &after, measured, running);
-    let outdated = pods.replaced > 0;
+    let pods = pod_changes(old, &before, &after, measured, running_version);
+    let replaces_pods = pods.replaced > 0;
     let (live, replacing) = changed_fields(old, new, |desired| {
         // Always count an image change, even if it only replaces Pods in combination with a higher
         // canary limit.
-        let single_change = pod_changes(old, &before, desired, measured, running);
-        outdated
+        let single_change = pod_changes(old, &before, desired, measured, running_version);
+        replaces_pods
             && (single_change.replaced + single_change.resized > 0
                 || desired.template.image != before.template.image)
     });
     let common = |a: usize, b: usize| a.min(b);
     let kept = common(before.shards.into(), after.shards.into()) * common(before.copies(), after.copies());
     let formed = old.status.as_ref().is_some_and(|status| status.formed);
-    let drops_keys = after.purge && formed && (outdated || before.shards != after.shards);
+    let drops_keys = after.purge && formed && (replaces_pods || before.shards != after.shards);
     let slots = forecast_slots(old, (&before, &after), measured, drops_keys);
-    let unchecked = unchecked_aspects(Some(&before), &after, outdated || after.members() > kept);
+    let unchecked = unchecked_aspects(Some(&before), &after, replaces_pods || after.members() > kept);
     let restore = restore::for_change(old, (&before, &after));
     Forecast {
         live,
@@ -159,7 +159,7 @@ pub fn forecast_change(
             .chain(restore.note)
             .chain(rewind::for_change(old, new))
             .chain(change_notes(old, &before, &after))
-            .chain(search_note(&after).filter(|_| outdated || after.members() > kept))
+            .chain(search_note(&after).filter(|_| replaces_pods || after.members() > kept))
             .chain(advice_notes(&after))
             .collect(),
         unchecked: slots.unchecked.into_iter().chain(restore.unchecked).chain(unchecked).collect(),
@@ -172,7 +172,7 @@ pub fn forecast_change(
 /// Lists what cannot be checked without applying the change.
 fn unchecked_aspects(before: Option<&Desired>, after: &Desired, creates_pods: bool) -> Vec<String> {
     let differs = |same: fn(&Desired, &Desired) -> bool| before.is_none_or(|before| !same(before, after));
-    let all = [
+    let aspects = [
         (differs(|a, b| a.template.image == b.template.image), "whether the image can be pulled"),
         (
             differs(|a, b| a.config == b.config) && !after.config.is_empty(),
@@ -186,7 +186,7 @@ fn unchecked_aspects(before: Option<&Desired>, after: &Desired, creates_pods: bo
     ];
     let gateway = unchecked_gateway(after, spec_allowed_clients(after))
         .filter(|_| differs(|a, b| a.access == b.access && a.allowed_clients == b.allowed_clients));
-    all.into_iter().filter(|(applies, _)| *applies).map(|(_, what)| what.to_owned()).chain(gateway).collect()
+    aspects.into_iter().filter(|(applies, _)| *applies).map(|(_, aspect)| aspect.to_owned()).chain(gateway).collect()
 }
 
 fn advice_notes(desired: &Desired) -> impl Iterator<Item = String> {
@@ -277,8 +277,8 @@ fn change_notes(old: &ValkeyCluster, before: &Desired, after: &Desired) -> Vec<S
 /// Describes how changing the external hostnames or ports affects clients.
 fn external_note(before: &Desired, after: &Desired) -> Option<String> {
     let exposure = |desired: &Desired| desired.access.external.as_ref().map(|e| (e.mode, e.domain.clone()));
-    let now = exposure(after);
-    (exposure(before) != now).then(|| match now {
+    let new_exposure = exposure(after);
+    (exposure(before) != new_exposure).then(|| match new_exposure {
         Some((_, domain)) => {
             format!("all clients, including those inside Kubernetes, must be able to reach *.{domain}")
         }

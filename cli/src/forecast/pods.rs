@@ -17,29 +17,29 @@ pub(super) struct PodChanges {
     pub(super) notes: Vec<String>,
 }
 
-/// Compares each shard's Pod template before and after the change. `running` is the version of the nodes.
+/// Compares each shard's Pod template before and after the change. `running_version` is the version of the nodes.
 pub(super) fn pod_changes(
     old: &ValkeyCluster,
     before: &Desired,
     after: &Desired,
     measured: &Measured,
-    running: Option<Version>,
+    running_version: Option<Version>,
 ) -> PodChanges {
-    let stable = old.status.as_ref().and_then(|status| status.image.as_deref());
+    let stable_image = old.status.as_ref().and_then(|status| status.image.as_deref());
     // The spec does not show which shards were updated before `canaryShards` was lowered.
     let observed = measured.images.iter().map(|(shard, image)| (*shard, image.as_str())).collect();
-    let previously_held = held_images(before, &observed, stable);
-    let stable = if previously_held.is_empty() { Some(before.template.image.as_str()) } else { stable };
+    let previously_held = held_images(before, &observed, stable_image);
+    let stable_image = if previously_held.is_empty() { Some(before.template.image.as_str()) } else { stable_image };
     let image_of = |shard| previously_held.get(&shard).copied().unwrap_or(&before.template.image);
     let images: ShardImages<'_> = before.shards().map(|shard| (shard, image_of(shard))).collect();
-    let mut held = held_images(after, &images, stable);
+    let mut held = held_images(after, &images, stable_image);
     held.retain(|shard, _| after.wants(*shard));
 
     let (mut changes, copies) = (PodChanges::default(), before.copies().min(after.copies()));
     let mut replaces_held = false;
     for (shard, image) in images.iter().filter(|(shard, _)| after.wants(**shard)) {
-        let mut old_spec = with_image(before, image, running);
-        let new_spec = with_image(after, held.get(shard).copied().unwrap_or(&after.template.image), running);
+        let mut old_spec = with_image(before, image, running_version);
+        let new_spec = with_image(after, held.get(shard).copied().unwrap_or(&after.template.image), running_version);
         if pod_revision(&old_spec) == pod_revision(&new_spec) {
             continue;
         }
@@ -71,11 +71,11 @@ pub(super) fn pod_changes(
 }
 
 /// Returns the spec with this image, and without the settings that the nodes change live or ignore.
-fn with_image(desired: &Desired, image: &str, running: Option<Version>) -> Desired {
+fn with_image(desired: &Desired, image: &str, running_version: Option<Version>) -> Desired {
     let mut desired = desired.clone();
     image.clone_into(&mut desired.template.image);
     desired
         .config
-        .retain(|key, _| key != DATABASES && !running.is_some_and(|version| is_live_on(key, version)));
+        .retain(|key, _| key != DATABASES && !running_version.is_some_and(|version| is_live_on(key, version)));
     desired
 }

@@ -6,18 +6,18 @@ use valkey_cluster_core::api::transfer_status::RestoreCause;
 use valkey_cluster_core::model::transfer::Follow;
 use valkey_cluster_core::model::{ClientAuth, Desired};
 
-const CLOSED: &str = "clients are rejected until the data from spec.restore is loaded";
-const FOLLOWS: &str = "clients are rejected until you finish the import with kubectl valkey import cut";
-const RESTARTS: &str = "spec.restore has changed: the shards are emptied, and the data is loaded again";
-const CUTS_OVER: &str =
+const CLOSED_NOTE: &str = "clients are rejected until the data from spec.restore is loaded";
+const FOLLOW_NOTE: &str = "clients are rejected until you finish the import with kubectl valkey import cut";
+const RELOAD_NOTE: &str = "spec.restore has changed: the shards are emptied, and the data is loaded again";
+const CUTOVER_NOTE: &str =
     "the import finishes and the cluster opens once the source is idle and the data matches";
-const FORCES: &str = "the import finishes even if the cutover checks fail, so writes may be left behind";
-const STOPS: &str = "loading stops, and the cluster opens with only the keys loaded so far";
+const FORCED_CUTOVER_NOTE: &str = "the import finishes even if the cutover checks fail, so writes may be left behind";
+const CANCEL_NOTE: &str = "loading stops, and the cluster opens with only the keys loaded so far";
 const UNCHECKED_SOURCE: &str = "whether the data from spec.restore is readable and fits in any slot layout";
-const NEW_LAYOUT: &str = "shards are waiting for their data: the slot layout depends on its size, so \
+const NEW_LAYOUT_NOTE: &str = "shards are waiting for their data: the slot layout depends on its size, so \
                           different slots may move, possibly only after the shards open";
 const UNCHECKED_FIT: &str = "whether the data still to be loaded fits";
-const IGNORED: &str = "spec.restore has no effect: it only applies when a cluster is created";
+const IGNORED_NOTE: &str = "spec.restore has no effect: it only applies when a cluster is created";
 
 /// The restore-related part of a forecast.
 #[derive(Default)]
@@ -33,7 +33,7 @@ pub(super) struct RestoreForecast {
 /// Forecasts the effect of `spec.restore` on a new cluster.
 pub(super) fn for_creation(after: &Desired) -> RestoreForecast {
     let Some(restore) = &after.restore else { return RestoreForecast::default() };
-    let note = if restore.follow == Follow::On { FOLLOWS } else { CLOSED };
+    let note = if restore.follow == Follow::On { FOLLOW_NOTE } else { CLOSED_NOTE };
     RestoreForecast {
         note: Some(note.to_owned()),
         unchecked: Some(UNCHECKED_SOURCE.to_owned()),
@@ -56,7 +56,7 @@ pub(super) fn unprotected_data(after: &Desired) -> Option<String> {
 pub(super) fn for_change(old: &ValkeyCluster, (before, after): (&Desired, &Desired)) -> RestoreForecast {
     let Some(status) = &old.status else { return RestoreForecast::default() };
     if status.restore.is_some() && before.shards != after.shards {
-        let (note, unchecked) = (Some(NEW_LAYOUT.to_owned()), Some(UNCHECKED_FIT.to_owned()));
+        let (note, unchecked) = (Some(NEW_LAYOUT_NOTE.to_owned()), Some(UNCHECKED_FIT.to_owned()));
         return RestoreForecast { note, unchecked, hides_sizes: true };
     }
     if status.restore.as_ref().is_some_and(|restore| restore.reason == RestoreCause::Create) {
@@ -67,20 +67,20 @@ pub(super) fn for_change(old: &ValkeyCluster, (before, after): (&Desired, &Desir
     }
     let is_added = before.restore.is_none() && after.restore.is_some();
     let is_ignored = is_added && status.formed;
-    RestoreForecast { note: is_ignored.then(|| IGNORED.to_owned()), ..RestoreForecast::default() }
+    RestoreForecast { note: is_ignored.then(|| IGNORED_NOTE.to_owned()), ..RestoreForecast::default() }
 }
 
 /// Describes the effect of changing `spec.restore` while a restore is in progress.
 fn restore_change_note(before: &Desired, after: &Desired) -> Option<&'static str> {
     let before = before.restore.as_ref()?;
-    let Some(after) = &after.restore else { return Some(STOPS) };
+    let Some(after) = &after.restore else { return Some(CANCEL_NOTE) };
     if before.work != after.work || before.pod != after.pod {
-        return Some(RESTARTS);
+        return Some(RELOAD_NOTE);
     }
     match after.follow {
         unchanged if unchanged == before.follow => None,
-        Follow::On => Some(FOLLOWS),
-        Follow::Off => Some(CUTS_OVER),
-        Follow::ForcedOff => Some(FORCES),
+        Follow::On => Some(FOLLOW_NOTE),
+        Follow::Off => Some(CUTOVER_NOTE),
+        Follow::ForcedOff => Some(FORCED_CUTOVER_NOTE),
     }
 }

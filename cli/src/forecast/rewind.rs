@@ -35,19 +35,19 @@ pub fn describe_discarded(
             cluster_arguments(cluster)
         ));
     }
-    let mut sentences = vec![format!(
+    let mut warnings = vec![format!(
         "This discards all writes to {name} in namespace {namespace} since {to}, which was {} ago.",
         format_age(to, now)
     )];
     for flush in
         journal.flushes().iter().filter(|flush| flush.before.parse().is_ok_and(|at: Timestamp| at >= to))
     {
-        sentences.push(format!("That includes the {} just after {}.", flush.command, flush.before));
+        warnings.push(format!("That includes the {} just after {}.", flush.command, flush.before));
     }
-    sentences.push(
+    warnings.push(
         "Clients get errors until the data is loaded. A second rewind can bring the writes back.".to_owned(),
     );
-    Ok(sentences)
+    Ok(warnings)
 }
 
 /// Returns a note if a manifest sets the rewind annotation.

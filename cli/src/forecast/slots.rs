@@ -66,35 +66,35 @@ pub(super) fn forecast_slots(
     let is_disabling_balance = before.balance.is_some() && after.balance.is_none();
     let (owners, sizes) = (slots_by_shard(old), &measured.sizes);
     let recorded = after.balance.and_then(|_| recorded_layout(old)).filter(|_| !drops_keys);
-    let is_recorded = |layout: &&Layout| layout.len() == usize::from(after.shards);
-    let default_moves = match recorded.as_ref().filter(is_recorded) {
+    let matches_shard_count = |layout: &&Layout| layout.len() == usize::from(after.shards);
+    let default_moves = match recorded.as_ref().filter(matches_shard_count) {
         _ if before.shards == after.shards && !is_disabling_balance => Vec::new(),
         Some(layout) => moves_between(&owners, layout),
         None => balancing_moves(&owners, after.shards),
     };
     // In `Report` mode, the operator only computes a layout to replace a recorded one.
-    let makes_layout = after.balance.is_some_and(|settings| match &recorded {
-        Some(layout) => !is_recorded(&layout),
+    let computes_layout = after.balance.is_some_and(|settings| match &recorded {
+        Some(layout) => !matches_shard_count(&layout),
         None => settings.is_automatic,
     }) && before.shards != after.shards
         && !drops_keys;
     let facts = usable_load(after, measured);
-    let by_load = facts.ok().filter(|_| makes_layout);
+    let by_load = facts.ok().filter(|_| computes_layout);
     let slot_bytes = measured.load.as_ref().and_then(|load| Some(&load.as_ref().ok()?.load.bytes));
     let bytes_of = |m: &SlotMove| {
-        let (Some(size), Some(all)) = (sizes.get(&m.from), owners.get(&m.from)) else { return 0 };
+        let (Some(size), Some(owned_slots)) = (sizes.get(&m.from), owners.get(&m.from)) else { return 0 };
         measured_bytes(slot_bytes, m, &owners, size)
-            .unwrap_or_else(|| bytes_in_slots(size.data, &m.slots, all))
+            .unwrap_or_else(|| bytes_in_slots(size.data, &m.slots, owned_slots))
     };
-    let room = room_after(old, (before, after), sizes);
-    let shortage_of = |moves: &[SlotMove]| room.shortage(moves, bytes_of).filter(|_| !drops_keys);
+    let capacity = capacity_after(old, (before, after), sizes);
+    let shortage_of = |moves: &[SlotMove]| capacity.shortage(moves, bytes_of).filter(|_| !drops_keys);
     // The operator uses the first layout that fits: balanced by load, by slot count, or by data size.
     let load_based_moves =
         by_load.map(|facts| moves_between(&facts.owners, &scaled_layout(facts, after.shards)));
     let load_based_moves = load_based_moves.filter(|moves| shortage_of(moves).is_none());
-    let size_based_moves = slot_bytes.filter(|_| makes_layout && shortage_of(&default_moves).is_some());
+    let size_based_moves = slot_bytes.filter(|_| computes_layout && shortage_of(&default_moves).is_some());
     let size_based_moves = size_based_moves
-        .map(|bytes| moves_between(&owners, &fitted_layout(&owners, &room, |slot| bytes.of(slot))));
+        .map(|bytes| moves_between(&owners, &fitted_layout(&owners, &capacity, |slot| bytes.of(slot))));
     let moves = load_based_moves.as_ref().or(size_based_moves.as_ref()).unwrap_or(&default_moves);
     let shortage = shortage_of(moves);
     let note = match by_load.filter(|_| load_based_moves.is_some()) {
@@ -104,12 +104,12 @@ pub(super) fn forecast_slots(
         None => (is_disabling_balance && before.shards == after.shards && !moves.is_empty())
             .then(|| "without spec.balance, slots are spread evenly across the shards again".to_owned()),
     };
-    let evicts = room.may_evict() && shortage.is_none() && !moves.is_empty() && !drops_keys;
+    let evicts = capacity.may_evict() && shortage.is_none() && !moves.is_empty() && !drops_keys;
     let eviction = evicts.then(|| "with this many shards, the cache will be full and evict keys".to_owned());
     let source_shard_bytes = |m: &SlotMove| sizes.get(&m.from).map_or(0, |source| source.data);
     let depends_on_sizes =
-        slot_bytes.is_none() && !drops_keys && room.shortage(moves, source_shard_bytes).is_some();
-    let unknown_load = facts.err().filter(|_| makes_layout);
+        slot_bytes.is_none() && !drops_keys && capacity.shortage(moves, source_shard_bytes).is_some();
+    let unknown_load = facts.err().filter(|_| computes_layout);
     SlotForecast {
         count: moves.iter().map(|m| m.slots.len()).sum(),
         bytes: moved_and_total_bytes(&owners, moves, sizes, slot_bytes).filter(|_| !drops_keys),
@@ -123,7 +123,7 @@ pub(super) fn forecast_slots(
 
 /// Returns the cluster's memory capacity after the change. New shards are assumed to be empty and as
 /// large as the smallest existing shard.
-fn room_after(old: &ValkeyCluster, (before, after): (&Desired, &Desired), sizes: &Sizes) -> Room {
+fn capacity_after(old: &ValkeyCluster, (before, after): (&Desired, &Desired), sizes: &Sizes) -> Room {
     let mut memory = sizes.clone();
     if let Some(smallest) = sizes.values().min_by_key(|memory| memory.limit) {
         memory.extend(
@@ -147,8 +147,8 @@ fn usable_load<'a>(after: &Desired, measured: &'a Measured) -> Result<&'a LoadFa
 
 /// Estimates how many bytes a move transfers, based on the measured slot sizes.
 fn measured_bytes(bytes: Option<&PerSlot>, m: &SlotMove, owners: &Layout, source: &Memory) -> Option<u64> {
-    let all = bytes?.sum(owners.get(&m.from)?);
-    (all > 0).then_some(mul_div(source.data, bytes?.sum(&m.slots), all))
+    let shard_bytes = bytes?.sum(owners.get(&m.from)?);
+    (shard_bytes > 0).then_some(mul_div(source.data, bytes?.sum(&m.slots), shard_bytes))
 }
 
 /// Returns the bytes to move and the cluster's total bytes. Without measured sizes, assumes that all of
@@ -162,9 +162,9 @@ fn moved_and_total_bytes(
     if owners.is_empty() || !owners.keys().all(|shard| sizes.contains_key(shard)) {
         return None;
     }
-    let part = |m: &SlotMove| {
+    let moved_bytes = |m: &SlotMove| {
         let (source, slots) = (sizes.get(&m.from)?, u64::from(owners.get(&m.from)?.len()).max(1));
         measured_bytes(bytes, m, owners, source).or(Some(source.data / slots * u64::from(m.slots.len())))
     };
-    Some((moves.iter().filter_map(part).sum(), sizes.values().map(|memory| memory.data).sum()))
+    Some((moves.iter().filter_map(moved_bytes).sum(), sizes.values().map(|memory| memory.data).sum()))
 }

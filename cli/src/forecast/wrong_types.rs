@@ -8,15 +8,15 @@ use valkey_cluster_core::api::{ValkeyClusterSpec, crd};
 struct Mismatch {
     path: String,
     /// The value; `None` if a required field is missing.
-    found: Option<Value>,
+    actual: Option<Value>,
     /// A description of the expected value.
     expected: String,
 }
 
 impl Mismatch {
     fn describe(self) -> String {
-        let Self { path, found, expected } = self;
-        match found {
+        let Self { path, actual, expected } = self;
+        match actual {
             Some(value) => format!("{path} cannot be {value}; expected {expected}"),
             None => format!("{path} is missing; expected {expected}"),
         }
@@ -26,18 +26,18 @@ impl Mismatch {
 /// Explains why a spec fails to deserialize. Returns `None` if it deserializes, or if the schema does
 /// not describe the failing field.
 pub(super) fn explain_unreadable(spec: &Value) -> Option<String> {
-    let unreadable = ValkeyClusterSpec::deserialize(Lenient(spec)).err()?.within("spec").path;
+    let error_path = ValkeyClusterSpec::deserialize(Lenient(spec)).err()?.within("spec").path;
     // Ignore mismatches in other fields, which may be fine: `--set` converts numbers to strings.
-    let mut found = mismatches("spec", spec, &spec_schema()?).into_iter();
-    found.find(|mismatch| mismatch.path.starts_with(&unreadable)).map(Mismatch::describe)
+    let mut errors = mismatches("spec", spec, &spec_schema()?).into_iter();
+    errors.find(|mismatch| mismatch.path.starts_with(&error_path)).map(Mismatch::describe)
 }
 
 /// Returns a message for each manifest value that has the wrong type, since kubectl does not convert
 /// types. Ignores missing fields, which the existing cluster may already have.
 pub(super) fn explain_wrong_types(spec: &Value) -> Vec<String> {
-    let found = spec_schema().map(|schema| mismatches("spec", spec, &schema)).unwrap_or_default();
-    let wrong = found.into_iter().filter(|mismatch| mismatch.found.is_some());
-    wrong.map(Mismatch::describe).collect()
+    let errors = spec_schema().map(|schema| mismatches("spec", spec, &schema)).unwrap_or_default();
+    let type_errors = errors.into_iter().filter(|mismatch| mismatch.actual.is_some());
+    type_errors.map(Mismatch::describe).collect()
 }
 
 fn spec_schema() -> Option<Value> {
@@ -50,24 +50,24 @@ fn mismatches(path: &str, value: &Value, schema: &Value) -> Vec<Mismatch> {
     if !matches_type(value, schema) {
         return vec![Mismatch {
             path: path.to_owned(),
-            found: Some(value.clone()),
+            actual: Some(value.clone()),
             expected: expected_value(schema),
         }];
     }
-    let mut found = Vec::new();
+    let mut errors = Vec::new();
     if let Value::Object(fields) = value {
         for name in strings(&schema["required"]).filter(|name| value[name].is_null()) {
             let expected = expected_value(field_schema(schema, name));
-            found.push(Mismatch { path: format!("{path}.{name}"), found: None, expected });
+            errors.push(Mismatch { path: format!("{path}.{name}"), actual: None, expected });
         }
         for (name, field) in fields {
-            found.extend(mismatches(&format!("{path}.{name}"), field, field_schema(schema, name)));
+            errors.extend(mismatches(&format!("{path}.{name}"), field, field_schema(schema, name)));
         }
     }
-    for (at, item) in value.as_array().into_iter().flatten().enumerate() {
-        found.extend(mismatches(&format!("{path}[{at}]"), item, &schema["items"]));
+    for (index, item) in value.as_array().into_iter().flatten().enumerate() {
+        errors.extend(mismatches(&format!("{path}[{index}]"), item, &schema["items"]));
     }
-    found
+    errors
 }
 
 fn matches_type(value: &Value, schema: &Value) -> bool {

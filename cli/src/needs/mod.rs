@@ -53,11 +53,11 @@ fn pods_for<'a>(needs: &'a Needs, purposes: &'a [Purpose]) -> impl Iterator<Item
 
 /// Returns a result for each object that the members refer to.
 pub async fn try_member_references(cache: &NamespaceCache, needs: &Needs) -> Vec<CheckResult<Advice>> {
-    let mut all = Vec::new();
+    let mut results = Vec::new();
     for reference in pods_for(needs, &[Purpose::Member]).flat_map(|needed| &needed.references) {
-        add_once(&mut all, try_reference(cache, reference).await);
+        add_once(&mut results, try_reference(cache, reference).await);
     }
-    all
+    results
 }
 
 /// Checks whether quotas, policies and webhooks would admit one more member Pod.
@@ -77,29 +77,29 @@ pub async fn try_backup(
     desired: &Desired,
     needs: &Needs,
 ) -> Vec<CheckResult<Advice>> {
-    let mut all = try_transfers(cache, needs, &[Purpose::Backup, Purpose::Journal]).await;
+    let mut results = try_transfers(cache, needs, &[Purpose::Backup, Purpose::Journal]).await;
     let schedule = desired.backup.as_ref().and_then(|backup| backup.schedule.as_ref());
     if let Some(Err(why)) =
         schedule.map(|text| next_scheduled(text, Moment(Timestamp::now().as_millisecond())))
     {
-        all.push(CheckResult::Refused(why));
+        results.push(CheckResult::Refused(why));
     }
-    all
+    results
 }
 
 /// Returns when each backup Secret was last updated. Skips unreadable Secrets, which [`try_backup`]
 /// reports.
 pub async fn read_backup_secrets(cache: &NamespaceCache, needs: &Needs) -> BTreeMap<String, Timestamp> {
-    let mut all = BTreeMap::new();
+    let mut updated_at = BTreeMap::new();
     for reference in pods_for(needs, &[Purpose::Backup]).flat_map(|needed| &needed.references) {
         if reference.kind == ReferenceKind::Secret
             && !reference.is_optional
             && let Some(at) = secret_written_at(cache, &reference.name).await
         {
-            all.insert(reference.name.clone(), at);
+            updated_at.insert(reference.name.clone(), at);
         }
     }
-    all
+    updated_at
 }
 
 /// Returns one result per prerequisite of a restore or import; empty without `spec.restore`.
@@ -114,23 +114,23 @@ async fn try_transfers(
     needs: &Needs,
     purposes: &[Purpose],
 ) -> Vec<CheckResult<Advice>> {
-    let mut all = Vec::new();
+    let mut results = Vec::new();
     for needed in pods_for(needs, purposes) {
         let mut lacks_account = false;
         for reference in &needed.references {
             let outcome = try_reference(cache, reference).await;
             lacks_account |=
                 reference.kind == ReferenceKind::ServiceAccount && matches!(outcome, CheckResult::Refused(_));
-            add_once(&mut all, outcome);
+            add_once(&mut results, outcome);
         }
         // The dry run would only report the missing service account again.
         if !lacks_account {
-            add_once(&mut all, try_transfer_pod(&cache.connection, needed).await);
+            add_once(&mut results, try_transfer_pod(&cache.connection, needed).await);
         }
-        add_once(&mut all, try_source_service(&cache.connection, needed).await);
-        add_once(&mut all, try_egress(cache, needs, needed).await);
+        add_once(&mut results, try_source_service(&cache.connection, needed).await);
+        add_once(&mut results, try_egress(cache, needs, needed).await);
     }
-    all
+    results
 }
 
 /// Checks egress against the namespace's policies, including those that the operator would create.
@@ -153,10 +153,10 @@ async fn try_egress(cache: &NamespaceCache, needs: &Needs, needed: &NeededPod) -
 async fn try_transfer_pod(connection: &Connection, needed: &NeededPod) -> CheckResult<Advice> {
     // If the real Pod exists, it has already been admitted, and a dry run would count against the quota
     // a second time.
-    if connection.pods().get_metadata_opt(&needed.pod.name_any()).await.is_ok_and(|found| found.is_some()) {
+    if connection.pods().get_metadata_opt(&needed.pod.name_any()).await.is_ok_and(|pod| pod.is_some()) {
         return CheckResult::Allowed;
     }
-    let (what, field) = match needed.purpose {
+    let (pod_kind, field) = match needed.purpose {
         Purpose::Restore => ("restore", "spec.restore"),
         Purpose::Journal => ("journal", "spec.backup"),
         Purpose::Backup | Purpose::Member => ("backup", "spec.backup"),
@@ -164,14 +164,14 @@ async fn try_transfer_pod(connection: &Connection, needed: &NeededPod) -> CheckR
     match dry_run_create(connection, with_generated_name(needed.pod.clone())).await {
         CheckResult::Allowed => CheckResult::Allowed,
         CheckResult::Refused(why) | CheckResult::Doubtful(why) => CheckResult::Refused(Advice::new(
-            format!("the {what} Pod cannot be created: {why}"),
+            format!("the {pod_kind} Pod cannot be created: {why}"),
             format!(
                 "raise the quota, relax the policy, or adjust {field}.resources or \
                  {field}.serviceAccountName"
             ),
         )),
         CheckResult::Skipped(why) => {
-            CheckResult::Skipped(format!("whether the {what} Pod can be created: {why}"))
+            CheckResult::Skipped(format!("whether the {pod_kind} Pod can be created: {why}"))
         }
     }
 }
@@ -181,23 +181,23 @@ async fn try_transfer_pod(connection: &Connection, needed: &NeededPod) -> CheckR
 pub async fn try_network_objects(connection: &Connection, needs: &Needs) -> Vec<CheckResult> {
     let mut services: Vec<&Service> = needs.services.iter().collect();
     services.dedup_by_key(|service| service.spec.as_ref().and_then(|spec| spec.type_.clone()));
-    let mut all = Vec::new();
+    let mut results = Vec::new();
     for service in services {
         let outcome = dry_run_create(connection, with_generated_name(service.clone())).await;
-        add_once(&mut all, ignore_quota_errors(outcome, "a Service"));
+        add_once(&mut results, ignore_quota_errors(outcome, "a Service"));
     }
     for policy in &needs.policies {
         let outcome = dry_run_create(connection, with_generated_name(policy.clone())).await;
-        add_once(&mut all, ignore_quota_errors(outcome, "the NetworkPolicy for spec.networking"));
+        add_once(&mut results, ignore_quota_errors(outcome, "the NetworkPolicy for spec.networking"));
     }
-    all
+    results
 }
 
-fn ignore_quota_errors(outcome: CheckResult, what: &str) -> CheckResult {
+fn ignore_quota_errors(outcome: CheckResult, subject: &str) -> CheckResult {
     match outcome {
         CheckResult::Refused(why) if why.contains(EXCEEDED_QUOTA) => CheckResult::Allowed,
-        CheckResult::Refused(why) => CheckResult::Refused(format!("{what} cannot be created: {why}")),
-        CheckResult::Skipped(why) => CheckResult::Skipped(format!("whether {what} can be created: {why}")),
+        CheckResult::Refused(why) => CheckResult::Refused(format!("{subject} cannot be created: {why}")),
+        CheckResult::Skipped(why) => CheckResult::Skipped(format!("whether {subject} can be created: {why}")),
         other => other,
     }
 }
@@ -220,9 +220,9 @@ pub async fn try_missing_service(
     Some((missing.name_any(), dry_run_create(connection, missing.clone()).await))
 }
 
-fn add_once<Why: PartialEq>(all: &mut Vec<CheckResult<Why>>, outcome: CheckResult<Why>) {
-    if !all.contains(&outcome) {
-        all.push(outcome);
+fn add_once<Why: PartialEq>(results: &mut Vec<CheckResult<Why>>, outcome: CheckResult<Why>) {
+    if !results.contains(&outcome) {
+        results.push(outcome);
     }
 }
 

@@ -33,7 +33,7 @@ pub struct QuotaVerdict {
     pub notes: Vec<String>,
 }
 
-/// Checks a change against the quotas. If it `replaces` Pods, each new Pod starts before the old one
+/// Checks a change against the quotas. If it `replaces_pods` Pods, each new Pod starts before the old one
 /// stops.
 ///
 /// Ignores scoped quotas and `LimitRange` defaults. The Pod dry run covers both.
@@ -41,7 +41,7 @@ pub fn check_quotas(
     quotas: &[ResourceQuota],
     before: &Footprint,
     after: &Footprint,
-    replaces: bool,
+    replaces_pods: bool,
 ) -> QuotaVerdict {
     let mut verdict = QuotaVerdict::default();
     for quota in quotas.iter().filter(|quota| !has_scopes(quota)) {
@@ -49,7 +49,7 @@ pub fn check_quotas(
         for (resource, free) in free_amounts(quota) {
             let growth = after.steady_state.of(resource) - before.steady_state.of(resource);
             let member = after.member.of(resource);
-            let peak = if replaces { member.max(growth + before.member.of(resource)) } else { growth };
+            let peak = if replaces_pods { member.max(growth + before.member.of(resource)) } else { growth };
             if peak > free {
                 let [peak, free] = [peak, free].map(|amount| format_amount(resource, amount));
                 verdict.refused.push(format!(
@@ -75,14 +75,14 @@ fn has_scopes(quota: &ResourceQuota) -> bool {
 /// Returns the remaining quota for each resource, in milli-units.
 fn free_amounts(quota: &ResourceQuota) -> Vec<(&str, i128)> {
     let used = quota.status.as_ref().and_then(|status| status.used.as_ref());
-    let mut all = Vec::new();
+    let mut amounts = Vec::new();
     for (resource, limit) in quota.spec.iter().flat_map(|spec| spec.hard.iter().flatten()) {
         let used = used.and_then(|used| parse_thousandths(&used.get(resource)?.0)).unwrap_or(0);
         if let Some(limit) = parse_thousandths(&limit.0) {
-            all.push((resource.as_str(), (limit - used).max(0)));
+            amounts.push((resource.as_str(), (limit - used).max(0)));
         }
     }
-    all
+    amounts
 }
 
 fn format_amount(resource: &str, thousandths: i128) -> String {

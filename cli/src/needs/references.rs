@@ -18,17 +18,17 @@ use crate::namespace_cache::NamespaceCache;
 pub(super) async fn try_reference(cache: &NamespaceCache, reference: &Reference) -> CheckResult<Advice> {
     let outcome = match reference.kind {
         ReferenceKind::Secret => match cache.secret(&reference.name).await {
-            Ok(secret) => has_keys(reference, &secret_keys(secret)),
-            Err(error) => failed_read(reference, &error, "get secrets"),
+            Ok(secret) => check_keys(reference, &secret_keys(secret)),
+            Err(error) => classify_read_error(reference, &error, "get secrets"),
         },
         ReferenceKind::ConfigMap => {
-            read(&cache.connection, reference, |map| has_keys(reference, &config_map_keys(map))).await
+            read_and_check(&cache.connection, reference, |map| check_keys(reference, &config_map_keys(map))).await
         }
         ReferenceKind::Claim => {
-            read(&cache.connection, reference, |claim| is_usable(&reference.name, &claim)).await
+            read_and_check(&cache.connection, reference, |claim| check_claim(&reference.name, &claim)).await
         }
         ReferenceKind::ServiceAccount => {
-            read(&cache.connection, reference, |_: ServiceAccount| CheckResult::Allowed).await
+            read_and_check(&cache.connection, reference, |_: ServiceAccount| CheckResult::Allowed).await
         }
     };
     match outcome {
@@ -37,7 +37,7 @@ pub(super) async fn try_reference(cache: &NamespaceCache, reference: &Reference)
     }
 }
 
-async fn read<K>(
+async fn read_and_check<K>(
     connection: &Connection,
     reference: &Reference,
     check: impl FnOnce(K) -> CheckResult<Advice>,
@@ -48,11 +48,11 @@ where
     let api: Api<K> = Api::namespaced(connection.client.clone(), &connection.namespace);
     match api.get(&reference.name).await {
         Ok(object) => check(object),
-        Err(error) => failed_read(reference, &error, &format!("get {}", K::plural(&()))),
+        Err(error) => classify_read_error(reference, &error, &format!("get {}", K::plural(&()))),
     }
 }
 
-fn failed_read(reference: &Reference, error: &kube::Error, permission: &str) -> CheckResult<Advice> {
+fn classify_read_error(reference: &Reference, error: &kube::Error, permission: &str) -> CheckResult<Advice> {
     if matches!(error, kube::Error::Api(status) if status.is_not_found()) {
         return CheckResult::Refused(reference.absence.clone());
     }
@@ -83,7 +83,7 @@ fn config_map_keys(map: ConfigMap) -> BTreeSet<String> {
     map.data.unwrap_or_default().into_keys().chain(map.binary_data.unwrap_or_default().into_keys()).collect()
 }
 
-fn has_keys(
+fn check_keys(
     Reference { kind, name, keys, .. }: &Reference,
     existing_keys: &BTreeSet<String>,
 ) -> CheckResult<Advice> {
@@ -96,7 +96,7 @@ fn has_keys(
     }
 }
 
-fn is_usable(name: &str, claim: &PersistentVolumeClaim) -> CheckResult<Advice> {
+fn check_claim(name: &str, claim: &PersistentVolumeClaim) -> CheckResult<Advice> {
     if claim.metadata.deletion_timestamp.is_some() {
         return CheckResult::Refused(Advice::new(
             format!("the PersistentVolumeClaim {name} is being deleted"),

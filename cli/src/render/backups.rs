@@ -123,24 +123,24 @@ pub fn describe_restore(restore: &LastRestore, now: Timestamp) -> String {
 
 /// Returns the `status` entries for the last restore and the last and next backups.
 pub(super) fn backup_entries(status: &ValkeyClusterStatus, now: Timestamp) -> Vec<Entry> {
-    let mut all = Vec::new();
+    let mut entries = Vec::new();
     if let Some(restore) = &status.last_restore {
         let tone = if restore.warning.is_some() { Tone::Bad } else { Tone::Good };
-        all.push(Entry::new(tone, "Restore", describe_restore(restore, now)));
+        entries.push(Entry::new(tone, "Restore", describe_restore(restore, now)));
     }
     if let Some(backups) = &status.backup {
         let tone = if backups.recent.is_empty() { Tone::Busy } else { Tone::Good };
-        all.push(Entry::new(tone, "Backup", describe_last_backup(backups, now)));
-        all.push(Entry::new(tone, "Backup", format!("next: {}", describe_next_backup(backups, now))));
+        entries.push(Entry::new(tone, "Backup", describe_last_backup(backups, now)));
+        entries.push(Entry::new(tone, "Backup", format!("next: {}", describe_next_backup(backups, now))));
     }
     if let Some(journal) = Journal::of(status) {
-        all.push(Entry::new(
+        entries.push(Entry::new(
             if journal.is_recording { Tone::Good } else { Tone::Busy },
             "Backup",
             journal.describe(),
         ));
     }
-    all
+    entries
 }
 
 /// Returns the overview table's cells for the last backup, next backup and last restore.

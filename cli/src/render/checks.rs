@@ -28,15 +28,15 @@ pub fn render_findings(findings: &[Finding], is_verbose: bool, style: &Style) ->
             Level::Warning => (Tone::Busy, "warning"),
             Level::Failure => (Tone::Bad, "failure"),
         };
-        let space = " ".repeat(INDENT - 2 - name.len());
+        let padding = " ".repeat(INDENT - 2 - name.len());
         lines.extend(wrap_line(
             style,
-            &format!("  {}{space}", style.paint(tone, name)),
+            &format!("  {}{padding}", style.paint(tone, name)),
             &finding.text,
             INDENT,
         ));
-        let start = format!("{}next: ", " ".repeat(INDENT));
-        lines.extend(finding.next.lines().flat_map(|next| wrap_line(style, &start, next, start.len())));
+        let prefix = format!("{}next: ", " ".repeat(INDENT));
+        lines.extend(finding.next.lines().flat_map(|next| wrap_line(style, &prefix, next, prefix.len())));
     }
     let count = |level| findings.iter().filter(|finding| finding.level == level).count();
     let (failures, warnings) = (count(Level::Failure), count(Level::Warning));

@@ -23,7 +23,7 @@ pub fn render_forecast(forecast: &Forecast, style: &Style) -> Vec<String> {
     }
     let impact = |impact: bool| if impact { Tone::Busy } else { Tone::Good };
     let live = if forecast.live.is_empty() { "nothing".to_owned() } else { forecast.live.join(", ") };
-    let mut all = vec![
+    let mut entries = vec![
         Entry::new(Tone::Good, "Live", live),
         Entry::new(impact(forecast.replaced > 0), "Pods", describe_pods(forecast)),
         Entry::new(impact(forecast.slots > 0), "Slots", describe_slots(forecast)),
@@ -33,8 +33,8 @@ pub fn render_forecast(forecast: &Forecast, style: &Style) -> Vec<String> {
             Entry::new(Tone::Good, "Keys", "none deleted")
         },
     ];
-    all.extend(refused.chain(remarks));
-    render_entries(style, &all)
+    entries.extend(refused.chain(remarks));
+    render_entries(style, &entries)
 }
 
 fn describe_pods(forecast: &Forecast) -> String {
@@ -55,7 +55,7 @@ fn describe_slots(forecast: &Forecast) -> String {
         return "none move".to_owned();
     }
     let amount = match forecast.bytes {
-        Some((moved, all)) => format!(", about {} of {}", format_bytes(moved), format_bytes(all)),
+        Some((moved, total)) => format!(", about {} of {}", format_bytes(moved), format_bytes(total)),
         None if forecast.drops_keys => ", without keys".to_owned(),
         None => String::new(),
     };

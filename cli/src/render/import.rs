@@ -19,12 +19,12 @@ pub fn describe_readiness(report: &ReadinessReport) -> Option<String> {
         (report.cross_slot_transactions, "cross-slot transaction"),
         (report.unsupported_commands, "unsupported command"),
     ];
-    let mut found = Vec::new();
+    let mut counts = Vec::new();
     for (count, kind) in kinds.into_iter().filter(|(count, _)| *count > 0) {
-        found.push(format_count(usize::try_from(count).unwrap_or(usize::MAX), kind));
+        counts.push(format_count(usize::try_from(count).unwrap_or(usize::MAX), kind));
     }
-    (!found.is_empty())
-        .then(|| format!("the application has sent writes that will fail on a cluster: {}", found.join(", ")))
+    (!counts.is_empty())
+        .then(|| format!("the application has sent writes that will fail on a cluster: {}", counts.join(", ")))
 }
 
 /// Returns the import's lag in bytes; `None` unless it is following a responsive source.
@@ -34,27 +34,27 @@ fn import_lag(restore: &RestoreStatus) -> Option<u64> {
 
 /// Returns the `status` entries for an import.
 pub(super) fn import_entries(restore: &RestoreStatus) -> Vec<Entry> {
-    let mut all = Vec::new();
+    let mut entries = Vec::new();
     if let Some(lag) = import_lag(restore) {
-        all.push(Entry::new(Tone::Busy, "Import", format!("{} behind the source", format_bytes(lag))));
+        entries.push(Entry::new(Tone::Busy, "Import", format!("{} behind the source", format_bytes(lag))));
     }
-    let Some(import) = &restore.import else { return all };
+    let Some(import) = &restore.import else { return entries };
     if let Some(problem) = &import.source_problem {
-        all.push(Entry::new(Tone::Bad, "Import", problem.as_str()));
+        entries.push(Entry::new(Tone::Bad, "Import", problem.as_str()));
     }
     // Skip the error while the import is still failing, because a condition already reports it.
     let last_error = restore.last_error.as_ref().filter(|_| restore.lag_bytes.is_some());
     if let Some(why) = import.last_restart.as_ref().or(last_error) {
-        all.push(Entry::new(Tone::Busy, "Import", format!("a previous attempt stopped: {why}")));
+        entries.push(Entry::new(Tone::Busy, "Import", format!("a previous attempt stopped: {why}")));
     }
     match describe_readiness(&import.readiness) {
-        Some(found) => all.push(Entry::new(Tone::Bad, "Writes", found)),
-        None => all.push(Entry::new(Tone::Good, "Writes", "none so far would fail on a cluster")),
+        Some(summary) => entries.push(Entry::new(Tone::Bad, "Writes", summary)),
+        None => entries.push(Entry::new(Tone::Good, "Writes", "none so far would fail on a cluster")),
     }
-    all.extend(
+    entries.extend(
         import.readiness.examples.iter().map(|example| Entry::new(Tone::Bad, "Example", example.as_str())),
     );
-    all
+    entries
 }
 
 /// Returns the user's next step for an import that is following its source.

@@ -26,13 +26,13 @@ impl<'a> Journal<'a> {
 
     /// Returns the start and end of each recovery window.
     fn windows(&self) -> Vec<[String; 2]> {
-        let all = self.status.windows().into_iter();
-        let mut all: Vec<_> = all.map(|(from, until)| [from.0.to_string(), until.0.to_string()]).collect();
-        all.extend(self.status.only_restorable_time.iter().map(|time| [time.clone(), time.clone()]));
-        if let Some([_, until]) = all.last_mut().filter(|_| self.is_recording) {
+        let windows = self.status.windows().into_iter();
+        let mut windows: Vec<_> = windows.map(|(from, until)| [from.0.to_string(), until.0.to_string()]).collect();
+        windows.extend(self.status.only_restorable_time.iter().map(|time| [time.clone(), time.clone()]));
+        if let Some([_, until]) = windows.last_mut().filter(|_| self.is_recording) {
             "now".clone_into(until);
         }
-        all
+        windows
     }
 
     /// Whether `time` is definitely outside the recovery windows. Allows for the status rounding the

@@ -46,12 +46,12 @@ pub fn render_moving_slots(cluster: &ValkeyCluster, style: &Style) -> Option<Vec
         PlannedFor::Load => "rebalancing",
         PlannedFor::Scaling => "scaling",
     };
-    let sentence = format!(
+    let message = format!(
         "{activity} has been under way for {}, with {} left to move",
         format_age(record.planned_at.0, style.now),
         format_count(moves.iter().map(|m| usize::from(m.slots.len())).sum(), "slot")
     );
-    let mut entries = vec![Entry::new(Tone::Busy, VERDICT, sentence)];
+    let mut entries = vec![Entry::new(Tone::Busy, VERDICT, message)];
     entries.extend(move_entries(&moves, describe_move));
     Some(render_entries(style, &entries))
 }
@@ -91,7 +91,7 @@ fn slot_rows(facts: &LoadFacts) -> Vec<Vec<Cell>> {
 fn verdict_entries(cluster: &ValkeyCluster, facts: &LoadFacts, style: &Style) -> Vec<Entry> {
     let Some(Imbalance { shard, remedy }) = imbalance(facts) else { return tolerated_entries(facts) };
     let excess = describe_excess(facts, shard);
-    let bad = |label, sentence: String| Entry::new(Tone::Bad, label, sentence);
+    let problem_entry = |label, message: String| Entry::new(Tone::Bad, label, message);
     match remedy {
         BalanceRemedy::Round(layout) => {
             let mut entries = vec![Entry::new(Tone::Busy, VERDICT, format!("unbalanced: {excess}"))];
@@ -100,26 +100,26 @@ fn verdict_entries(cluster: &ValkeyCluster, facts: &LoadFacts, style: &Style) ->
             entries
         }
         BalanceRemedy::NoRoom => vec![
-            bad(
+            problem_entry(
                 VERDICT,
                 format!(
                     "no capacity: {excess}, and the other shards do not have enough memory for its slots"
                 ),
             ),
-            bad("Action", "raise the memory limits, or add shards".to_owned()),
+            problem_entry("Action", "raise the memory limits, or add shards".to_owned()),
         ],
         BalanceRemedy::HotSlot => {
             let ranked = facts.owners.get(&shard).map(|slots| facts.load.weights.ranked(slots));
             let slot = ranked.and_then(|ranked| ranked.first().map(|(slot, _)| *slot)).unwrap_or_default();
             vec![
-                bad(
+                problem_entry(
                     VERDICT,
                     format!(
                         "hot slot: {excess}, and moving slots would not help because slot {slot} is {}",
                         facts.load.by.overload_phrase()
                     ),
                 ),
-                bad(
+                problem_entry(
                     "Action",
                     format!(
                         "spread the data in slot {slot} across more keys or hash tags, or give the nodes \
@@ -139,7 +139,7 @@ pub(super) fn list_keys_command(cluster: &ValkeyCluster, shard: Shard, slot: u16
 
 /// Returns why the operator sees no imbalance.
 fn tolerated_entries(facts: &LoadFacts) -> Vec<Entry> {
-    let verdict = |tone, sentence: String| vec![Entry::new(tone, VERDICT, sentence)];
+    let verdict = |tone, message: String| vec![Entry::new(tone, VERDICT, message)];
     let Some((shard, load)) = facts.load.busiest(&facts.owners).filter(|_| facts.is_current()) else {
         let interval = format_duration(facts.settings.sample_interval_ms() / 1000);
         return verdict(
@@ -194,8 +194,8 @@ fn round_action(cluster: &ValkeyCluster, facts: &LoadFacts, style: &Style) -> En
     if !facts.settings.is_automatic {
         return Entry::new(Tone::Busy, "Action", "set spec.balance.mode to Automatic to apply these moves");
     }
-    let reached = cluster.status.as_ref().and_then(|status| status.balance.as_ref()?.reached_at.as_ref());
-    let start = reached.map(|at| Moment(at.0.as_millisecond()).plus_ms(facts.settings.pause_ms()));
+    let reached_at = cluster.status.as_ref().and_then(|status| status.balance.as_ref()?.reached_at.as_ref());
+    let start = reached_at.map(|at| Moment(at.0.as_millisecond()).plus_ms(facts.settings.pause_ms()));
     let when = match start.filter(|start| start.0 > style.now.as_millisecond()) {
         Some(start) => format!("at {}, after the cooldown from the last move", start.time_of_day()),
         None => "as soon as no other operation is running".to_owned(),
@@ -205,8 +205,8 @@ fn round_action(cluster: &ValkeyCluster, facts: &LoadFacts, style: &Style) -> En
 
 fn move_entries(moves: &[SlotMove], describe: impl Fn(&SlotMove) -> String) -> Vec<Entry> {
     let rest = (moves.len() > MAX_LISTED).then(|| format!("and {} more", moves.len() - MAX_LISTED));
-    let sentences = moves.iter().take(MAX_LISTED).map(describe).chain(rest);
-    sentences.map(|sentence| Entry::new(Tone::Busy, "Moves", sentence)).collect()
+    let messages = moves.iter().take(MAX_LISTED).map(describe).chain(rest);
+    messages.map(|message| Entry::new(Tone::Busy, "Moves", message)).collect()
 }
 
 fn describe_move(SlotMove { from, to, slots }: &SlotMove) -> String {

@@ -12,7 +12,7 @@ pub fn line_about_cluster(line: &str, name: &str, namespace: &str) -> Option<Str
         return words().any(|word| word == name).then(|| line.to_owned());
     };
     let field = |key: &str| fields.get(key).or_else(|| fields.get("span")?.get(key)).and_then(Value::as_str);
-    if field("cluster") != Some(name) || field("namespace").is_some_and(|own| own != namespace) {
+    if field("cluster") != Some(name) || field("namespace").is_some_and(|logged| logged != namespace) {
         return None;
     }
     let first = STANDARD_FIELDS

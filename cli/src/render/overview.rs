@@ -25,18 +25,18 @@ const COLUMNS: [&str; 10] = [
 /// Number of columns to show if no cluster has backups or a restore.
 const BASE_COLUMN_COUNT: usize = 7;
 
-/// Renders a table of clusters, with a namespace column when listing all namespaces. `inactive`
+/// Renders a table of clusters, with a namespace column when listing all namespaces. `inactive_namespaces`
 /// contains the namespaces without an active operator.
 pub fn render_overview(
     clusters: &[ValkeyCluster],
     all_namespaces: bool,
-    inactive: &BTreeMap<String, String>,
+    inactive_namespaces: &BTreeMap<String, String>,
     style: &Style,
 ) -> Vec<String> {
     let has_backups = clusters.iter().any(|c| c.spec.backup.is_some() || c.spec.restore.is_some());
     let (first, end) =
         (usize::from(!all_namespaces), if has_backups { COLUMNS.len() } else { BASE_COLUMN_COUNT });
-    let row = |cluster| cluster_row(cluster, inactive, style).into_iter().take(end).skip(first).collect();
+    let row = |cluster| cluster_row(cluster, inactive_namespaces, style).into_iter().take(end).skip(first).collect();
     render_table(
         style,
         COLUMNS.get(first..end).unwrap_or_default(),
@@ -44,8 +44,8 @@ pub fn render_overview(
     )
 }
 
-fn cluster_row(cluster: &ValkeyCluster, inactive: &BTreeMap<String, String>, style: &Style) -> Vec<Cell> {
-    let status = if inactive.contains_key(&cluster.namespace().unwrap_or_default()) {
+fn cluster_row(cluster: &ValkeyCluster, inactive_namespaces: &BTreeMap<String, String>, style: &Style) -> Vec<Cell> {
+    let status = if inactive_namespaces.contains_key(&cluster.namespace().unwrap_or_default()) {
         ValkeyClusterStatus { reason: "no operator is active".to_owned(), ..ValkeyClusterStatus::default() }
     } else {
         cluster.status.clone().unwrap_or_default()

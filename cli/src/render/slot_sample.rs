@@ -31,7 +31,7 @@ pub fn render_sample(cluster: &ValkeyCluster, slots: &[SlotLoad], style: &Style)
         by_shard.entry(load.shard).or_default().push(*load);
     }
     let shards: Vec<_> =
-        by_shard.iter().map(|(shard, all)| row([shard.to_string(), all.len().to_string()], all)).collect();
+        by_shard.iter().map(|(shard, loads)| row([shard.to_string(), loads.len().to_string()], loads)).collect();
     let mut lines = render_table(style, &["SHARD", "SLOTS", "CPU", "TRAFFIC", "KEYS"], &shards);
 
     let mut hottest: Vec<&SlotLoad> = slots.iter().filter(|load| weight(load) > 0).collect();
@@ -59,14 +59,14 @@ pub fn render_sample(cluster: &ValkeyCluster, slots: &[SlotLoad], style: &Style)
     lines
 }
 
-fn row(start: [String; 2], loads: &[SlotLoad]) -> Vec<Cell> {
-    let sum = |part: fn(&SlotLoad) -> u64| loads.iter().map(part).fold(0, u64::saturating_add);
+fn row(leading_cells: [String; 2], loads: &[SlotLoad]) -> Vec<Cell> {
+    let sum = |metric: fn(&SlotLoad) -> u64| loads.iter().map(metric).fold(0, u64::saturating_add);
     let figures = [
         format_measure(Measure::Cpu, sum(|load| load.cpu)),
         format_measure(Measure::Traffic, sum(|load| load.traffic)),
         sum(|load| load.keys).to_string(),
     ];
-    start.into_iter().chain(figures).map(Cell::from).collect()
+    leading_cells.into_iter().chain(figures).map(Cell::from).collect()
 }
 
 fn verdict(cluster: &ValkeyCluster) -> Entry {

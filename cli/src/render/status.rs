@@ -40,11 +40,11 @@ const BAR_WIDTH: i64 = 20;
 /// Column headers of the member table.
 const MEMBER_COLUMNS: [&str; 6] = ["SHARD", "SLOTS", "MEMBER", "ROLE", "IN SYNC", "WORKER"];
 
-/// Returns the lines that `kubectl valkey status NAME` prints. If no operator is active, `inactive`
+/// Returns the lines that `kubectl valkey status NAME` prints. If no operator is active, `inactive_reason`
 /// gives the reason.
-pub fn render_status(cluster: &ValkeyCluster, inactive: Option<&str>, style: &Style) -> Vec<String> {
-    let mut lines = wrap_sentence(style, &header_line(cluster, inactive.is_some(), style));
-    lines.extend(render_summary(cluster, inactive, style));
+pub fn render_status(cluster: &ValkeyCluster, inactive_reason: Option<&str>, style: &Style) -> Vec<String> {
+    let mut lines = wrap_sentence(style, &header_line(cluster, inactive_reason.is_some(), style));
+    lines.extend(render_summary(cluster, inactive_reason, style));
     let mut facts: Vec<String> = addresses_line(cluster).into_iter().chain(failover_lines(cluster)).collect();
     if let Some(status) = cluster.status.as_ref().filter(|status| !status.endpoints.is_empty()) {
         facts.push(format!("External clients connect to {}", status.endpoints.join(", ")));
@@ -100,69 +100,69 @@ fn failover_lines(cluster: &ValkeyCluster) -> Vec<String> {
 }
 
 /// Returns the lines about problems, operation, waiting and refused steps, and the next action.
-pub fn render_summary(cluster: &ValkeyCluster, inactive: Option<&str>, style: &Style) -> Vec<String> {
-    let check =
+pub fn render_summary(cluster: &ValkeyCluster, inactive_reason: Option<&str>, style: &Style) -> Vec<String> {
+    let check_command =
         format!("kubectl valkey check {} -n {}", cluster.name_any(), cluster.namespace().unwrap_or_default());
-    let busy = |label, sentence: String| Entry::new(Tone::Busy, label, sentence);
+    let busy_entry = |label, message: String| Entry::new(Tone::Busy, label, message);
     let loss = cluster.status.as_ref().and_then(|status| status.last_loss.as_ref());
     let loss = loss.map(|loss| Entry::new(Tone::Bad, "Last loss", describe_loss(loss, style.now)));
-    if let Some(why) = inactive {
+    if let Some(why) = inactive_reason {
         let stale_message =
             format!("no operator is active, so this status is stale and nothing is being repaired: {why}");
-        let all = [
+        let entries = [
             Some(Entry::new(Tone::Bad, "Problem", stale_message)),
             loss,
-            Some(Entry::new(Tone::Bad, "Action", check)),
+            Some(Entry::new(Tone::Bad, "Action", check_command)),
         ];
-        return render_entries(style, &all.into_iter().flatten().collect::<Vec<_>>());
+        return render_entries(style, &entries.into_iter().flatten().collect::<Vec<_>>());
     }
     let Some(status) = &cluster.status else {
         return render_entries(
             style,
-            &[busy("Waiting", format!("the operator has not reported yet; if this persists, run: {check}"))],
+            &[busy_entry("Waiting", format!("the operator has not reported yet; if this persists, run: {check_command}"))],
         );
     };
     let mut problems: Vec<_> =
-        cluster_problems(cluster).into_iter().map(|found| (found.is_failure, found.advice)).collect();
+        cluster_problems(cluster).into_iter().map(|problem| (problem.is_failure, problem.advice)).collect();
     let advice = desired(&in_effect(cluster))
         .map(|spec| spec_advice(&spec, spec_allowed_clients(&spec)))
         .unwrap_or_default();
     problems.extend(advice.into_iter().chain(leftover_point_in_time(cluster)).map(|advice| (false, advice)));
     let (failures, warnings): (Vec<_>, Vec<_>) = problems.iter().partition(|(is_failure, _)| *is_failure);
-    let mut all: Vec<Entry> =
+    let mut entries: Vec<Entry> =
         failures.iter().flat_map(|(_, advice)| problem_entries(true, advice)).chain(loss).collect();
-    all.extend(
+    entries.extend(
         status
             .operation
             .as_ref()
-            .map(|operation| busy("Operation", describe_operation(operation, status, style))),
+            .map(|operation| busy_entry("Operation", describe_operation(operation, status, style))),
     );
-    all.extend(is_rebalancing(cluster).then(|| busy("Balance", describe_rebalancing(cluster))));
+    entries.extend(is_rebalancing(cluster).then(|| busy_entry("Balance", describe_rebalancing(cluster))));
     let has_newer_spec = cluster.metadata.generation > status.observed_generation;
     let pending_message =
-        || format!("the operator has not read the latest spec yet; if this persists, run: {check}");
-    all.extend(has_newer_spec.then(|| busy("Waiting", pending_message())));
-    all.extend(status.waiting.iter().map(|step| busy("Waiting", message_with_shard(step))));
-    all.extend(
-        other_refusals(status).into_iter().map(|step| busy(refusal_label(step), message_with_shard(step))),
+        || format!("the operator has not read the latest spec yet; if this persists, run: {check_command}");
+    entries.extend(has_newer_spec.then(|| busy_entry("Waiting", pending_message())));
+    entries.extend(status.waiting.iter().map(|step| busy_entry("Waiting", message_with_shard(step))));
+    entries.extend(
+        other_refusals(status).into_iter().map(|step| busy_entry(refusal_label(step), message_with_shard(step))),
     );
-    all.extend(held_update(cluster).map(|advice| busy("Canary", advice.to_string())));
-    all.extend(request_entries(status));
-    all.extend(describe_undo(cluster).map(|undo| Entry::new(Tone::Good, "Rewind", undo)));
-    all.extend(backup_entries(status, style.now));
-    all.extend(status.restore.iter().flat_map(import_entries));
+    entries.extend(held_update(cluster).map(|advice| busy_entry("Canary", advice.to_string())));
+    entries.extend(request_entries(status));
+    entries.extend(describe_undo(cluster).map(|undo| Entry::new(Tone::Good, "Rewind", undo)));
+    entries.extend(backup_entries(status, style.now));
+    entries.extend(status.restore.iter().flat_map(import_entries));
     let actions = remaining_actions(cluster, status);
     if actions.is_empty() && problems.iter().all(|(_, advice)| advice.next.is_empty()) {
         let is_idle = status.state == Some(State::Ready)
             && status.operation.is_none()
             && !has_newer_spec
             && !is_rebalancing(cluster);
-        let sentence = if is_idle { "none" } else { "none, the operator continues automatically" };
-        all.push(Entry::new(Tone::Good, "Action", sentence));
+        let message = if is_idle { "none" } else { "none, the operator continues automatically" };
+        entries.push(Entry::new(Tone::Good, "Action", message));
     }
-    all.extend(actions);
-    all.extend(warnings.iter().flat_map(|(_, advice)| problem_entries(false, advice)));
-    render_entries(style, &all)
+    entries.extend(actions);
+    entries.extend(warnings.iter().flat_map(|(_, advice)| problem_entries(false, advice)));
+    render_entries(style, &entries)
 }
 
 /// Returns the label for a refused step. A mere delay needs no user action, so it is shown as
@@ -188,15 +188,15 @@ fn problem_entries(is_failure: bool, advice: &Advice) -> Vec<Entry> {
 /// Returns the refused steps that are not already shown as a problem. Deduplicates by reason, because
 /// one cause usually blocks the same step for many objects.
 fn other_refusals(status: &ValkeyClusterStatus) -> Vec<&DelayedStep> {
-    let mut all: Vec<&DelayedStep> = Vec::new();
+    let mut refusals: Vec<&DelayedStep> = Vec::new();
     for step in &status.refused {
         let is_problem =
             problem_conditions(status).any(|c| c.reason == step.reason || c.message.contains(&step.message));
-        if !is_problem && all.iter().all(|earlier| earlier.reason != step.reason) {
-            all.push(step);
+        if !is_problem && refusals.iter().all(|earlier| earlier.reason != step.reason) {
+            refusals.push(step);
         }
     }
-    all
+    refusals
 }
 
 fn describe_rebalancing(cluster: &ValkeyCluster) -> String {
@@ -289,10 +289,10 @@ fn describe_operation(operation: &Operation, status: &ValkeyClusterStatus, style
             vec![format!("{}, {}", operation.kind, operation.stage)]
         };
     if operation.total > 0 {
-        let full = (operation.done * BAR_WIDTH / operation.total).clamp(0, BAR_WIDTH);
-        let bar = |sign: &str, length: i64| sign.repeat(usize::try_from(length).unwrap_or(0));
+        let filled = (operation.done * BAR_WIDTH / operation.total).clamp(0, BAR_WIDTH);
+        let bar = |symbol: &str, length: i64| symbol.repeat(usize::try_from(length).unwrap_or(0));
         let counter = format!("{}/{} {}", operation.done, operation.total, operation.unit);
-        parts.push(format!("[{}{}] {counter}", bar("#", full), bar("-", BAR_WIDTH - full)));
+        parts.push(format!("[{}{}] {counter}", bar("#", filled), bar("-", BAR_WIDTH - filled)));
     }
     if let Some(bytes) = operation.bytes.filter(|bytes| bytes.total >= 1 << 20) {
         let mib = |amount: i64| amount >> 20;
@@ -306,8 +306,8 @@ fn describe_operation(operation: &Operation, status: &ValkeyClusterStatus, style
 
 /// Returns a step's message, prefixed with its shard unless the message already names it.
 fn message_with_shard(step: &DelayedStep) -> String {
-    let named = |shard: &i32| step.message.to_lowercase().contains(&format!("shard {shard}"));
-    match step.shard.filter(|shard| !named(shard)) {
+    let mentions_shard = |shard: &i32| step.message.to_lowercase().contains(&format!("shard {shard}"));
+    match step.shard.filter(|shard| !mentions_shard(shard)) {
         Some(shard) => format!("shard {shard}: {}", step.message),
         None => step.message.clone(),
     }
@@ -336,26 +336,26 @@ fn request_entries(status: &ValkeyClusterStatus) -> impl Iterator<Item = Entry> 
 /// Returns what the user has to do about a pause, an import, or a refusal that has no next step yet.
 fn remaining_actions(cluster: &ValkeyCluster, status: &ValkeyClusterStatus) -> Vec<Entry> {
     let with_advice: Vec<_> =
-        cluster_problems(cluster).into_iter().filter(|found| !found.advice.next.is_empty()).collect();
+        cluster_problems(cluster).into_iter().filter(|problem| !problem.advice.next.is_empty()).collect();
     let refusals = status.refused.iter().filter(|step| {
         !with_advice
             .iter()
-            .any(|found| found.reason.as_str() == step.reason || step.message.ends_with(&found.advice.next))
+            .any(|problem| problem.reason.as_str() == step.reason || step.message.ends_with(&problem.advice.next))
     });
     let reasons = pause_condition(status)
         .map(|paused| &paused.reason)
         .into_iter()
         .chain(refusals.map(|step| &step.reason));
-    let mut all = Vec::new();
+    let mut actions = Vec::new();
     for entry in
         reasons.filter_map(|reason| Some(Entry::new(Tone::Bad, "Action", remedy_for(cluster, reason)?)))
     {
-        if !all.contains(&entry) {
-            all.push(entry);
+        if !actions.contains(&entry) {
+            actions.push(entry);
         }
     }
-    all.extend(import_action(cluster));
-    all
+    actions.extend(import_action(cluster));
+    actions
 }
 
 /// Renders the member table, grouped by shard.
@@ -365,9 +365,9 @@ fn render_members(cluster: &ValkeyCluster, status: &ValkeyClusterStatus, style: 
         let in_sync = shard.replicas.iter().filter(|r| r.in_sync).count();
         shard.primary.is_some() && in_sync >= replicas && in_sync == shard.replicas.len()
     };
-    let all = status.topology.len() <= MAX_LISTED_SHARDS;
+    let lists_all = status.topology.len() <= MAX_LISTED_SHARDS;
     let (visible, complete): (Vec<_>, Vec<_>) =
-        status.topology.iter().partition(|shard| all || !is_complete(shard));
+        status.topology.iter().partition(|shard| lists_all || !is_complete(shard));
     let rows: Vec<Vec<Cell>> = visible.into_iter().flat_map(shard_rows).collect();
     let mut lines = if rows.is_empty() { Vec::new() } else { render_table(style, &MEMBER_COLUMNS, &rows) };
     if !complete.is_empty() {

@@ -36,22 +36,22 @@ pub fn render_entries(style: &Style, entries: &[Entry]) -> Vec<String> {
     for Entry { tone, label, sentence } in entries {
         let visible_label = if *label == previous_label { "" } else { *label };
         previous_label = label;
-        let mut start =
+        let mut prefix =
             if visible_label.is_empty() { String::new() } else { style.paint(*tone, visible_label) };
-        start.push_str(&" ".repeat(LABEL_WIDTH.saturating_sub(visible_label.len())));
-        lines.extend(wrap_line(style, &start, sentence, LABEL_WIDTH + HANGING_INDENT));
+        prefix.push_str(&" ".repeat(LABEL_WIDTH.saturating_sub(visible_label.len())));
+        lines.extend(wrap_line(style, &prefix, sentence, LABEL_WIDTH + HANGING_INDENT));
     }
     lines
 }
 
 /// Wraps a line to the terminal width, indenting continuation lines by `indent` spaces.
-pub fn wrap_line(style: &Style, start: &str, sentence: &str, indent: usize) -> Vec<String> {
-    let text_width = style.width.and_then(|width| width.checked_sub(indent.max(measure_text_width(start))));
+pub fn wrap_line(style: &Style, prefix: &str, sentence: &str, indent: usize) -> Vec<String> {
+    let text_width = style.width.and_then(|width| width.checked_sub(indent.max(measure_text_width(prefix))));
     let Some(text_width) = text_width.filter(|text_width| *text_width >= MIN_WRAP_WIDTH) else {
-        return vec![format!("{start}{sentence}")];
+        return vec![format!("{prefix}{sentence}")];
     };
-    let starts = std::iter::once(start.to_owned()).chain(std::iter::repeat(" ".repeat(indent)));
-    starts.zip(wrap_lines(sentence, text_width)).map(|(start, line)| start + line.trim_end()).collect()
+    let prefixes = std::iter::once(prefix.to_owned()).chain(std::iter::repeat(" ".repeat(indent)));
+    prefixes.zip(wrap_lines(sentence, text_width)).map(|(prefix, line)| prefix + line.trim_end()).collect()
 }
 
 /// Wraps unlabelled text to the terminal width.
@@ -60,12 +60,12 @@ pub fn wrap_sentence(style: &Style, sentence: &str) -> Vec<String> {
 }
 
 /// Wraps text at word boundaries. Overlong words are never split, so they can still be copied.
-fn wrap_lines(sentence: &str, space: usize) -> Vec<String> {
+fn wrap_lines(sentence: &str, width: usize) -> Vec<String> {
     let mut lines = vec![String::new()];
     for word in sentence.split(' ') {
         match lines.last_mut() {
             Some(line) if line.is_empty() => line.push_str(word),
-            Some(line) if measure_text_width(line) + 1 + measure_text_width(word) <= space => {
+            Some(line) if measure_text_width(line) + 1 + measure_text_width(word) <= width => {
                 line.push(' ');
                 line.push_str(word);
             }

@@ -19,10 +19,10 @@ const EXPIRED_ID_TOKEN: &str = "e30.eyJleHAiOjF9.";
 const VALID_ID_TOKEN: &str = "e30.eyJleHAiOjQxMDI0NDQ4MDB9.";
 
 /// Asserts that a command fails with the `expected` message before reaching the API server.
-fn assert_unreadable(env: &TestEnv, words: &str, expected: &str) {
-    let (code, text) = outcome(&env.command(words).output().unwrap());
-    assert!(code == Some(3) && text.contains(expected), "{words}: {code:?} {text}");
-    assert_eq!(env.requests.take(), [""; 0], "{words}");
+fn assert_unreadable(env: &TestEnv, args: &str, expected: &str) {
+    let (code, text) = outcome(&env.command(args).output().unwrap());
+    assert!(code == Some(3) && text.contains(expected), "{args}: {code:?} {text}");
+    assert_eq!(env.requests.take(), [""; 0], "{args}");
 }
 
 fn set_user(env: &TestEnv, user: Value) {
@@ -114,19 +114,19 @@ fn connects_and_verifies_without_kubeconfig() {
     let env = TestEnv::new();
     env.write("config", "");
     env.write("other.pem", &certificates::Ca::new("other").unwrap().pem);
-    let words = |more: &str| format!("status demo -s https://localhost:{} --token t {more}", env.port);
+    let args = |extra_args: &str| format!("status demo -s https://localhost:{} --token t {extra_args}", env.port);
     for trust in ["--certificate-authority ca.pem", "--insecure-skip-tls-verify"] {
-        assert!(env.first_request(&mut env.command(&words(trust))).contains("Bearer t"));
+        assert!(env.first_request(&mut env.command(&args(trust))).contains("Bearer t"));
     }
-    assert_unreadable(&env, &words("--certificate-authority other.pem"), "certificate");
+    assert_unreadable(&env, &args("--certificate-authority other.pem"), "certificate");
 }
 
 #[test]
 fn no_credentials_are_sent_without_tls() {
     let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let env = TestEnv::new();
-    let words = format!("status demo --as jane -s http://{}", server.local_addr().unwrap());
-    let mut program = env.command(&words).spawn().unwrap();
+    let args = format!("status demo --as jane -s http://{}", server.local_addr().unwrap());
+    let mut program = env.command(&args).spawn().unwrap();
     let (mut socket, _) = server.accept().unwrap();
     let head = read_head(&mut socket).unwrap();
     program.kill().unwrap();
@@ -172,7 +172,7 @@ fn retries_overloaded_server() {
 }
 
 /// Configures a credential plugin that prints `status`, replacing `RUN` with its invocation count. It
-/// logs its inputs to the file `runs`.
+/// logs its inputs to the file `plugin_invocations`.
 fn use_credential_plugin(env: &TestEnv, status: &Value) {
     env.write("runs", "");
     env.write("credential", &json!({ "kind": "ExecCredential", "status": status }).to_string());
@@ -182,7 +182,7 @@ fn use_credential_plugin(env: &TestEnv, status: &Value) {
     set_user(env, json!({ "exec": exec }));
 }
 
-fn runs(env: &TestEnv) -> Vec<String> {
+fn plugin_invocations(env: &TestEnv) -> Vec<String> {
     std::fs::read_to_string(env.folder.join("runs")).unwrap().lines().map(str::to_owned).collect()
 }
 
@@ -199,7 +199,7 @@ fn credential_plugin_runs_once() {
         env.command("check demo").output().unwrap();
         let requests = env.requests.take();
         assert!(requests.len() > 1 && requests.iter().all(|head| head.contains(expected)), "{requests:?}");
-        let [input] = &runs(&env)[..] else { panic!("{:?}", runs(&env)) };
+        let [input] = &plugin_invocations(&env)[..] else { panic!("{:?}", plugin_invocations(&env)) };
         let request: Value = serde_json::from_str(input.strip_prefix("token north ").unwrap()).unwrap();
         assert_eq!(request["spec"]["interactive"], false);
         assert_eq!(request["spec"]["cluster"]["tls-server-name"], "localhost");
@@ -211,7 +211,7 @@ fn refreshes_expired_token_unless_overridden() {
     let env = TestEnv::new();
     use_credential_plugin(&env, &json!({ "token": "RUN", "expirationTimestamp": "2000-01-01T00:00:00Z" }));
     assert!(env.first_request(&mut env.command("status demo --token given")).contains("Bearer given"));
-    assert_eq!(runs(&env), [""; 0]);
+    assert_eq!(plugin_invocations(&env), [""; 0]);
     assert!(env.first_request(&mut env.command(STATUS)).contains("Bearer 2"));
 }
 

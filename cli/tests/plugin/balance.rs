@@ -21,7 +21,7 @@ const MILLICORE: u64 = 1_000_000;
 /// load.
 const HOT_SLOTS: [(u16, u64); 4] = [(685, 110), (1200, 150), (3300, 90), (4100, 70)];
 /// A layout in which two of the hot slots have moved.
-const MOVED: [&str; 3] = ["0-684 686-1199 1201-5460", "1200 5461-10921", "685 10922-16383"];
+const MOVED_LAYOUT: [&str; 3] = ["0-684 686-1199 1201-5460", "1200 5461-10921", "685 10922-16383"];
 
 fn balanced_by(by: &str, mode: &str) -> ValkeyCluster {
     let mut cluster = healthy();
@@ -30,14 +30,14 @@ fn balanced_by(by: &str, mode: &str) -> ValkeyCluster {
     cluster
 }
 
-/// Returns the cluster with the layout [`MOVED`] in its status.
+/// Returns the cluster with the layout [`MOVED_LAYOUT`] in its status.
 fn with_record(mut cluster: ValkeyCluster, is_reached: bool) -> ValkeyCluster {
     let status = cluster.status.as_mut().unwrap();
     let reached = if is_reached { json!("2026-01-02T03:04:10Z") } else { Value::Null };
-    let record = json!({ "layout": MOVED, "plannedFor": "Load", "plannedAt": "2026-01-02T03:04:08Z", "reachedAt": reached });
+    let record = json!({ "layout": MOVED_LAYOUT, "plannedFor": "Load", "plannedAt": "2026-01-02T03:04:08Z", "reachedAt": reached });
     status.balance = serde_json::from_value(record).unwrap();
     if is_reached {
-        status.topology.iter_mut().zip(MOVED).for_each(|(shard, slots)| slots.clone_into(&mut shard.slots));
+        status.topology.iter_mut().zip(MOVED_LAYOUT).for_each(|(shard, slots)| slots.clone_into(&mut shard.slots));
     }
     cluster
 }
@@ -196,9 +196,9 @@ fn explains_unknown_load() {
 }
 
 /// Fetches the load from a mock server that sends its response in small chunks. The server keeps the
-/// stream open, unless it truncates the body by `missing` bytes.
-async fn read_reply(code: &str, body: &str, missing: usize) -> Result<LoadFacts, LoadError> {
-    let reply = format!("HTTP/1.0 {code}\r\ncontent-length: {}\r\n\r\n{body}", body.len() + missing);
+/// stream open, unless it truncates the body by `missing_bytes` bytes.
+async fn read_reply(code: &str, body: &str, missing_bytes: usize) -> Result<LoadFacts, LoadError> {
+    let reply = format!("HTTP/1.0 {code}\r\ncontent-length: {}\r\n\r\n{body}", body.len() + missing_bytes);
     let (client, mut server) = tokio::io::duplex(1000);
     let serve = async {
         let mut request = Vec::new();
@@ -206,7 +206,7 @@ async fn read_reply(code: &str, body: &str, missing: usize) -> Result<LoadFacts,
             request.push(server.read_u8().await.unwrap());
         }
         server.write_all(reply.as_bytes()).await.unwrap();
-        if missing > 0 {
+        if missing_bytes > 0 {
             server.shutdown().await.unwrap();
         }
     };

@@ -6,21 +6,21 @@ use kubectl_valkey::forecast::change::{
 use kubectl_valkey::forecast::fields::unknown_fields;
 use serde_json::{Value, json};
 
-fn set(all: &[&str]) -> Value {
+fn patch_from(assignments: &[&str]) -> Value {
     let mut patch = json!({});
-    add_assignments(&mut patch, &all.iter().map(|text| text.parse().unwrap()).collect::<Vec<_>>());
+    add_assignments(&mut patch, &assignments.iter().map(|text| text.parse().unwrap()).collect::<Vec<_>>());
     patch
 }
 
 #[test]
 fn assignments_become_one_patch() {
-    let patch = set(&["shards=5", "spec.image=valkey:9", "config.hz=50", "config.maxmemory=null"]);
+    let patch = patch_from(&["shards=5", "spec.image=valkey:9", "config.hz=50", "config.maxmemory=null"]);
     let expected = json!({ "shards": 5, "image": "valkey:9", "config": { "hz": 50, "maxmemory": null } });
     assert_eq!(patch, expected);
-    let label = set(&[r"podMetadata.labels.a\.b=c"]);
+    let label = patch_from(&[r"podMetadata.labels.a\.b=c"]);
     assert_eq!(label, json!({ "podMetadata": { "labels": { "a.b": "c" } } }));
-    for wrong in ["shards", "=5", "config.=1"] {
-        assert!(wrong.parse::<Assignment>().is_err(), "{wrong}");
+    for invalid in ["shards", "=5", "config.=1"] {
+        assert!(invalid.parse::<Assignment>().is_err(), "{invalid}");
     }
 }
 
@@ -52,7 +52,7 @@ fn commas_separate_assignments_outside_of_values() {
 
 #[test]
 fn unknown_fields_suggest_nearest_name() {
-    assert_eq!(unknown_fields(&set(&["shard=4"])), ["unknown field spec.shard; did you mean shards?"]);
+    assert_eq!(unknown_fields(&patch_from(&["shard=4"])), ["unknown field spec.shard; did you mean shards?"]);
     let nested =
         unknown_fields(&json!({ "users": [{ "name": "a", "enable": true }], "config": { "any": "1" } }));
     assert_eq!(nested, ["unknown field spec.users[0].enable; did you mean enabled?"]);

@@ -23,8 +23,8 @@ pub(crate) fn now() -> Timestamp {
     Timestamp::from_second(NOW).unwrap()
 }
 
-fn deployment(namespace: &str, available: i32, only: &str) -> Deployment {
-    let variables = json!([{ "name": "VALKEY_OPERATOR_NAMESPACES", "value": only }]);
+fn deployment(namespace: &str, available: i32, watched_namespaces: &str) -> Deployment {
+    let variables = json!([{ "name": "VALKEY_OPERATOR_NAMESPACES", "value": watched_namespaces }]);
     let pod = json!({ "containers": [{ "name": "operator", "env": variables }] });
     let spec = json!({ "selector": {}, "template": { "spec": pod } });
     let metadata = json!({ "name": "valkey-cluster-operator", "namespace": namespace });
@@ -66,9 +66,9 @@ fn format_problems(findings: Vec<Finding>) -> String {
 }
 
 fn problems_after(change: impl FnOnce(&mut Installation)) -> String {
-    let mut found = healthy();
-    change(&mut found);
-    format_problems(check_installation(&found, now()))
+    let mut installation = healthy();
+    change(&mut installation);
+    format_problems(check_installation(&installation, now()))
 }
 
 #[test]
@@ -110,7 +110,7 @@ fn reports_installation_faults() {
 
 #[test]
 fn explains_why_operator_is_down() {
-    let ended = |state: Value| {
+    let problems_after_exit = |state: Value| {
         let container = json!({ "name": "operator", "image": "", "imageID": "", "ready": false, "restartCount": 3,
             "lastState": { "terminated": state } });
         problems_after(|f| {
@@ -118,8 +118,8 @@ fn explains_why_operator_is_down() {
             f.pods = Ok(vec![pod("pod-1", &json!({ "containerStatuses": [container] }))]);
         })
     };
-    assert!(ended(json!({ "exitCode": 137, "reason": "OOMKilled" })).ends_with("(OOMKilled)"));
-    assert!(ended(json!({ "exitCode": 4 })).ends_with("rejects its token"));
+    assert!(problems_after_exit(json!({ "exitCode": 137, "reason": "OOMKilled" })).ends_with("(OOMKilled)"));
+    assert!(problems_after_exit(json!({ "exitCode": 4 })).ends_with("rejects its token"));
     let mut refused = deployment("a", 0, "");
     let condition = json!({ "type": "ReplicaFailure", "status": "True", "message": "no PriorityClass" });
     refused.status = serde_json::from_value(json!({ "conditions": [condition] })).unwrap();
@@ -131,7 +131,7 @@ fn operator_inactivity_requires_evidence() {
     let inactivity = |deployments, lease| {
         OperatorState { namespace: "shop".to_owned(), deployments, lease }.inactivity(now())
     };
-    let (running, hidden) = (|| Ok(vec![deployment("a", 1, "")]), || "requires a permission".to_owned());
+    let (running, denied) = (|| Ok(vec![deployment("a", 1, "")]), || "requires a permission".to_owned());
     assert_eq!(inactivity(running(), Ok(Some(lease(2)))), None);
     assert_eq!(inactivity(Err(hidden()), Err(hidden())), None);
     assert!(inactivity(Err(hidden()), Ok(Some(lease(60)))).is_some());
@@ -140,21 +140,21 @@ fn operator_inactivity_requires_evidence() {
 
 #[test]
 fn update_advice_matches_install_method() {
-    let next = |deployments: Vec<Deployment>| {
-        let mut found = Installation { missing_permissions: Ok(vec!["x".into()]), ..healthy() };
-        found.operator.deployments = Ok(deployments);
-        let findings = check_installation(&found, now()).into_iter();
+    let next_steps = |deployments: Vec<Deployment>| {
+        let mut installation = Installation { missing_permissions: Ok(vec!["x".into()]), ..healthy() };
+        installation.operator.deployments = Ok(deployments);
+        let findings = check_installation(&installation, now()).into_iter();
         findings.filter(|f| f.level == Level::Failure).map(|f| f.next).collect::<String>()
     };
     let mut helm = deployment("team", 1, "shop");
     helm.metadata.labels = Some([("app.kubernetes.io/managed-by".to_owned(), "Helm".to_owned())].into());
     helm.metadata.annotations = Some([("meta.helm.sh/release-name".to_owned(), "mine".to_owned())].into());
     let other = deployment("a", 1, "x");
-    assert!(next(vec![other.clone(), helm]).contains("helm upgrade mine "));
+    assert!(next_steps(vec![other.clone(), helm]).contains("helm upgrade mine "));
     for restricted in [vec![other.clone(), deployment("b", 1, "shop")], vec![other]] {
-        assert!(next(restricted).contains("manifests/namespaced.yaml"));
+        assert!(next_steps(restricted).contains("manifests/namespaced.yaml"));
     }
-    assert!(next(vec![deployment("a", 1, "")]).ends_with("kubectl apply --server-side -k manifests"));
+    assert!(next_steps(vec![deployment("a", 1, "")]).ends_with("kubectl apply --server-side -k manifests"));
 }
 
 #[test]
@@ -220,14 +220,14 @@ fn eviction_held_by(budget: &str) -> EvictionResult {
     EvictionResult::of(Err(kube::Error::Api(serde_json::from_value(status).unwrap())), "demo")
 }
 
-pub(crate) fn problem_text(found: &ClusterFacts) -> String {
-    format_problems(check_cluster(found, &Ok(Vec::new()), now()))
+pub(crate) fn problem_text(cluster_facts: &ClusterFacts) -> String {
+    format_problems(check_cluster(cluster_facts, &Ok(Vec::new()), now()))
 }
 
 #[test]
 fn reports_cluster_faults() {
-    let none = json!([]);
-    assert_eq!(problem_text(&facts(&none)), "");
+    let no_conditions = json!([]);
+    assert_eq!(problem_text(&facts(&no_conditions)), "");
     for (reason, expected) in [
         ("ImagePullBackOff", "Failure: it says why (ImagePullBackOff)"),
         ("NodeSilent", "Failure: network: it says why (NodeSilent)"),
@@ -238,16 +238,16 @@ fn reports_cluster_faults() {
         assert_eq!(problem_text(&facts(&condition)), expected);
     }
     for (seconds, expected) in [(-1, "Failure: the certificate has expired"), (7 * 86_400, "Warning: ")] {
-        let end = Timestamp::from_second(NOW + seconds).unwrap();
+        let expiry = Timestamp::from_second(NOW + seconds).unwrap();
         let text = problem_text(&ClusterFacts {
-            certificate: Some(Ok(Certificate { expires: end, names: vec!["*.shop.svc".to_owned()] })),
-            ..facts(&none)
+            certificate: Some(Ok(Certificate { expires: expiry, names: vec!["*.shop.svc".to_owned()] })),
+            ..facts(&no_conditions)
         });
         assert!(text.starts_with(expected), "{text}");
     }
     let cordoned = json!({ "metadata": { "name": "w2" }, "spec": { "unschedulable": true } });
     let workers = Ok(vec![serde_json::from_value(cordoned).unwrap()]);
-    let text = format_problems(check_cluster(&facts(&none), &workers, now()));
+    let text = format_problems(check_cluster(&facts(&no_conditions), &workers, now()));
     assert_eq!(text, "Warning: Pods are on cordoned workers: w2");
 }
 
@@ -255,25 +255,25 @@ fn reports_cluster_faults() {
 fn reports_failed_backup_once() {
     let failed = json!([{ "type": "BackupReady", "status": "False", "reason": "BackupFailed",
         "message": "no Secret", "lastTransitionTime": now() }]);
-    let found = ClusterFacts {
+    let cluster_facts = ClusterFacts {
         backup_needs: vec![CheckResult::Refused(Advice::new("no Secret", ""))],
         ..facts(&failed)
     };
-    assert_eq!(problem_text(&found), "Failure: backups are failing: no Secret (BackupFailed)");
+    assert_eq!(problem_text(&cluster_facts), "Failure: backups are failing: no Secret (BackupFailed)");
 }
 
 /// Returns the facts about a cluster whose only shard is closed for this reason.
 pub(crate) fn closed(reason: &str, import: &Value) -> ClusterFacts {
-    let mut found = ClusterFacts { endpoints: Ok(0), ..facts(&json!([])) };
-    found.primaries[0].write = WriteResult::Refused("NOPERM No permissions to access a key".to_owned());
+    let mut cluster_facts = ClusterFacts { endpoints: Ok(0), ..facts(&json!([])) };
+    cluster_facts.primaries[0].write = WriteResult::Refused("NOPERM No permissions to access a key".to_owned());
     let server = json!({ "server": { "address": "old:6379", "follow": true } });
-    found.cluster.spec.restore = serde_json::from_value(server).unwrap();
-    let status = found.cluster.status.as_mut().unwrap();
+    cluster_facts.cluster.spec.restore = serde_json::from_value(server).unwrap();
+    let status = cluster_facts.cluster.status.as_mut().unwrap();
     let restore =
         json!({ "reason": reason, "shards": [0], "since": now(), "progress": "Following", "import": import });
     status.restore = serde_json::from_value(restore).unwrap();
     status.state = Some(State::Initializing);
-    found
+    cluster_facts
 }
 
 #[test]
@@ -281,10 +281,10 @@ fn loading_shards_are_not_failures() {
     for (reason, line) in
         [("Create", "to cut over: kubectl valkey import cut demo"), ("ShardLost", "until it is refilled")]
     {
-        let found = closed(reason, &Value::Null);
-        assert_eq!(problem_text(&found), "");
-        let all = check_cluster(&found, &Ok(Vec::new()), now());
-        assert_eq!(all.iter().filter(|finding| finding.text.contains(line)).count(), 1);
+        let cluster_facts = closed(reason, &Value::Null);
+        assert_eq!(problem_text(&cluster_facts), "");
+        let findings = check_cluster(&cluster_facts, &Ok(Vec::new()), now());
+        assert_eq!(findings.iter().filter(|finding| finding.text.contains(line)).count(), 1);
     }
     let readiness = json!({ "crossSlotCommands": 2, "crossSlotTransactions": 0, "unsupportedCommands": 0, "examples": ["MSET"] });
     let text = problem_text(&closed(
@@ -297,10 +297,10 @@ fn loading_shards_are_not_failures() {
 
 #[test]
 fn budget_protecting_only_copy_is_ok() {
-    let mut found = ClusterFacts { eviction: Some(eviction_held_by("valkey-demo")), ..facts(&json!([])) };
-    assert!(problem_text(&found).contains("a drain would wait"));
-    found.cluster.spec.replicas = 0;
-    assert!(!problem_text(&found).contains("a drain would wait"));
+    let mut cluster_facts = ClusterFacts { eviction: Some(eviction_held_by("valkey-demo")), ..facts(&json!([])) };
+    assert!(problem_text(&cluster_facts).contains("a drain would wait"));
+    cluster_facts.cluster.spec.replicas = 0;
+    assert!(!problem_text(&cluster_facts).contains("a drain would wait"));
 }
 
 pub(crate) type Change = fn(&mut ClusterFacts);
@@ -415,9 +415,9 @@ fn finds_faults_despite_healthy_status() {
 /// a next step.
 pub(crate) fn assert_each_is_reported(cases: &[(Change, &str)]) {
     for (change, expected) in cases {
-        let mut found = facts(&json!([]));
-        change(&mut found);
-        let mut findings = check_cluster(&found, &Ok(Vec::new()), now());
+        let mut cluster_facts = facts(&json!([]));
+        change(&mut cluster_facts);
+        let mut findings = check_cluster(&cluster_facts, &Ok(Vec::new()), now());
         findings.retain(|finding| finding.level != Level::Ok);
         let is_reported =
             matches!(&findings[..], [only] if only.text.contains(expected) && !only.next.is_empty());

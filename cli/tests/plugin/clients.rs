@@ -29,14 +29,14 @@ use super::checks::{facts, now, problem_text};
 /// Returns the facts for a healthy cluster with this spec patch applied. Every allowed peer matches a
 /// Pod.
 fn with_spec(patch: &Value) -> ClusterFacts {
-    let mut found = facts(&json!([]));
-    let mut spec = serde_json::to_value(&found.cluster.spec).unwrap();
+    let mut cluster_facts = facts(&json!([]));
+    let mut spec = serde_json::to_value(&cluster_facts.cluster.spec).unwrap();
     json_patch::merge(&mut spec, patch);
-    found.cluster.spec = serde_json::from_value(spec).unwrap();
-    let peers = desired(&found.cluster).unwrap().allowed_clients;
+    cluster_facts.cluster.spec = serde_json::from_value(spec).unwrap();
+    let peers = desired(&cluster_facts.cluster).unwrap().allowed_clients;
     let admitted = peers.iter().map(|peer| AllowedPeer { peer: peer.clone(), is_matched: Ok(true) });
-    found.policies.clients = (!peers.is_empty()).then(|| admitted.collect());
-    found
+    cluster_facts.policies.clients = (!peers.is_empty()).then(|| admitted.collect());
+    cluster_facts
 }
 
 fn external(mode: &str, clients: &Value) -> Value {
@@ -44,10 +44,10 @@ fn external(mode: &str, clients: &Value) -> Value {
         "external": { "mode": mode, "domain": "valkey.example.com" } } })
 }
 
-fn problems(found: &ClusterFacts) -> Vec<Finding> {
-    let mut all = check_cluster(found, &Ok(Vec::new()), now());
-    all.retain(|finding| finding.level != Level::Ok);
-    all
+fn problems(cluster_facts: &ClusterFacts) -> Vec<Finding> {
+    let mut findings = check_cluster(cluster_facts, &Ok(Vec::new()), now());
+    findings.retain(|finding| finding.level != Level::Ok);
+    findings
 }
 
 #[test]
@@ -63,10 +63,10 @@ fn all_commands_report_spec_mistakes() {
         (external("NodePort", &json!([{ "podSelector": {} }])), "allowedClients only allows Pods"),
         (json!({ "backup": { "storage": s3, "schedule": "*/90 * * * *" } }), "matches once every hour"),
     ] {
-        let found = with_spec(&patch);
-        let status = render_status(&found.cluster, None, &Style::plain(now())).concat();
-        let plan = forecast_creation(&found.cluster).notes.concat();
-        for text in [status, problem_text(&found), plan] {
+        let cluster_facts = with_spec(&patch);
+        let status = render_status(&cluster_facts.cluster, None, &Style::plain(now())).concat();
+        let plan = forecast_creation(&cluster_facts.cluster).notes.concat();
+        for text in [status, problem_text(&cluster_facts), plan] {
             assert!(text.contains(expected), "{expected}: {text}");
         }
     }
@@ -86,10 +86,10 @@ fn node_ports_require_worker_ip_blocks() {
         (json!({ "cidr": "192.0.2.0/24" }), true),
         (json!({ "cidr": "0.0.0.0/0", "except": ["10.0.0.0/8"] }), true),
     ] {
-        let found = with_spec(&external("NodePort", &json!([{ "ipBlock": block }])));
-        let all = check_cluster(&found, &workers, now());
+        let cluster_facts = with_spec(&external("NodePort", &json!([{ "ipBlock": block }])));
+        let findings = check_cluster(&cluster_facts, &workers, now());
         assert_eq!(
-            all.iter().any(|finding| finding.text.contains("10.0.0.7 (worker w1)")),
+            findings.iter().any(|finding| finding.text.contains("10.0.0.7 (worker w1)")),
             is_missing,
             "{block}"
         );
@@ -100,8 +100,8 @@ fn node_ports_require_worker_ip_blocks() {
 fn gateway_access_is_unchecked() {
     let mut spec = external("SNI", &json!([{ "podSelector": {} }]));
     spec["networking"]["tls"] = json!({ "certificates": { "server": { "secretName": "tls" } } });
-    let found = with_spec(&spec);
-    for text in [problem_text(&found), forecast_creation(&found.cluster).unchecked.concat()] {
+    let cluster_facts = with_spec(&spec);
+    for text in [problem_text(&cluster_facts), forecast_creation(&cluster_facts.cluster).unchecked.concat()] {
         assert!(text.contains("allows the gateway Pods"), "{text}");
     }
 }
@@ -131,12 +131,12 @@ fn requested_failover_is_not_shown_as_repair() {
 
 #[test]
 fn warns_about_unmatched_peer() {
-    let mut found = with_spec(
+    let mut cluster_facts = with_spec(
         &json!({ "networking": { "allowedClients": [{ "podSelector": { "matchLabels": { "app": "shpo" } } }] } }),
     );
-    assert_eq!(problem_text(&found), "");
-    found.policies.clients.as_mut().unwrap()[0].is_matched = Ok(false);
-    assert!(problem_text(&found).starts_with("Warning: no Pod matches the podSelector app=shpo in"));
+    assert_eq!(problem_text(&cluster_facts), "");
+    cluster_facts.policies.clients.as_mut().unwrap()[0].is_matched = Ok(false);
+    assert!(problem_text(&cluster_facts).starts_with("Warning: no Pod matches the podSelector app=shpo in"));
     let mut by_default = with_spec(&json!({}));
     by_default.policies.clients = Some(Vec::new());
     assert!(problem_text(&by_default).contains("do not allow any existing application"));
@@ -149,32 +149,32 @@ fn network_policies_are_additive() {
         &desired(&with_spec(&json!({ "networking": { "allowedClients": [shop] } })).cluster).unwrap(),
     );
     let member = BTreeMap::from([("valkey.io/cluster-uid".to_owned(), "u".to_owned())]);
-    let with = |selector: Value, rule: Value| {
+    let peer_count_with = |selector: Value, rule: Value| {
         let other =
             json!({ "spec": { "podSelector": selector, "policyTypes": ["Ingress"], "ingress": [rule] } });
         let other: NetworkPolicy = serde_json::from_value(other).unwrap();
         admitted_peers(&[own.clone(), other], &member).map(|peers| peers.len())
     };
-    assert_eq!(with(json!({}), json!({ "ports": [{ "port": 443 }] })), Some(1));
-    assert_eq!(with(json!({ "matchLabels": { "app": "web" } }), json!({})), Some(1));
+    assert_eq!(peer_count_with(json!({}), json!({ "ports": [{ "port": 443 }] })), Some(1));
+    assert_eq!(peer_count_with(json!({ "matchLabels": { "app": "web" } }), json!({})), Some(1));
     assert_eq!(
-        with(
+        peer_count_with(
             json!({}),
             json!({ "ports": [{ "port": 6000, "endPort": 7000 }], "from": [{ "podSelector": {} }] })
         ),
         Some(2)
     );
-    assert_eq!(with(json!({}), json!({})), None);
+    assert_eq!(peer_count_with(json!({}), json!({})), None);
 }
 
 #[test]
 fn client_failures_have_next_steps() {
-    let inside = "internal-demo-nodes.shop.svc.cluster.lokal:6379";
-    let outside = "valkey-demo-0-0.valkey.example.com:6379";
+    let internal = "internal-demo-nodes.shop.svc.cluster.lokal:6379";
+    let external_endpoint = "valkey-demo-0-0.valkey.example.com:6379";
     let accepted = || LoginResult::Accepted(BTreeMap::new());
     let refused = || Reachability::Failed("Connection refused".to_owned());
-    for (login, endpoint, reach, level, next) in [
-        (accepted(), inside, Reachability::Unresolved, Level::Failure, "set spec.networking.clusterDomain"),
+    for (login, endpoint, reachability, level, next) in [
+        (accepted(), internal, Reachability::Unresolved, Level::Failure, "set spec.networking.clusterDomain"),
         (
             accepted(),
             "valkey-demo.shop.svc:6379",
@@ -184,69 +184,69 @@ fn client_failures_have_next_steps() {
         ),
         (
             accepted(),
-            outside,
+            external_endpoint,
             Reachability::Unresolved,
             Level::Failure,
             "a DNS record for each load balancer",
         ),
-        (accepted(), outside, refused(), Level::Warning, "where its DNS record points"),
+        (accepted(), external_endpoint, refused(), Level::Warning, "where its DNS record points"),
         (accepted(), "10.96.0.7:6379", refused(), Level::Failure, "kube-proxy"),
         (accepted(), "10.96.0.7:6379", Reachability::OtherNode, Level::Warning, "the Service selectors"),
-        (LoginResult::Refused, inside, Reachability::Replied, Level::Failure, "unless the cluster is paused"),
-        (LoginResult::WithoutTopology, inside, Reachability::Replied, Level::Warning, "cluster|slots"),
+        (LoginResult::Refused, internal, Reachability::Replied, Level::Failure, "unless the cluster is paused"),
+        (LoginResult::WithoutTopology, internal, Reachability::Replied, Level::Warning, "cluster|slots"),
     ] {
-        let mut found = with_spec(&external("LoadBalancer", &json!([])));
-        let (logins, connections) = (vec![("app".to_owned(), login)], [(endpoint.to_owned(), reach)].into());
-        found.client_path =
+        let mut cluster_facts = with_spec(&external("LoadBalancer", &json!([])));
+        let (logins, connections) = (vec![("app".to_owned(), login)], [(endpoint.to_owned(), reachability)].into());
+        cluster_facts.client_path =
             Some(ClientPath { pod: "valkey-demo-0-1".to_owned(), logins, connections, redirected_to: None });
-        let all = problems(&found);
+        let findings = problems(&cluster_facts);
         assert!(
-            matches!(&all[..], [only] if only.level == level && only.next.contains(next)),
-            "{next}: {all:?}"
+            matches!(&findings[..], [only] if only.level == level && only.next.contains(next)),
+            "{next}: {findings:?}"
         );
     }
 }
 
-fn printed(replies: &str, errors: &str) -> CliOutput {
+fn cli_output(replies: &str, errors: &str) -> CliOutput {
     CliOutput { replies: replies.to_owned(), errors: errors.to_owned() }
 }
 
 #[test]
 fn classifies_valkey_cli_output() {
-    let cannot = |why: &str| printed("", &format!("Could not connect to Valkey at a:6379: {why}\n"));
+    let connect_error = |why: &str| cli_output("", &format!("Could not connect to Valkey at a:6379: {why}\n"));
     assert_eq!(
-        classify_connection(&cannot("Temporary failure in name resolution"), false),
+        classify_connection(&connect_error("Temporary failure in name resolution"), false),
         Reachability::Unresolved
     );
-    assert_eq!(classify_connection(&cannot("Name does not resolve"), true), Reachability::Unresolved);
+    assert_eq!(classify_connection(&connect_error("Name does not resolve"), true), Reachability::Unresolved);
     assert_eq!(
-        classify_connection(&cannot("Connection refused"), true),
+        classify_connection(&connect_error("Connection refused"), true),
         Reachability::Failed("Connection refused".to_owned())
     );
     assert_eq!(
-        classify_connection(&printed("NOAUTH Authentication required.\n", ""), false),
+        classify_connection(&cli_output("NOAUTH Authentication required.\n", ""), false),
         Reachability::Replied
     );
-    assert_eq!(classify_connection(&printed("MOVED 1 a:6379\n", ""), false), Reachability::OtherNode);
-    let closed = printed("", "Error: Server closed the connection\n");
+    assert_eq!(classify_connection(&cli_output("MOVED 1 a:6379\n", ""), false), Reachability::OtherNode);
+    let closed = cli_output("", "Error: Server closed the connection\n");
     assert_eq!(classify_connection(&closed, true), Reachability::Replied);
     assert!(matches!(classify_connection(&closed, false), Reachability::Failed(_)));
 
-    let slots = printed(r#"[[7,16383,["a",6379,"id",[]],["b",6379,"other",[]]]]"#, "");
+    let slots = cli_output(r#"[[7,16383,["a",6379,"id",[]],["b",6379,"other",[]]]]"#, "");
     assert_eq!(classify_login(&slots, true), LoginResult::Accepted([("a:6379".to_owned(), 7)].into()));
-    assert_eq!(classify_login(&printed("", "AUTH failed: WRONGPASS invalid"), true), LoginResult::Refused);
+    assert_eq!(classify_login(&cli_output("", "AUTH failed: WRONGPASS invalid"), true), LoginResult::Refused);
     assert_eq!(
-        classify_login(&printed(r#"error:"NOPERM User app""#, ""), true),
+        classify_login(&cli_output(r#"error:"NOPERM User app""#, ""), true),
         LoginResult::WithoutTopology
     );
 }
 
 #[test]
 fn output_fits_narrow_terminal() {
-    let found = with_spec(&external("NodePort", &json!([{ "podSelector": {} }])));
+    let cluster_facts = with_spec(&external("NodePort", &json!([{ "podSelector": {} }])));
     let lines = |style: &Style| {
-        let findings = render_findings(&check_cluster(&found, &Ok(Vec::new()), now()), true, style);
-        [findings, render_status(&found.cluster, None, style)].concat()
+        let findings = render_findings(&check_cluster(&cluster_facts, &Ok(Vec::new()), now()), true, style);
+        [findings, render_status(&cluster_facts.cluster, None, style)].concat()
     };
     let narrow = lines(&Style { width: Some(60), ..Style::plain(now()) });
     assert!(narrow.iter().all(|line| line.len() <= 60), "{narrow:#?}");
@@ -256,14 +256,14 @@ fn output_fits_narrow_terminal() {
 
 #[test]
 fn computes_hot_slots_from_two_samples() {
-    let reading = |busy: u64| {
+    let reading = |hot_slot_bytes: u64| {
         let slot = |slot: u16, bytes: u64| {
             json!([
                 slot,
                 ["key-count", 2, "cpu-usec", bytes, "network-bytes-in", 0, "network-bytes-out", bytes]
             ])
         };
-        json!([slot(1, 9_000_000), slot(2, busy)]).to_string()
+        json!([slot(1, 9_000_000), slot(2, hot_slot_bytes)]).to_string()
     };
     let slots = load_between(Shard(0), (&reading(0), &reading(4096)), Duration::from_secs(2)).unwrap();
     let cluster = with_spec(&json!({ "balance": { "by": "Traffic" } })).cluster;
@@ -277,7 +277,7 @@ fn computes_hot_slots_from_two_samples() {
 fn node_ids_are_compared() {
     let (own, other) = ("a".repeat(40), "b".repeat(40));
     let classify =
-        |reply: &str| classify_id(&printed(reply, ""), &valkey_cluster_core::model::NodeId::new(&own));
+        |reply: &str| classify_id(&cli_output(reply, ""), &valkey_cluster_core::model::NodeId::new(&own));
     assert_eq!(classify(&own), Reachability::Replied);
     assert_eq!(classify("NOPERM User app has no permissions"), Reachability::Replied);
     assert_eq!(classify(&other), Reachability::WrongId(other.clone()));

@@ -10,8 +10,8 @@ use kubectl_valkey::permissions::role_manifest;
 fn parses_durations() {
     Arguments::command().debug_assert();
     let seconds = |text| {
-        let words = ["kubectl valkey", "status", "demo", "--timeout", text];
-        let Command::Status(status) = Arguments::try_parse_from(words).ok()?.command else { return None };
+        let args = ["kubectl valkey", "status", "demo", "--timeout", text];
+        let Command::Status(status) = Arguments::try_parse_from(args).ok()?.command else { return None };
         Some(status.timeout.as_secs())
     };
     assert_eq!([seconds("90"), seconds("60s"), seconds("5m")], [Some(90), Some(60), Some(300)]);
@@ -21,8 +21,8 @@ fn parses_durations() {
 
 #[test]
 fn while_command_keeps_its_options() {
-    let words = ["kubectl valkey", "probe", "demo", "--while", "kubectl", "drain", "w1", "--force"];
-    let Command::Probe(probe) = Arguments::parse_from(words).command else { panic!("expected probe") };
+    let args = ["kubectl valkey", "probe", "demo", "--while", "kubectl", "drain", "w1", "--force"];
+    let Command::Probe(probe) = Arguments::parse_from(args).command else { panic!("expected probe") };
     assert_eq!(probe.command, ["kubectl", "drain", "w1", "--force"]);
 }
 
@@ -37,20 +37,20 @@ fn every_cluster_command_has_role() {
     assert_eq!(all.metadata.namespace.as_deref(), Some("shop"));
 }
 
-fn first_words(words: &[&str]) -> Vec<String> {
-    let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
+fn completions(args: &[&str]) -> Vec<String> {
+    let args: Vec<String> = args.iter().map(|word| (*word).to_owned()).collect();
     let first = |line: String| line.split('\t').next().unwrap_or_default().to_owned();
-    command_completions(&words).into_iter().map(first).collect()
+    command_completions(&args).into_iter().map(first).collect()
 }
 
 #[test]
 fn completes_subcommands_and_options() {
-    assert_eq!(first_words(&["re"]), ["resume", "restart", "rewind"]);
-    assert!(first_words(&["status", "--un"]).contains(&"--until".to_owned()));
-    assert_eq!(first_words(&["backup", "n"]), ["now"]);
-    assert_eq!(first_words(&["import", "cut", "demo", "--no"]), ["--no-wait"]);
-    assert!(first_words(&["backup", "now", ""]).is_empty());
-    assert!(first_words(&["-n", "shop", "status", ""]).is_empty());
+    assert_eq!(completions(&["re"]), ["resume", "restart", "rewind"]);
+    assert!(completions(&["status", "--un"]).contains(&"--until".to_owned()));
+    assert_eq!(completions(&["backup", "n"]), ["now"]);
+    assert_eq!(completions(&["import", "cut", "demo", "--no"]), ["--no-wait"]);
+    assert!(completions(&["backup", "now", ""]).is_empty());
+    assert!(completions(&["-n", "shop", "status", ""]).is_empty());
 }
 
 #[test]

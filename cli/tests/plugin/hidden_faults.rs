@@ -11,16 +11,16 @@ use serde_json::{Value, from_value, json};
 
 use super::checks::{Change, assert_each_is_reported, closed, facts, now, problem_text};
 
-fn printed(found: &ClusterFacts) -> String {
-    render_findings(&check_cluster(found, &Ok(Vec::new()), now()), true, &Style::plain(now())).join("\n")
+fn check_output(cluster_facts: &ClusterFacts) -> String {
+    render_findings(&check_cluster(cluster_facts, &Ok(Vec::new()), now()), true, &Style::plain(now())).join("\n")
 }
 
 fn condition(type_: &str, reason: &str) -> Value {
     json!([{ "type": type_, "status": "True", "reason": reason, "message": "why", "lastTransitionTime": now() }])
 }
 
-fn add_service(found: &mut ClusterFacts, service: Value) {
-    found.services = Ok(vec![from_value(service).unwrap()]);
+fn add_service(cluster_facts: &mut ClusterFacts, service: Value) {
+    cluster_facts.services = Ok(vec![from_value(service).unwrap()]);
 }
 
 #[test]
@@ -56,30 +56,30 @@ fn reports_external_changes() {
 
 #[test]
 fn old_backup_leaves_storage_and_secret_unverified() {
-    let mut found = facts(&json!([]));
+    let mut cluster_facts = facts(&json!([]));
     let backup = json!({ "name": "a", "finishedAt": "2026-01-01T02:00:00Z", "keys": 1, "bytes": 1 });
-    found.cluster.status.as_mut().unwrap().backup = from_value(json!({ "recent": [backup] })).unwrap();
-    found.backup_secrets.insert("bucket".to_owned(), "2026-01-01T01:00:00Z".parse().unwrap());
-    assert_eq!(problem_text(&found), "Unchecked: whether the storage is reachable and still has that backup");
-    assert!(printed(&found).contains("kubectl valkey backup verify demo -n shop a"));
+    cluster_facts.cluster.status.as_mut().unwrap().backup = from_value(json!({ "recent": [backup] })).unwrap();
+    cluster_facts.backup_secrets.insert("bucket".to_owned(), "2026-01-01T01:00:00Z".parse().unwrap());
+    assert_eq!(problem_text(&cluster_facts), "Unchecked: whether the storage is reachable and still has that backup");
+    assert!(check_output(&cluster_facts).contains("kubectl valkey backup verify demo -n shop a"));
 
-    found.backup_secrets.insert("bucket".to_owned(), "2026-01-01T09:30:00Z".parse().unwrap());
-    assert!(problem_text(&found).contains("Warning: the Secret bucket was updated at 09:30"));
+    cluster_facts.backup_secrets.insert("bucket".to_owned(), "2026-01-01T09:30:00Z".parse().unwrap());
+    assert!(problem_text(&cluster_facts).contains("Warning: the Secret bucket was updated at 09:30"));
 }
 
 #[test]
 fn harmless_changes_give_no_warning() {
-    let mut found = facts(&json!([]));
-    add_service(&mut found, json!({ "spec": { "internalTrafficPolicy": "Local", "clusterIP": "None" } }));
+    let mut cluster_facts = facts(&json!([]));
+    add_service(&mut cluster_facts, json!({ "spec": { "internalTrafficPolicy": "Local", "clusterIP": "None" } }));
     for (name, permissions) in [("monitor", "+info +ping"), ("selected", "(+GET ~a:*)"), ("news", "+@all &*")]
     {
-        found
+        cluster_facts
             .cluster
             .spec
             .users
             .push(from_value(json!({ "name": name, "permissions": permissions })).unwrap());
     }
-    assert_eq!(problem_text(&found), "");
+    assert_eq!(problem_text(&cluster_facts), "");
 }
 
 #[test]
@@ -90,35 +90,35 @@ fn faults_suppress_contradicting_ok_findings() {
         (|f| *f = facts(&condition("Degraded", "AddressUnusable")), "given stable addresses"),
     ];
     for (change, claim) in cases {
-        let mut found = facts(&json!([]));
-        assert!(printed(&found).contains(claim), "{claim}");
-        change(&mut found);
-        assert!(!printed(&found).contains(claim), "{claim}");
+        let mut cluster_facts = facts(&json!([]));
+        assert!(check_output(&cluster_facts).contains(claim), "{claim}");
+        change(&mut cluster_facts);
+        assert!(!check_output(&cluster_facts).contains(claim), "{claim}");
     }
 }
 
 #[test]
 fn reports_missing_service_once_even_when_paused() {
-    let with = |conditions: Value, outcome| {
+    let problems_with = |conditions: Value, outcome| {
         problem_text(&ClusterFacts { missing_service: Some(("a".to_owned(), outcome)), ..facts(&conditions) })
     };
     let refused = CheckResult::Refused("why".to_owned());
-    assert_eq!(with(condition("Degraded", "AddressUnusable"), refused), "Failure: why (AddressUnusable)");
+    assert_eq!(problems_with(condition("Degraded", "AddressUnusable"), refused), "Failure: why (AddressUnusable)");
     assert!(
-        with(condition("Paused", "Paused"), CheckResult::Allowed)
+        problems_with(condition("Paused", "Paused"), CheckResult::Allowed)
             .contains("Failure: the Service a is missing")
     );
-    assert_eq!(with(json!([]), CheckResult::Allowed), "");
+    assert_eq!(problems_with(json!([]), CheckResult::Allowed), "");
 }
 
 #[test]
 fn refill_suppresses_backup_advice() {
-    let mut found = closed("ShardLost", &Value::Null);
-    let status = found.cluster.status.as_mut().unwrap();
+    let mut cluster_facts = closed("ShardLost", &Value::Null);
+    let status = cluster_facts.cluster.status.as_mut().unwrap();
     status.conditions = from_value(condition("BackupReady", "BackupFailed")).unwrap();
     let loss = json!({ "time": now(), "reason": "ShardLost", "slots": "0-99", "message": "" });
     status.last_loss = from_value(loss).unwrap();
-    let text = printed(&found);
+    let text = check_output(&cluster_facts);
     assert!(
         text.contains("wait for the operator to reload these slots") && !text.contains("backup now"),
         "{text}"
@@ -127,18 +127,18 @@ fn refill_suppresses_backup_advice() {
 
 #[test]
 fn notice_remedy_comes_last() {
-    let found = facts(&json!([condition("KnownFault", "KnownFault")[0], condition("Paused", "Paused")[0]]));
-    let lines = render_summary(&found.cluster, None, &Style::plain(now()));
+    let cluster_facts = facts(&json!([condition("KnownFault", "KnownFault")[0], condition("Paused", "Paused")[0]]));
+    let lines = render_summary(&cluster_facts.cluster, None, &Style::plain(now()));
     let first = lines.iter().find(|line| line.starts_with("Action")).unwrap();
     assert!(first.contains("resume") && lines.last().unwrap().contains("spec.image"), "{lines:#?}");
 }
 
 #[test]
 fn connectivity_is_unchecked_without_pod_access() {
-    let found =
+    let cluster_facts =
         ClusterFacts { pods: Err("requires permission to list pods".to_owned()), ..facts(&json!([])) };
     assert_eq!(
-        problem_text(&found),
+        problem_text(&cluster_facts),
         "Unchecked: Pods and client connectivity: requires permission to list pods"
     );
 }

@@ -74,8 +74,8 @@ fn cluster(path: &Path) -> ValkeyCluster {
 }
 
 fn all_clusters() -> Vec<(String, ValkeyCluster)> {
-    let found = STATUSES.iter().filter_map(|path| fs::read_dir(folder(path)).ok()).flatten();
-    let mut paths: Vec<PathBuf> = found.map(|entry| entry.unwrap().path()).collect();
+    let entries = STATUSES.iter().filter_map(|path| fs::read_dir(folder(path)).ok()).flatten();
+    let mut paths: Vec<PathBuf> = entries.map(|entry| entry.unwrap().path()).collect();
     paths.sort();
     assert!(paths.len() > 20, "too few golden statuses: {}", paths.len());
     let name = |path: &Path| path.file_stem().unwrap().to_str().unwrap().to_owned();

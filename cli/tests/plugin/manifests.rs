@@ -89,10 +89,10 @@ fn accepts_all_valid_specs() {
 #[test]
 fn invalid_name_is_usage_error() {
     let server = Server::with_bodies(|_, _, _| refusal(400, "unexpected request"));
-    for words in
+    for args in
         [&["plan", "my cache", "--set", "shards=2"][..], &["status", "a?b"], &["check", "-n", "my shop"]]
     {
-        let (code, text) = server.run(words);
-        assert!(code == Some(2) && text.contains("use lowercase letters"), "{words:?}: {code:?} {text}");
+        let (code, text) = server.run(args);
+        assert!(code == Some(2) && text.contains("use lowercase letters"), "{args:?}: {code:?} {text}");
     }
 }

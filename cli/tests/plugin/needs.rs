@@ -40,13 +40,13 @@ fn quota_counts_all_pods_and_services() {
     let external = json!({ "mode": "NodePort", "domain": "example.com" });
     let spec = json!({ "shards": 3, "replicas": 1,
         "networking": { "discovery": { "preferredEndpointType": "Hostname" }, "external": external } });
-    let new = |resource, amounts| quota_verdict(resource, amounts, &Footprint::default(), &spec, false);
+    let creation_verdict = |resource, amounts| quota_verdict(resource, amounts, &Footprint::default(), &spec, false);
     assert_eq!(
-        new("services.nodeports", ["10", "1"]).refused,
+        creation_verdict("services.nodeports", ["10", "1"]).refused,
         ["the ResourceQuota team has 9 left for services.nodeports, but this requires 10; raise it"]
     );
-    assert_eq!(new("services.nodeports", ["10", "0"]), QuotaVerdict::default());
-    let full = new("pods", ["6", "0"]);
+    assert_eq!(creation_verdict("services.nodeports", ["10", "0"]), QuotaVerdict::default());
+    let full = creation_verdict("pods", ["6", "0"]);
     assert!(full.refused.is_empty() && full.notes[0].contains("the replacement Pod"), "{full:?}");
 }
 
@@ -98,8 +98,8 @@ fn plan_reports_missing_references() {
             "the ServiceAccount hidden: requires permission to get serviceaccounts",
         ),
     ] {
-        let (found, text) = server.run(&["plan", "demo", "--set", setting]);
-        assert!(found == Some(code) && text.contains(expected), "{setting}: {found:?} {text}");
+        let (exit_code, text) = server.run(&["plan", "demo", "--set", setting]);
+        assert!(exit_code == Some(code) && text.contains(expected), "{setting}: {exit_code:?} {text}");
     }
 }
 
@@ -151,9 +151,9 @@ fn certificate_must_cover_external_domain() {
         "tls": { "certificates": { "server": { "secretName": "tls" } } },
         "external": { "mode": "NodePort", "domain": "example.com" } });
     let desired = desired_of(&json!({ "shards": 1, "networking": networking }));
-    let obstacle = |outside: &str| {
+    let obstacle = |external_name: &str| {
         let ca = certificates::Ca::new("ca").unwrap();
-        let names = [format!("*.{}", labels::host_domain(&desired).unwrap()), outside.to_owned()];
+        let names = [format!("*.{}", labels::host_domain(&desired).unwrap()), external_name.to_owned()];
         let issued = ca.issue(&certificates::request("demo", &names).unwrap()).unwrap();
         let files = [("ca.crt", ca.pem), ("tls.crt", issued.pem), ("tls.key", issued.key)];
         let data = files.map(|(key, pem)| (key.to_owned(), ByteString(pem.into_bytes())));

@@ -53,12 +53,12 @@ fn redacts_sensitive_values() {
 
 #[test]
 fn redacts_commands_outside_server_container() {
-    let words = json!(["sh", "-c", "hunter2"]);
-    let probe = json!({ "exec": { "command": words } });
-    let added = json!({ "name": "backup", "command": words, "args": words, "livenessProbe": probe });
+    let args = json!(["sh", "-c", "hunter2"]);
+    let probe = json!({ "exec": { "command": args } });
+    let added = json!({ "name": "backup", "command": args, "args": args, "livenessProbe": probe });
     let header = json!([{ "name": "Authorization", "value": "hunter2" }]);
     let probed = json!({ "name": "web", "livenessProbe": { "httpGet": { "httpHeaders": header } } });
-    let spec = json!({ "exporter": { "args": words }, "containers": [added, probed] });
+    let spec = json!({ "exporter": { "args": args }, "containers": [added, probed] });
     let text = redacted_yaml(json!({ "metadata": { "name": "demo" }, "spec": spec })).unwrap();
     assert!(!text.contains("hunter2") && text.contains("Authorization"), "{text}");
     let server = json!({ "name": "server", "command": ["valkey-server"], "preStop": probe });

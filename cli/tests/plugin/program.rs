@@ -46,15 +46,15 @@ impl Server {
         Self { kubeconfig }
     }
 
-    fn command(&self, words: &[&str]) -> Command {
+    fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_kubectl-valkey"));
-        command.env_clear().env("KUBECONFIG", &self.kubeconfig).args(words).stdin(Stdio::null());
+        command.env_clear().env("KUBECONFIG", &self.kubeconfig).args(args).stdin(Stdio::null());
         command
     }
 
     /// Runs the plugin. Returns its exit code and its combined stdout and stderr.
-    pub(crate) fn run(&self, words: &[&str]) -> (Option<i32>, String) {
-        let Output { status, stdout, stderr } = self.command(words).output().unwrap();
+    pub(crate) fn run(&self, args: &[&str]) -> (Option<i32>, String) {
+        let Output { status, stdout, stderr } = self.command(args).output().unwrap();
         (status.code(), String::from_utf8([stdout, stderr].concat()).unwrap())
     }
 }
@@ -68,8 +68,8 @@ impl Drop for Server {
 /// Answers one request, and closes the connection.
 fn serve(mut stream: &TcpStream, handler: &Handler) {
     let mut reader = BufReader::new(stream);
-    let (mut first, mut length) = (String::new(), 0);
-    reader.read_line(&mut first).unwrap();
+    let (mut request_line, mut length) = (String::new(), 0);
+    reader.read_line(&mut request_line).unwrap();
     loop {
         let mut line = String::new();
         reader.read_line(&mut line).unwrap();
@@ -79,10 +79,10 @@ fn serve(mut stream: &TcpStream, handler: &Handler) {
         }
         length = line.strip_prefix("content-length: ").map_or(length, |text| text.parse().unwrap());
     }
-    let mut sent = vec![0; length];
-    reader.read_exact(&mut sent).unwrap();
-    let mut words = first.split([' ', '?']);
-    let (code, body) = handler(words.next().unwrap(), words.next().unwrap(), str::from_utf8(&sent).unwrap());
+    let mut request_body = vec![0; length];
+    reader.read_exact(&mut request_body).unwrap();
+    let mut tokens = request_line.split([' ', '?']);
+    let (code, body) = handler(tokens.next().unwrap(), tokens.next().unwrap(), str::from_utf8(&request_body).unwrap());
     let head = format!("HTTP/1.1 {code} -\r\nconnection: close\r\ncontent-length: {}\r\n\r\n", body.len());
     stream.write_all((head + &body).as_bytes()).unwrap();
 }
@@ -104,7 +104,7 @@ pub(crate) fn demo() -> Value {
 fn exit_codes_distinguish_usage_and_access_errors() {
     let server =
         Server::new(|_, _| refusal(403, r#"forbidden: User "u" cannot list resource "valkeyclusters""#));
-    for (words, code, expected) in [
+    for (args, code, expected) in [
         (&["rights", "foo"][..], 2, "rotate-passwords"),
         (&["gone", "demo", "abc"], 2, "40 hexadecimal digits"),
         (&["plan", "-f", "missing.yaml"], 2, "missing.yaml: No such file"),
@@ -113,8 +113,8 @@ fn exit_codes_distinguish_usage_and_access_errors() {
         (&["rights", "status"], 0, "namespace: shop"),
         (&["rights", "status", "-n", "other"], 0, "namespace: other"),
     ] {
-        let (exit_code, text) = server.run(words);
-        assert!(exit_code == Some(code) && text.contains(expected), "{words:?}: {exit_code:?} {text}");
+        let (exit_code, text) = server.run(args);
+        assert!(exit_code == Some(code) && text.contains(expected), "{args:?}: {exit_code:?} {text}");
     }
 }
 
@@ -127,8 +127,8 @@ fn missing_login_suggests_users() {
         Some("demo") => (200, object.to_string()),
         _ => (200, json!({ "metadata": {}, "items": [] }).to_string()),
     });
-    for words in [&["cli", "demo", "--pod", "a", "--", "get", "a"][..], &["probe", "demo", "--for", "1s"]] {
-        let (code, text) = server.run(words);
+    for args in [&["cli", "demo", "--pod", "a", "--", "get", "a"][..], &["probe", "demo", "--for", "1s"]] {
+        let (code, text) = server.run(args);
         assert!(
             code != Some(0) && text.contains("this cluster requires authentication; add --user app\n"),
             "{code:?} {text}"

@@ -17,16 +17,16 @@ fn condition(type_: &str, status: &str, reason: &str, message: &str) -> Value {
     json!({ "type": type_, "status": status, "reason": reason, "message": message, "lastTransitionTime": now() })
 }
 
-fn check(found: &ClusterFacts) -> Vec<String> {
-    render_findings(&check_cluster(found, &Ok(Vec::new()), now()), false, &Style::plain(now()))
+fn check(cluster_facts: &ClusterFacts) -> Vec<String> {
+    render_findings(&check_cluster(cluster_facts, &Ok(Vec::new()), now()), false, &Style::plain(now()))
 }
 
 #[test]
 fn each_problem_has_its_own_action() {
     let message = "a is wrong (x; set y); correct a; also: b is missing; create b";
-    let found = facts(&json!([condition("Degraded", "True", "SettingRefused", message)]));
+    let cluster_facts = facts(&json!([condition("Degraded", "True", "SettingRefused", message)]));
     assert_eq!(
-        render_summary(&found.cluster, None, &Style::plain(now())),
+        render_summary(&cluster_facts.cluster, None, &Style::plain(now())),
         [
             "Problem    a is wrong (x; set y)",
             "Action     correct a",
@@ -38,38 +38,38 @@ fn each_problem_has_its_own_action() {
 
 #[test]
 fn check_sorts_and_deduplicates_failures() {
-    let mut found = facts(&json!([
+    let mut cluster_facts = facts(&json!([
         condition("KnownFault", "True", "KnownFault", "a bug"),
         condition("BackupReady", "False", "BackupFailed", "no backup Pod; set its CPU"),
         condition("ContinuousBackupReady", "False", "JournalInterrupted", "no journal Pod; set its CPU"),
     ]));
-    found.backup_needs = vec![CheckResult::Refused(Advice::new("no Pod", "set its CPU")); 2];
-    let lines = check(&found);
+    cluster_facts.backup_needs = vec![CheckResult::Refused(Advice::new("no Pod", "set its CPU")); 2];
+    let lines = check(&cluster_facts);
     assert!(lines[1].starts_with("  failure    backups are failing: no backup Pod"), "{lines:#?}");
     assert!(lines.last().unwrap().starts_with("1 failure, 1 warning") && lines.len() == 6, "{lines:#?}");
 }
 
 #[test]
 fn failed_verification_fails_check() {
-    let found = facts(&json!([condition("BackupReady", "False", "VerificationFailed", "unknown key")]));
-    assert_eq!(problem_text(&found), "Failure: unknown key (VerificationFailed)");
+    let cluster_facts = facts(&json!([condition("BackupReady", "False", "VerificationFailed", "unknown key")]));
+    assert_eq!(problem_text(&cluster_facts), "Failure: unknown key (VerificationFailed)");
 }
 
 #[test]
 fn warns_about_risky_restores_and_requests() {
-    let mut found = facts(&json!([]));
+    let mut cluster_facts = facts(&json!([]));
     let storage = json!({ "persistentVolumeClaim": { "claimName": "backups" } });
-    found.cluster.spec = from_value(json!({
+    cluster_facts.cluster.spec = from_value(json!({
         "shards": 1,
         "resources": { "requests": { "memory": "128Mi" }, "limits": { "memory": "1Gi" } },
         "restore": { "backup": { "pointInTime": "2026-01-01T00:00:00Z", "storage": storage } },
     }))
     .unwrap();
-    let notes = forecast_creation(&found.cluster).notes.join("\n");
+    let notes = forecast_creation(&cluster_facts.cluster).notes.join("\n");
     assert!(notes.contains("readable without a password") && notes.contains("below the limit"), "{notes}");
-    found.cluster.status.as_mut().unwrap().last_restore =
+    cluster_facts.cluster.status.as_mut().unwrap().last_restore =
         from_value(json!({ "finishedAt": now(), "keys": 1 })).unwrap();
-    let text = problem_text(&found);
+    let text = problem_text(&cluster_facts);
     assert!(text.contains("without the writes after 2026") && text.contains("below the limit"), "{text}");
 }
 

@@ -49,7 +49,7 @@ fn selects_manifest_by_name_and_namespace() {
     let cluster_yaml =
         |name: &str| format!("kind: ValkeyCluster\nmetadata: {{name: {name}, namespace: shop}}\n---\n");
     let both = format!("kind: Secret\n---\n{}{}", cluster_yaml("a"), cluster_yaml("b"));
-    let name = |found: anyhow::Result<Value>| found.unwrap()["metadata"]["name"].clone();
+    let name = |selected: anyhow::Result<Value>| selected.unwrap()["metadata"]["name"].clone();
     assert_eq!(name(select_cluster(&both, Some("b"), None)), "b");
     assert_eq!(name(select_cluster(&cluster_yaml("a"), None, Some("shop"))), "a");
     let list = "kind: List\nitems: [{kind: ValkeyCluster, metadata: {name: a}}]";

@@ -51,17 +51,17 @@ fn start_command(head: &str, folder: &Path) -> Child {
         })
     };
     let pairs = head.split(' ').nth(1).unwrap().split(['?', '&']);
-    let words: Vec<String> = pairs.filter_map(|pair| pair.strip_prefix("command=")).map(decode).collect();
-    let mut command = Command::new(&words[0]);
-    command.args(&words[1..]).env("PATH", format!("{}:/usr/bin:/bin", folder.display()));
+    let args: Vec<String> = pairs.filter_map(|pair| pair.strip_prefix("command=")).map(decode).collect();
+    let mut command = Command::new(&args[0]);
+    command.args(&args[1..]).env("PATH", format!("{}:/usr/bin:/bin", folder.display()));
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
 }
 
 /// Acts as the kubelet: forwards input to the process, then sends its output and status when it exits.
 fn serve_exec(mut socket: WebSocket<Tls>, mut process: Child) {
     let mut stdin = process.stdin.take();
-    let (ended, end) = mpsc::channel();
-    std::thread::spawn(move || ended.send(process.wait_with_output().unwrap()));
+    let (output_sender, output_receiver) = mpsc::channel();
+    std::thread::spawn(move || output_sender.send(process.wait_with_output().unwrap()));
     socket.get_ref().sock.set_read_timeout(Some(Duration::from_millis(10))).unwrap();
     let output = loop {
         match socket.read() {
@@ -71,7 +71,7 @@ fn serve_exec(mut socket: WebSocket<Tls>, mut process: Child) {
             // The client has closed all streams.
             _ => return,
         }
-        if let Ok(output) = end.try_recv() {
+        if let Ok(output) = output_receiver.try_recv() {
             break output;
         }
     };
@@ -111,7 +111,7 @@ fn cli_relays_streams_and_exit_code() {
         env.install("valkey-cli", VALKEY_CLI);
         let (proxy, tunnels) = http_proxy(env.port);
         let long = "x".repeat(20_000);
-        for (words, input, code, expected) in [
+        for (args, input, code, expected) in [
             ("-- ping", "", 0, "PONG\n".to_owned()),
             ("-- wrong", "", 1, "unknown\n".to_owned()),
             ("--", "get a\nget b", 0, "<get a\nget b>\n".to_owned()),
@@ -119,9 +119,9 @@ fn cli_relays_streams_and_exit_code() {
             ("-- -x set a", &long, 0, format!("<{long}>\n")),
         ] {
             env.write("input", input);
-            let mut command = env.command(&format!("cli demo --pod p {words}"));
+            let mut command = env.command(&format!("cli demo --pod p {args}"));
             command.env("HTTPS_PROXY", &proxy).stdin(std::fs::File::open(env.folder.join("input")).unwrap());
-            assert_eq!(outcome(&command.output().unwrap()), (Some(code), expected), "v{version} {words}");
+            assert_eq!(outcome(&command.output().unwrap()), (Some(code), expected), "v{version} {args}");
             assert_eq!(tunnels.take().len(), env.requests.take().len());
         }
         // A command given as arguments must not wait for stdin to close.
@@ -142,7 +142,7 @@ fn exec_without_exit_status_fails() {
         socket.send(on_channel(3, status.to_string().as_bytes())).unwrap();
         read_to_close(socket);
     };
-    for (end, expected) in
+    for (end_session, expected) in
         [(closed, "without a result"), (drop, "without a result"), (refused, "container not found")]
     {
         let env = with_exec(4, move |_, socket| end(socket));
@@ -193,12 +193,12 @@ fn port_forward_uses_proxy_and_reports_denial() {
 
 #[tokio::test]
 async fn resolves_hostnames_of_new_pods() {
-    let lists = AtomicUsize::new(0);
+    let list_requests = AtomicUsize::new(0);
     let env = TestEnv::with(move |head, mut stream| {
         if head.contains("/services") {
             return reply(head, &mut stream, 403, &json!({}));
         }
-        match lists.fetch_add(1, Ordering::Relaxed) {
+        match list_requests.fetch_add(1, Ordering::Relaxed) {
             0 => reply(head, &mut stream, 200, &pod_list("valkey-demo-0-0", "10.0.0.7")),
             1 => reply(head, &mut stream, 500, &json!({})),
             _ => reply(head, &mut stream, 200, &pod_list("valkey-demo-0-1", "10.0.0.8")),
@@ -209,17 +209,17 @@ async fn resolves_hostnames_of_new_pods() {
     };
     env.configure(direct);
     let kubeconfig = env.folder.join("config");
-    let words = ["kubectl valkey", "status", "--kubeconfig", kubeconfig.to_str().unwrap()];
-    let connection = Connection::open(&Arguments::parse_from(words).selection).await.unwrap();
+    let args = ["kubectl valkey", "status", "--kubeconfig", kubeconfig.to_str().unwrap()];
+    let connection = Connection::open(&Arguments::parse_from(args).selection).await.unwrap();
     let cluster = ValkeyCluster::new("demo", ValkeyClusterSpec::default());
     let map = member_addresses(&connection, &cluster).await.unwrap();
     let find = |host: &str| map(&Endpoint { host: host.to_owned(), port: 6379 }).map(|at| at.to_string());
     assert_eq!(find("valkey-demo-0-0.nodes.shop.svc.cluster.local").as_deref(), Some("10.0.0.7:6379"));
     assert_eq!(find("fd00::7").as_deref(), Some("[fd00::7]:6379"));
-    let found = async {
+    let wait_for_new_pod = async {
         while find("valkey-demo-0-1.nodes.shop.svc.cluster.local").as_deref() != Some("10.0.0.8:6379") {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(Duration::from_mins(1), found).await.unwrap();
+    tokio::time::timeout(Duration::from_mins(1), wait_for_new_pod).await.unwrap();
 }

@@ -98,10 +98,10 @@ impl TestEnv {
     }
 
     /// Returns a plugin command with these space-separated arguments and a clean environment.
-    pub(crate) fn command(&self, words: &str) -> Command {
+    pub(crate) fn command(&self, args: &str) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_kubectl-valkey"));
         command.env_clear().env("KUBECONFIG", "config").env("HOME", &self.folder).env("PATH", &self.folder);
-        command.current_dir(&self.folder).args(words.split(' ')).stdin(Stdio::null());
+        command.current_dir(&self.folder).args(args.split(' ')).stdin(Stdio::null());
         command
     }
 
@@ -194,10 +194,10 @@ pub(crate) fn default_reply(head: &str, stream: &mut Tls) {
     reply(head, stream, 200, &body);
 }
 
-/// Starts an HTTP proxy that tunnels every request to the local port `to`. Returns its address and
+/// Starts an HTTP proxy that tunnels every request to the local port `upstream_port`. Returns its address and
 /// request log.
-pub(crate) fn http_proxy(to: u16) -> (String, RequestLog) {
-    proxy(to, |socket| {
+pub(crate) fn http_proxy(upstream_port: u16) -> (String, RequestLog) {
+    proxy(upstream_port, |socket| {
         let head = read_head(socket).unwrap();
         socket.write_all(b"HTTP/1.1 200 OK\r\n\r\n").unwrap();
         head
@@ -205,8 +205,8 @@ pub(crate) fn http_proxy(to: u16) -> (String, RequestLog) {
 }
 
 /// Starts an IPv4 SOCKS proxy (RFC 1928) that logs each requested destination.
-pub(crate) fn socks_proxy(to: u16) -> (String, RequestLog) {
-    proxy(to, |socket| {
+pub(crate) fn socks_proxy(upstream_port: u16) -> (String, RequestLog) {
+    proxy(upstream_port, |socket| {
         socket.read_exact(&mut [0; 3]).unwrap();
         socket.write_all(&[5, 0]).unwrap();
         let mut request = [0; 10];

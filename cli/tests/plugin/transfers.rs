@@ -187,8 +187,8 @@ fn plan_rejects_broken_backup_config() {
         "schedule=0 24 * * *",
     ];
     let settings = fields.map(|field| format!("--set=backup.{field}"));
-    let words: Vec<&str> = ["plan", "demo"].into_iter().chain(settings.iter().map(String::as_str)).collect();
-    let (code, text) = server.run(&words);
+    let args: Vec<&str> = ["plan", "demo"].into_iter().chain(settings.iter().map(String::as_str)).collect();
+    let (code, text) = server.run(&args);
     for refusal in [
         "the Secret half has no key AWS_SECRET_ACCESS_KEY",
         "the Secret missing does not exist, and no encrypted backup",
@@ -366,10 +366,10 @@ fn forecast(object: Value, spec: &Value) -> Forecast {
 
 #[test]
 fn plan_leaves_restore_size_unchecked() {
-    let with = remarks(&forecast_creation(&parsed(importing(false))));
+    let with_restore = remarks(&forecast_creation(&parsed(importing(false))));
     assert!(
-        with.contains("clients are rejected until") && with.contains("fits in any slot layout"),
-        "{with}"
+        with_restore.contains("clients are rejected until") && with_restore.contains("fits in any slot layout"),
+        "{with_restore}"
     );
     assert!(!remarks(&forecast_creation(&parsed(demo()))).contains("restore"));
 }

@@ -19,7 +19,7 @@ use crate::render::backups::listed_backups;
 use crate::terminal::{print_line, print_note};
 
 /// Maximum number of patch attempts. Any concurrent status update causes a conflict.
-const ATTEMPTS: usize = 10;
+const MAX_PATCH_ATTEMPTS: usize = 10;
 
 fn keep_spec(cluster: &ValkeyCluster) -> KeepSpec {
     cluster.spec.backup.as_ref().map(|backup| backup.keep.clone()).unwrap_or_default()
@@ -34,14 +34,14 @@ fn is_held(cluster: &ValkeyCluster, backup: &str) -> bool {
 async fn change_list(
     connection: &Connection,
     name: &str,
-    list: &str,
+    list_field: &str,
     change: impl Fn(&ValkeyCluster) -> Result<Vec<String>>,
 ) -> Result<ValkeyCluster> {
-    for _ in 0..ATTEMPTS {
+    for _ in 0..MAX_PATCH_ATTEMPTS {
         let cluster = cluster_with_backups(connection, name).await?;
         let names = Some(change(&cluster)?).filter(|names| !names.is_empty());
         let version = json!({ "resourceVersion": cluster.resource_version() });
-        let patch = json!({ "metadata": version, "spec": { "backup": { "keep": { list: names } } } });
+        let patch = json!({ "metadata": version, "spec": { "backup": { "keep": { list_field: names } } } });
         match connection.patch(name, &patch, false).await {
             Ok(_) => return Ok(cluster),
             Err(kube::Error::Api(status)) if status.is_conflict() => {}
@@ -116,9 +116,9 @@ pub(super) async fn release(
     if wait.no_wait {
         return Ok(true);
     }
-    let reached = |cluster: &ValkeyCluster| (!is_held(cluster, backup)).then_some(true);
+    let is_released = |cluster: &ValkeyCluster| (!is_held(cluster, backup)).then_some(true);
     let is_recorded =
-        follow_until(connection, name, "a new backup to record the release", Some(wait.timeout), reached)
+        follow_until(connection, name, "a new backup to record the release", Some(wait.timeout), is_released)
             .await?;
     if is_recorded {
         print_line(&format!("backup {backup} is released"));

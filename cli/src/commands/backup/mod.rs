@@ -48,11 +48,11 @@ async fn request_backup(connection: &Connection, args: &RequestArguments) -> Res
         return Ok(true);
     }
     let mut final_status = BackupStatus::default();
-    let reached = |cluster: &ValkeyCluster| {
+    let check_done = |cluster: &ValkeyCluster| {
         final_status = status_for_request(&request, &before, cluster)?.clone();
         Some(true)
     };
-    if !follow_until(connection, &args.name, "the backup to complete", Some(args.wait.timeout), reached)
+    if !follow_until(connection, &args.name, "the backup to complete", Some(args.wait.timeout), check_done)
         .await?
     {
         return Ok(false);

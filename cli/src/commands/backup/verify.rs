@@ -25,8 +25,8 @@ pub(super) async fn verify_backup(
         return Err(Failure::Usage("invalid backup name; see kubectl valkey backup list".to_owned()).into());
     }
     let cluster = connection.cluster(&args.name).await?;
-    let restores = cluster.spec.restore.as_ref().is_some_and(|restore| restore.backup.is_some());
-    if cluster.spec.backup.is_none() && !restores {
+    let restores_backup = cluster.spec.restore.as_ref().is_some_and(|restore| restore.backup.is_some());
+    if cluster.spec.backup.is_none() && !restores_backup {
         let why = format!("{} has no backups: set spec.backup.storage to a bucket or a volume", args.name);
         return Err(Failure::Refused(why).into());
     }
@@ -37,12 +37,12 @@ pub(super) async fn verify_backup(
         return Ok(true);
     }
     let mut verification = None;
-    let reached = |cluster: &ValkeyCluster| {
+    let check_done = |cluster: &ValkeyCluster| {
         verification =
             cluster.status.as_ref()?.last_verification.clone().filter(|last| last.request == request);
         verification.as_ref().map(|_| true)
     };
-    follow_until(connection, &args.name, "the backup verification", Some(args.wait.timeout), reached).await?;
+    follow_until(connection, &args.name, "the backup verification", Some(args.wait.timeout), check_done).await?;
     match verification {
         Some(last) if last.result == VerificationResult::Intact => {
             print_sentence(&last.message);

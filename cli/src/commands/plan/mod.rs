@@ -117,10 +117,10 @@ fn manifest_metadata(name: &str, manifest: Option<&Value>) -> ObjectMeta {
 
 /// Returns the spec patch that `kubectl apply` would send for a manifest.
 fn manifest_patch(cluster: Option<&ValkeyCluster>, manifest: &Value) -> Value {
-    let before = cluster
+    let last_applied = cluster
         .and_then(|cluster| serde_json::from_str::<Value>(cluster.annotations().get(LAST_APPLIED)?).ok());
     let spec = manifest.get("spec").cloned().unwrap_or_else(|| json!({}));
-    change::kubectl_apply_patch(&spec, before.as_ref().and_then(|value| value.get("spec")))
+    change::kubectl_apply_patch(&spec, last_applied.as_ref().and_then(|value| value.get("spec")))
 }
 
 /// Forecasts the impact of a spec patch. If `old` is `None`, the patch is a new cluster's entire spec.
@@ -176,11 +176,11 @@ async fn dry_run_patch(
     let spec = old.map_or_else(|| Ok(json!({})), |old| serde_json::to_value(&old.spec));
     let mut spec = spec.map_err(|why| anyhow!("the spec is unreadable: {why}"))?;
     json_patch::merge(&mut spec, patch);
-    let local = match with_spec(old.unwrap_or(&empty), &spec) {
-        Ok(local) => local,
+    let patched = match with_spec(old.unwrap_or(&empty), &spec) {
+        Ok(patched) => patched,
         Err(why) => return Ok(Err(why)),
     };
-    let spec = change::with_types(patch, &serde_json::to_value(&local.spec)?);
+    let spec = change::with_types(patch, &serde_json::to_value(&patched.spec)?);
     let (result, verb) = match old {
         Some(_) => {
             (connection.patch(name, &json!({ "metadata": metadata, "spec": spec }), true).await, "patch")
@@ -188,9 +188,9 @@ async fn dry_run_patch(
         None => (connection.dry_run_create(metadata.clone(), spec).await, "create"),
     };
     match result {
-        Ok(admitted) => Ok(Ok((ValkeyCluster { spec: admitted.spec, ..local }, None))),
+        Ok(admitted) => Ok(Ok((ValkeyCluster { spec: admitted.spec, ..patched }, None))),
         Err(kube::Error::Api(status)) if lacks_permission(&status) => Ok(Ok((
-            local,
+            patched,
             Some(format!("API server validation: requires permission to {verb} valkeyclusters.valkey.io")),
         ))),
         Err(kube::Error::Api(status)) => Ok(Err(status.message.clone())),

@@ -78,7 +78,7 @@ fn add_results(forecast: &mut Forecast, results: Vec<CheckResult<impl Display>>,
         let (list, text) = match (outcome, note_prefix) {
             (CheckResult::Allowed, _) => continue,
             (CheckResult::Refused(why), None) => (&mut forecast.refused, why.to_string()),
-            (CheckResult::Refused(why), Some(start)) => (&mut forecast.notes, format!("{start}: {why}")),
+            (CheckResult::Refused(why), Some(prefix)) => (&mut forecast.notes, format!("{prefix}: {why}")),
             (CheckResult::Doubtful(why), _) => (&mut forecast.notes, why.to_string()),
             (CheckResult::Skipped(why), _) => (&mut forecast.unchecked, why),
         };
