@@ -58,9 +58,9 @@ fn mutate(text: &str, others: &[String], rng: &mut StdRng) -> String {
         match rng.random_range(0..6) {
             0 => drop(chars.drain(at..end)),
             1 => {
-                let again: Vec<char> = chars[at..end].to_vec();
+                let repeated: Vec<char> = chars[at..end].to_vec();
                 let times = rng.random_range(1..50);
-                chars.splice(at..at, (0..times).flat_map(|_| again.clone()));
+                chars.splice(at..at, (0..times).flat_map(|_| repeated.clone()));
             }
             2 => chars.truncate(at),
             3 if at < chars.len() => chars[at] = char::from(rng.random_range(0_u8..128)),

@@ -14,7 +14,7 @@ use valkey_cluster_core::model::{Desired, FailureBackoff, NodeStep, Snapshot, Sp
 use valkey_cluster_core::plan::plan;
 use valkey_cluster_core::resources::pod_revision;
 
-const SPECS: usize = 900;
+const SPEC_COUNT: usize = 900;
 
 /// Reads the object as the operator's watch does.
 fn cluster(spec: &Value) -> ValkeyCluster {
@@ -32,10 +32,10 @@ fn cluster_with_crashed_primary(shards: u16) -> Snapshot {
         .unwrap()
 }
 
-fn steps_with(mut s: Snapshot, desired: Desired) -> Vec<Step> {
-    s.revision = pod_revision(&desired);
-    s.desired.spec = desired;
-    plan(&s, &FailureBackoff::default()).steps.into_iter().map(|proposal| proposal.step).collect()
+fn steps_with(mut snapshot: Snapshot, desired: Desired) -> Vec<Step> {
+    snapshot.revision = pod_revision(&desired);
+    snapshot.desired.spec = desired;
+    plan(&snapshot, &FailureBackoff::default()).steps.into_iter().map(|proposal| proposal.step).collect()
 }
 
 fn promoted_pod(steps: &[Step]) -> Option<&str> {
@@ -50,7 +50,7 @@ fn crash_fails_over_with_any_spec() {
     let crd = serde_json::to_value(api::crd()).unwrap();
     let schema = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
     let (mut rng, mut invalid) = (StdRng::seed_from_u64(1), 0);
-    for shards in [1, 2, 3].into_iter().cycle().take(SPECS) {
+    for shards in [1, 2, 3].into_iter().cycle().take(SPEC_COUNT) {
         let before = json!({"shards": shards, "replicas": 1});
         let mut spec = before.clone();
         let generated = generate_object(schema, &mut |n| rng.random_range(0..n)).object;
@@ -82,7 +82,7 @@ fn crash_fails_over_with_any_spec() {
             );
         }
     }
-    assert!((SPECS / 5..SPECS * 4 / 5).contains(&invalid), "{invalid} of {SPECS} specs are invalid");
+    assert!((SPEC_COUNT / 5..SPEC_COUNT * 4 / 5).contains(&invalid), "{invalid} of {SPEC_COUNT} specs are invalid");
 }
 
 #[test]

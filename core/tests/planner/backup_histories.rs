@@ -13,8 +13,8 @@ use valkey_cluster_core::model::transfer::catalog::{Backup, Catalog, Clocks, Con
 use valkey_cluster_core::model::transfer::{HoldReason, LineageCause, Origin, Retention};
 use valkey_cluster_core::model::{ClusterKey, Fingerprint, Moment, Slots};
 
-const HOUR: i64 = 3_600_000;
-const YEAR: i64 = 365 * 24 * HOUR;
+const HOUR_MS: i64 = 3_600_000;
+const YEAR_MS: i64 = 365 * 24 * HOUR_MS;
 
 struct Cluster {
     key: ClusterKey,
@@ -33,7 +33,7 @@ struct World {
     now: Moment,
     /// The clock skews of the Pod, the operator and the storage. Only one clock is ever wrong.
     skews: [i64; 3],
-    wrong_clock: usize,
+    skewed_clock: usize,
     clusters: Vec<Cluster>,
     manifests: BTreeMap<String, (Backup, Ledger)>,
     /// The parent and the true time of each backup that was ever made.
@@ -44,15 +44,15 @@ struct World {
 }
 
 /// How often each outcome has occurred.
-type Counts = BTreeMap<&'static str, usize>;
+type OutcomeCounts = BTreeMap<&'static str, usize>;
 
 impl World {
     fn new(seed: u64) -> Self {
         let mut rng = StdRng::seed_from_u64(seed);
         let mut world = Self {
-            wrong_clock: rng.random_range(0..3),
+            skewed_clock: rng.random_range(0..3),
             rng,
-            now: Moment(10 * YEAR),
+            now: Moment(10 * YEAR_MS),
             skews: [0; 3],
             clusters: Vec::new(),
             manifests: BTreeMap::new(),
@@ -81,9 +81,9 @@ impl World {
 
     fn catalog(&self) -> Catalog {
         let (mut backups, mut ledger) = (Vec::new(), Ledger::default());
-        for (backup, known) in self.manifests.values().cloned() {
+        for (backup, manifest_ledger) in self.manifests.values().cloned() {
             backups.push(backup);
-            ledger.merge(known);
+            ledger.merge(manifest_ledger);
         }
         Catalog::new(backups, ledger, BTreeMap::new())
     }
@@ -95,7 +95,7 @@ impl World {
 
     /// Returns a backup without a lineage, and records its parent.
     fn snapshot(&mut self, index: usize) -> Backup {
-        self.now = self.now.plus_ms(self.rng.random_range(HOUR..12 * HOUR));
+        self.now = self.now.plus_ms(self.rng.random_range(HOUR_MS..12 * HOUR_MS));
         let (clocks, cluster) = (self.clocks(), &mut self.clusters[index]);
         let name = format!("{:015}-{}", clocks.pod.0, cluster.key.uid);
         self.true_history.insert(name.clone(), (cluster.parent.replace(name.clone()), self.now));
@@ -114,7 +114,7 @@ impl World {
         }
     }
 
-    fn back_up(&mut self, index: usize, counts: &mut Counts) {
+    fn back_up(&mut self, index: usize, counts: &mut OutcomeCounts) {
         let (mut backup, mut catalog, now) = (self.snapshot(index), self.catalog(), self.clocks());
         let cluster = &mut self.clusters[index];
         let has_lost_keys = std::mem::take(&mut cluster.is_flushed);
@@ -129,7 +129,7 @@ impl World {
             );
             assert!(!cluster.keep.pinned.contains(&name), "{name} is pinned and should not expire");
             assert!(
-                self.now.since(self.true_history[&name].1) > i64::from(cluster.keep.days) * 24 * HOUR,
+                self.now.since(self.true_history[&name].1) > i64::from(cluster.keep.days) * 24 * HOUR_MS,
                 "{name} is too recent to expire"
             );
             assert_eq!(self.manifests.remove(&name).unwrap().0.cluster, cluster.key);
@@ -170,7 +170,7 @@ impl World {
     /// Loses a shard during a backup that finishes before the operator can stop it. With
     /// `keep.last: 1`, only the key count comparison stops the damaged backup from deleting its
     /// predecessor.
-    fn lose_shard_during_backup(&mut self, index: usize, counts: &mut Counts) {
+    fn lose_shard_during_backup(&mut self, index: usize, counts: &mut OutcomeCounts) {
         let cluster = &mut self.clusters[index];
         let last_good = cluster.newest_in_status.clone();
         self.pre_loss_backups.extend(cluster.parent.clone().filter(|_| last_good.is_some()));
@@ -201,7 +201,7 @@ impl World {
         self.clusters[index] = cluster;
     }
 
-    fn release_all(&mut self, index: usize, counts: &mut Counts) {
+    fn release_all(&mut self, index: usize, counts: &mut OutcomeCounts) {
         self.back_up(index, counts);
         let held = self.catalog().held(&self.clusters[index].key).into_iter().map(|held| held.backup.name);
         self.clusters[index].keep.released = held.collect();
@@ -216,7 +216,7 @@ impl World {
 
     /// Checks that `latest` only selects a backup if every other backup is its ancestor or was released
     /// by the user.
-    fn check_latest(&self, counts: &mut Counts) {
+    fn check_latest(&self, counts: &mut OutcomeCounts) {
         let (catalog, key) = (self.catalog(), &self.clusters[0].key);
         let outcome = match catalog.latest(key, false) {
             Ok(Some(chosen)) => {
@@ -239,7 +239,7 @@ impl World {
     }
 
     /// Starts with backups from a release that predates lineages, possibly losing a shard between them.
-    fn upgrade_from_earlier_release(&mut self, counts: &mut Counts) {
+    fn upgrade_from_earlier_release(&mut self, counts: &mut OutcomeCounts) {
         let lost_before = self.rng.random_range(1..8);
         for number in 0..4 {
             if number == lost_before {
@@ -252,7 +252,7 @@ impl World {
         self.back_up(0, counts);
     }
 
-    fn step(&mut self, writers: usize, counts: &mut Counts) {
+    fn step(&mut self, writers: usize, counts: &mut OutcomeCounts) {
         let index = self.rng.random_range(0..writers);
         match self.rng.random_range(0..20) {
             0 => self.lose_shard(index),
@@ -266,7 +266,7 @@ impl World {
             7 => {
                 self.clusters[index].keep.pinned.extend(self.manifests.keys().choose(&mut self.rng).cloned());
             }
-            8 | 9 => self.skews[self.wrong_clock] = self.rng.random_range(-1..=1) * YEAR,
+            8 | 9 => self.skews[self.skewed_clock] = self.rng.random_range(-1..=1) * YEAR_MS,
             _ => self.back_up(index, counts),
         }
     }
@@ -274,7 +274,7 @@ impl World {
 
 #[test]
 fn retention_and_latest_respect_lineages() {
-    let mut counts = Counts::new();
+    let mut counts = OutcomeCounts::new();
     for seed in 0..600 {
         println!("seed {seed}");
         let mut world = World::new(seed);
@@ -354,7 +354,7 @@ fn loss_detection_uses_keys_and_bytes() {
 /// Returns two clusters with the same name in one directory. The second is restored from the first.
 fn production_and_clone() -> (World, String) {
     let mut world = World::new(0);
-    world.back_up(0, &mut Counts::new());
+    world.back_up(0, &mut OutcomeCounts::new());
     let (source, mut copy) = (world.clusters[0].parent.clone(), world.new_cluster("shop"));
     copy.origin = Origin {
         mark: Fingerprint::new("copy"),
@@ -364,24 +364,24 @@ fn production_and_clone() -> (World, String) {
     };
     (copy.parent, copy.keep) = (source.clone(), Retention::new(1, 0));
     world.clusters[1] = copy;
-    world.back_up(1, &mut Counts::new());
+    world.back_up(1, &mut OutcomeCounts::new());
     (world, source.unwrap())
 }
 
 #[test]
 fn clone_never_supersedes_pre_loss_backup() {
-    let (mut world, good) = production_and_clone();
+    let (mut world, pre_loss_backup) = production_and_clone();
     world.lose_shard(0);
     world.clusters[0].keep.released = world.clusters[1].parent.iter().cloned().collect();
-    world.back_up(0, &mut Counts::new());
-    assert!(world.catalog().latest(&world.clusters[0].key, false).unwrap_err().contains(&good));
+    world.back_up(0, &mut OutcomeCounts::new());
+    assert!(world.catalog().latest(&world.clusters[0].key, false).unwrap_err().contains(&pre_loss_backup));
 }
 
 #[test]
 fn detects_shared_directory_despite_frequent_backups() {
     let (mut world, _) = production_and_clone();
     for index in [0, 1, 1] {
-        world.back_up(index, &mut Counts::new());
+        world.back_up(index, &mut OutcomeCounts::new());
     }
     let held = world.catalog().held(&world.clusters[1].key);
     assert_eq!(held.iter().map(|held| held.reason).collect::<Vec<_>>(), [HoldReason::OtherCluster]);
@@ -390,7 +390,7 @@ fn detects_shared_directory_despite_frequent_backups() {
 #[test]
 fn legacy_backup_is_latest_after_rollback() {
     let mut world = World::new(0);
-    world.back_up(0, &mut Counts::new());
+    world.back_up(0, &mut OutcomeCounts::new());
     let newest = world.snapshot(0);
     world.manifests.insert(newest.name.clone(), (newest.clone(), Ledger::default()));
     assert_eq!(world.catalog().latest(&world.clusters[0].key, false).unwrap().unwrap().name, newest.name);

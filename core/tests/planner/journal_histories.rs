@@ -16,7 +16,7 @@ use valkey_cluster_core::model::{Moment, NodeId, Slots, Version};
 
 const SHARDS: usize = 3;
 /// The slots with a counter.
-const COUNTERS: u16 = 6;
+const COUNTER_SLOTS: u16 = 6;
 
 type Counters = BTreeMap<u16, u64>;
 /// Sets a counter, or deletes it.
@@ -108,7 +108,7 @@ impl History {
     }
 
     fn write(&mut self) {
-        let slot = self.random.random_range(0..COUNTERS);
+        let slot = self.random.random_range(0..COUNTER_SLOTS);
         let holder = match self.migration {
             Some((migrating, from, to))
                 if migrating == slot && !state_of(&self.shards[from].stream).contains_key(&slot) =>
@@ -124,7 +124,7 @@ impl History {
     /// Advances a migration by one step: starts it, moves the slot's key, or finishes it.
     fn migrate(&mut self) {
         let Some((slot, from, to)) = self.migration else {
-            let (slot, to) = (self.random.random_range(0..COUNTERS), self.random.random_range(0..SHARDS));
+            let (slot, to) = (self.random.random_range(0..COUNTER_SLOTS), self.random.random_range(0..SHARDS));
             self.migration = Some((slot, self.owner_of(slot), to)).filter(|(_, from, to)| from != to);
             return;
         };
@@ -138,8 +138,8 @@ impl History {
             self.migration = None;
         }
         // `MIGRATE` and `SETSLOT` are not lost by a failover here.
-        for end in [from, to] {
-            self.shards[end].replicated = self.shards[end].stream.len();
+        for shard_index in [from, to] {
+            self.shards[shard_index].replicated = self.shards[shard_index].stream.len();
         }
     }
 
@@ -189,23 +189,23 @@ impl History {
 
     /// Observes the primaries one by one while the cluster keeps changing. Some do not respond.
     fn round(&mut self) {
-        let mut seen = Vec::new();
+        let mut observed = Vec::new();
         let first = self.random.random_range(0..SHARDS);
         for shard_index in (0..SHARDS).map(|shard_index| (shard_index + first) % SHARDS) {
-            seen.extend(self.random.random_bool(0.9).then(|| (shard_index, self.primary(shard_index))));
+            observed.extend(self.random.random_bool(0.9).then(|| (shard_index, self.primary(shard_index))));
             self.advance_cluster();
         }
         let targets: BTreeSet<&NodeId> =
-            seen.iter().flat_map(|(_, primary)| primary.outgoing.keys()).collect();
+            observed.iter().flat_map(|(_, primary)| primary.outgoing.keys()).collect();
         let rechecked = (0..SHARDS)
             .map(|shard_index| self.primary(shard_index))
             .filter(|primary| targets.contains(&primary.node));
         let is_linked = |primary: &Primary| self.pod.links.contains_key(&primary.end.id);
         let rechecked: Vec<Primary> = rechecked.filter(is_linked).collect();
-        let (linked, new): (Vec<Primary>, _) =
-            seen.into_iter().map(|(_, primary)| primary).partition(is_linked);
+        let (linked, unlinked): (Vec<Primary>, _) =
+            observed.into_iter().map(|(_, primary)| primary).partition(is_linked);
         self.pod.recorder.observe(&linked, &rechecked, self.now);
-        for primary in new {
+        for primary in unlinked {
             let from = self.pod.recorder.resume(&primary, self.now).unwrap();
             self.pod.links.insert(primary.end.id.clone(), from);
             self.pod.chunks.push((Chunk { id: primary.end.id, from, length: 0 }, Vec::new()));
@@ -222,8 +222,8 @@ impl History {
 
     fn read(&mut self, shard_index: usize) {
         let shard = &self.shards[shard_index];
-        let Some(read) = self.pod.links.get_mut(&shard.id) else { return };
-        let (from, end) = (std::mem::replace(read, shard.stream.len() as u64), shard.stream.len() as u64);
+        let Some(read_offset) = self.pod.links.get_mut(&shard.id) else { return };
+        let (from, end) = (std::mem::replace(read_offset, shard.stream.len() as u64), shard.stream.len() as u64);
         self.pod.recorder.note_read(&shard.id, (end, end), &[]);
         self.pod.chunks.push((
             Chunk { id: shard.id.clone(), from, length: end - from },
@@ -242,9 +242,9 @@ impl History {
             let Some(offset) = confirmations.get(&shard.id) else { continue };
             let written = &shard.stream[..index(*offset)];
             for (slot, value) in written.iter().filter_map(|(slot, value)| Some((*slot, (*value)?))) {
-                let known = self.confirmed.entry(slot).or_default();
-                self.confirmations += usize::from(value > *known);
-                *known = value.max(*known);
+                let confirmed_value = self.confirmed.entry(slot).or_default();
+                self.confirmations += usize::from(value > *confirmed_value);
+                *confirmed_value = value.max(*confirmed_value);
             }
         }
     }
@@ -252,7 +252,7 @@ impl History {
     fn back_up(&mut self) {
         let Some((last, _)) = self.segments.last() else { return };
         let start = Start { bookmark: last.bookmark.clone(), is_extra: false };
-        let primaries = (0..SHARDS).map(|at| (at, self.primary(at))).filter(|(_, primary)| !primary.is_empty);
+        let primaries = (0..SHARDS).map(|shard_index| (shard_index, self.primary(shard_index))).filter(|(_, primary)| !primary.is_empty);
         let snapshots: Vec<Snapshot> = primaries
             .map(|(shard, primary)| Snapshot {
                 shard,
@@ -276,20 +276,20 @@ impl History {
     }
 
     /// Replays a [`Leg`] using only the backup and the segments.
-    fn replay_leg(&self, leg: &Leg, snapshots: &[Counters], first: usize) -> Counters {
+    fn replay_leg(&self, leg: &Leg, snapshots: &[Counters], first_segment: usize) -> Counters {
         let snapshot = leg.route.shard.filter(|_| leg.since <= leg.route.start());
         let (mut counters, mut next) =
             (snapshot.map(|at| snapshots[at].clone()).unwrap_or_default(), leg.route.start());
         for (chunk, commands) in
-            self.segments[first..].iter().flat_map(|(header, all)| header.chunks.iter().zip(all))
+            self.segments[first_segment..].iter().flat_map(|(header, chunk_commands)| header.chunks.iter().zip(chunk_commands))
         {
-            let is_next = |at: u64| {
+            let is_on_route = |at: u64| {
                 leg.route
                     .pieces
                     .iter()
                     .any(|piece| piece.id == chunk.id && (piece.from..piece.until).contains(&at))
             };
-            while (chunk.from..chunk.end()).contains(&next) && is_next(next) {
+            while (chunk.from..chunk.end()).contains(&next) && is_on_route(next) {
                 if next >= leg.since {
                     apply(&mut counters, &[commands[index(next - chunk.from)]]);
                 }
@@ -344,14 +344,14 @@ impl History {
     /// Lets the journal read and store every write while the cluster is idle.
     fn catch_up(&mut self) {
         self.now = self.now.plus_ms(20);
-        let all: Vec<Primary> = (0..SHARDS).map(|shard_index| self.primary(shard_index)).collect();
+        let primaries: Vec<Primary> = (0..SHARDS).map(|shard_index| self.primary(shard_index)).collect();
         for primary in
-            all.iter().filter(|primary| !self.pod.links.contains_key(&primary.end.id)).collect::<Vec<_>>()
+            primaries.iter().filter(|primary| !self.pod.links.contains_key(&primary.end.id)).collect::<Vec<_>>()
         {
             let from = self.pod.recorder.resume(primary, self.now).unwrap();
             self.pod.links.insert(primary.end.id.clone(), from);
         }
-        self.pod.recorder.observe(&all, &all, self.now);
+        self.pod.recorder.observe(&primaries, &primaries, self.now);
         (0..SHARDS).for_each(|shard_index| self.read(shard_index));
         self.store_segment();
     }

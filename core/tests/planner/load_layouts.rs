@@ -11,11 +11,11 @@ use valkey_cluster_core::model::{SLOTS, Shard, Slots};
 use valkey_cluster_core::plan::algorithms::balance::{BalanceRemedy, imbalance, round_layout, scaled_layout};
 use valkey_cluster_core::plan::algorithms::slot_moves::{balancing_moves, layout_after};
 
-const SHARDS: [u16; 8] = [1, 2, 3, 5, 12, 100, 500, 1000];
+const SHARD_COUNTS: [u16; 8] = [1, 2, 3, 5, 12, 100, 500, 1000];
 const LARGE_BYTES: u64 = 1_000_000;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Kind {
+enum LoadPattern {
     Tenants,
     Zipf,
     HotKey,
@@ -25,29 +25,29 @@ enum Kind {
     Huge,
 }
 
-const KINDS: [Kind; 7] =
-    [Kind::Tenants, Kind::Zipf, Kind::HotKey, Kind::Slope, Kind::Sparse, Kind::Zeros, Kind::Huge];
+const PATTERNS: [LoadPattern; 7] =
+    [LoadPattern::Tenants, LoadPattern::Zipf, LoadPattern::HotKey, LoadPattern::Slope, LoadPattern::Sparse, LoadPattern::Zeros, LoadPattern::Huge];
 
-fn weights(kind: Kind, rng: &mut StdRng) -> PerSlot {
-    let base_weight = |slot: u16| match kind {
-        Kind::Tenants | Kind::HotKey => rng.random_range(500..1500),
-        Kind::Slope => u64::from(slot),
-        Kind::Zipf | Kind::Sparse | Kind::Zeros | Kind::Huge => 0,
+fn weights(pattern: LoadPattern, rng: &mut StdRng) -> PerSlot {
+    let base_weight = |slot: u16| match pattern {
+        LoadPattern::Tenants | LoadPattern::HotKey => rng.random_range(500..1500),
+        LoadPattern::Slope => u64::from(slot),
+        LoadPattern::Zipf | LoadPattern::Sparse | LoadPattern::Zeros | LoadPattern::Huge => 0,
     };
-    let mut all: Vec<u64> = (0..SLOTS).map(base_weight).collect();
-    let (count, heaviest) = match kind {
-        Kind::Tenants => (rng.random_range(5..200), 10_000_000),
-        Kind::Zipf => (10_000, 10_000_000),
-        Kind::HotKey => (1, rng.random_range(1_000_000..100_000_000)),
-        Kind::Sparse => (10, 10),
-        Kind::Slope | Kind::Zeros => (0, 0),
-        Kind::Huge => (rng.random_range(1..20), u64::MAX),
+    let mut slot_weights: Vec<u64> = (0..SLOTS).map(base_weight).collect();
+    let (count, heaviest) = match pattern {
+        LoadPattern::Tenants => (rng.random_range(5..200), 10_000_000),
+        LoadPattern::Zipf => (10_000, 10_000_000),
+        LoadPattern::HotKey => (1, rng.random_range(1_000_000..100_000_000)),
+        LoadPattern::Sparse => (10, 10),
+        LoadPattern::Slope | LoadPattern::Zeros => (0, 0),
+        LoadPattern::Huge => (rng.random_range(1..20), u64::MAX),
     };
     for rank in 1..=count {
-        let weight = &mut all[usize::from(rng.random_range(0..SLOTS))];
+        let weight = &mut slot_weights[usize::from(rng.random_range(0..SLOTS))];
         *weight = weight.saturating_add(heaviest / rank);
     }
-    (0..SLOTS).zip(all).collect()
+    (0..SLOTS).zip(slot_weights).collect()
 }
 
 fn even_layout(shards: u16) -> Layout {
@@ -57,11 +57,11 @@ fn even_layout(shards: u16) -> Layout {
 /// Returns the balancing inputs for a cluster with unlimited memory that has had this load for a full
 /// window.
 fn facts(owners: Layout, weights: PerSlot) -> LoadFacts {
-    let (by, looks) = (Measure::Traffic, vec![weights.by_shard(&owners); SAMPLES_PER_WINDOW]);
+    let (by, samples) = (Measure::Traffic, vec![weights.by_shard(&owners); SAMPLES_PER_WINDOW]);
     let (bytes, keys) = (PerSlot::default(), PerSlot::default());
     LoadFacts {
         settings: BalanceSettings { by, is_automatic: true, tolerance_percent: 25, window_ms: 300_000 },
-        load: Load { by, weights, bytes, keys, owners: owners.clone(), looks },
+        load: Load { by, weights, bytes, keys, owners: owners.clone(), looks: samples },
         room: owners.keys().map(|shard| (*shard, u64::MAX)).collect(),
         room_of_new_shard: u64::MAX,
         floor: 0,
@@ -76,22 +76,22 @@ fn limit_memory(facts: &mut LoadFacts, rng: &mut StdRng) {
     };
     facts.load.bytes = (0..SLOTS).map(|slot| (slot, size(LARGE_BYTES))).collect();
     facts.load.keys = (0..SLOTS).map(|slot| (slot, size(1000))).collect();
-    for room in facts.room.values_mut() {
-        *room = [0, 1500, 10_000, 1_000_000][rng.random_range(0..4)];
+    for headroom in facts.room.values_mut() {
+        *headroom = [0, 1500, 10_000, 1_000_000][rng.random_range(0..4)];
     }
 }
 
 /// Returns clusters of all sizes under all kinds of load, with and without limits.
 fn generate_clusters(seed: u64) -> Vec<(String, LoadFacts)> {
-    let (mut rng, mut all) = (StdRng::seed_from_u64(seed), Vec::new());
-    for (shards, kind) in SHARDS.into_iter().flat_map(|shards| KINDS.map(|kind| (shards, kind))) {
-        let unlimited = facts(even_layout(shards), weights(kind, &mut rng));
+    let (mut rng, mut clusters) = (StdRng::seed_from_u64(seed), Vec::new());
+    for (shards, pattern) in SHARD_COUNTS.into_iter().flat_map(|shards| PATTERNS.map(|pattern| (shards, pattern))) {
+        let unlimited = facts(even_layout(shards), weights(pattern, &mut rng));
         let mut limited = unlimited.clone();
         limit_memory(&mut limited, &mut rng);
-        all.push((format!("{shards} shards, {kind:?}"), unlimited));
-        all.push((format!("{shards} shards, {kind:?}, limited"), limited));
+        clusters.push((format!("{shards} shards, {pattern:?}"), unlimited));
+        clusters.push((format!("{shards} shards, {pattern:?}, limited"), limited));
     }
-    all
+    clusters
 }
 
 fn busiest(facts: &LoadFacts, layout: &Layout) -> u64 {
@@ -122,8 +122,8 @@ fn round_converges_within_memory_limits() {
         assert!(after < before && u128::from(after) * 10 <= u128::from(before) * 9, "{name}");
         let arrived = incoming_bytes(&facts, &layout);
         assert!(arrived.iter().all(|(shard, bytes)| *bytes <= facts.room[shard]), "{name}");
-        let room = facts.room.iter().map(|(shard, room)| (*shard, room - arrived[shard])).collect();
-        assert_eq!(round_layout(&LoadFacts { owners: layout, room, ..facts }), None, "{name}");
+        let headroom = facts.room.iter().map(|(shard, headroom)| (*shard, headroom - arrived[shard])).collect();
+        assert_eq!(round_layout(&LoadFacts { owners: layout, room: headroom, ..facts }), None, "{name}");
     }
     assert!(rounds >= 25, "only {rounds} loads led to a round");
 }
@@ -131,12 +131,12 @@ fn round_converges_within_memory_limits() {
 #[test]
 fn unconstrained_round_is_near_optimal() {
     let mut rng = StdRng::seed_from_u64(2);
-    for (shards, kind) in SHARDS.into_iter().flat_map(|shards| KINDS[..4].iter().map(move |k| (shards, *k))) {
-        let facts = facts(even_layout(shards), weights(kind, &mut rng));
+    for (shards, pattern) in SHARD_COUNTS.into_iter().flat_map(|shards| PATTERNS[..4].iter().map(move |k| (shards, *k))) {
+        let facts = facts(even_layout(shards), weights(pattern, &mut rng));
         let layout = round_layout(&facts).unwrap_or_else(|| facts.owners.clone());
         let lower_bound = facts.load.mean(shards.into()).max(facts.load.weights.ranked(&Slots::all())[0].1);
         let percent = busiest(&facts, &layout) * 100 / lower_bound;
-        assert!(percent < 125, "{shards} shards, {kind:?}: {percent} %");
+        assert!(percent < 125, "{shards} shards, {pattern:?}: {percent} %");
     }
 }
 
@@ -153,19 +153,19 @@ fn moves_only_hot_hash_tags() {
 
 #[test]
 fn distinguishes_no_room_from_hot_slot() {
-    let mut seen = [0; 3];
+    let mut remedy_counts = [0; 3];
     for (name, facts) in generate_clusters(3) {
-        let Some(found) = imbalance(&facts) else { continue };
-        let room = facts.room.keys().map(|shard| (*shard, u64::MAX)).collect();
-        let layouts = (round_layout(&facts), round_layout(&LoadFacts { room, ..facts }));
-        match (found.remedy, layouts) {
-            (BalanceRemedy::Round(layout), (Some(same), _)) if layout == same => seen[0] += 1,
-            (BalanceRemedy::NoRoom, (None, Some(_))) => seen[1] += 1,
-            (BalanceRemedy::HotSlot, (None, None)) => seen[2] += 1,
+        let Some(detected) = imbalance(&facts) else { continue };
+        let headroom = facts.room.keys().map(|shard| (*shard, u64::MAX)).collect();
+        let layouts = (round_layout(&facts), round_layout(&LoadFacts { room: headroom, ..facts }));
+        match (detected.remedy, layouts) {
+            (BalanceRemedy::Round(layout), (Some(same), _)) if layout == same => remedy_counts[0] += 1,
+            (BalanceRemedy::NoRoom, (None, Some(_))) => remedy_counts[1] += 1,
+            (BalanceRemedy::HotSlot, (None, None)) => remedy_counts[2] += 1,
             (other, _) => panic!("{name}: {other:?}"),
         }
     }
-    assert!(seen.iter().all(|count| *count > 0), "{seen:?}");
+    assert!(remedy_counts.iter().all(|count| *count > 0), "{remedy_counts:?}");
 }
 
 #[test]
@@ -185,8 +185,8 @@ fn scaling_respects_load_and_memory() {
         assert!(busiest(&facts, &layout) <= busiest(&facts, &by_slot_count), "{name}");
         let forced = incoming_bytes(&facts, &by_slot_count);
         for (shard, bytes) in incoming_bytes(&facts, &layout) {
-            let room = facts.room.get(&shard).copied().unwrap_or(facts.room_of_new_shard);
-            assert!(bytes <= room.max(forced[&shard]), "{name}: shard {shard}");
+            let headroom = facts.room.get(&shard).copied().unwrap_or(facts.room_of_new_shard);
+            assert!(bytes <= headroom.max(forced[&shard]), "{name}: shard {shard}");
         }
     }
 }
@@ -195,9 +195,9 @@ fn scaling_respects_load_and_memory() {
 fn many_rounds_leave_few_ranges() {
     let mut rng = StdRng::seed_from_u64(5);
     let (mut owners, mut rounds) = (even_layout(6), 0);
-    for turn in 0..300 {
-        let kind = [Kind::Tenants, Kind::Tenants, Kind::Zipf, Kind::HotKey][turn % 4];
-        if let Some(layout) = round_layout(&facts(owners.clone(), weights(kind, &mut rng))) {
+    for iteration in 0..300 {
+        let pattern = [LoadPattern::Tenants, LoadPattern::Tenants, LoadPattern::Zipf, LoadPattern::HotKey][iteration % 4];
+        if let Some(layout) = round_layout(&facts(owners.clone(), weights(pattern, &mut rng))) {
             (owners, rounds) = (layout, rounds + 1);
         }
         assert!(ranges(&owners) < 150, "{} ranges after {rounds} rounds", ranges(&owners));

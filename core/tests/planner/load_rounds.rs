@@ -15,9 +15,9 @@ use valkey_cluster_core::report::{recorded_state, report};
 
 const MINUTE_MS: i64 = 60_000;
 /// The minimum time between rounds with the default window.
-const PAUSE_MS: i64 = 60 * MINUTE_MS;
+const COOLDOWN_MS: i64 = 60 * MINUTE_MS;
 /// The traffic of a slot without a tenant, in bytes per second.
-const BASELINE: u64 = 2000;
+const BASELINE_TRAFFIC: u64 = 2000;
 
 /// A slot and its additional traffic, in bytes per second.
 type Tenant = (u16, u64);
@@ -47,7 +47,7 @@ impl Cluster {
             rounds: 0,
             status_writes: 0,
         };
-        assert!(this.pass());
+        assert!(this.reconcile());
         this.status_writes = 0;
         this
     }
@@ -55,13 +55,13 @@ impl Cluster {
     /// Simulates a minute of this load, samples it, and reconciles until no work is left.
     fn minute(&mut self, tenants: &[Tenant]) {
         self.snapshot.now = self.snapshot.now.plus_ms(MINUTE_MS);
-        for (slot, rate) in (0..SLOTS).map(|slot| (slot, BASELINE)).chain(tenants.iter().copied()) {
+        for (slot, rate) in (0..SLOTS).map(|slot| (slot, BASELINE_TRAFFIC)).chain(tenants.iter().copied()) {
             self.counters[usize::from(slot)] += rate * 60;
         }
         self.window
             .record(Some(self.owners.iter().map(|(s, slots)| (*s, self.reading(*s, slots))).collect()));
         self.snapshot.valkey.load.latest = self.window.load();
-        assert!((0..50).any(|_| self.pass()), "the round should finish within 50 passes");
+        assert!((0..50).any(|_| self.reconcile()), "the round should finish within 50 passes");
     }
 
     fn reading(&self, shard: Shard, slots: &Slots) -> Reading {
@@ -78,7 +78,7 @@ impl Cluster {
     }
 
     /// Runs one reconciliation and returns whether it had nothing to do.
-    fn pass(&mut self) -> bool {
+    fn reconcile(&mut self) -> bool {
         let plan = plan(&self.snapshot, &FailureBackoff::default());
         let report = report(&self.snapshot, &plan, &[], Some(&self.status));
         assert_eq!(report.status.state, Some(State::Ready), "{plan}");
@@ -100,7 +100,7 @@ impl Cluster {
         for slot in m.slots.iter().map(usize::from) {
             let before = self.moved_at[slot].replace(now);
             assert!(
-                before.is_none_or(|at| now.since(at) >= PAUSE_MS),
+                before.is_none_or(|at| now.since(at) >= COOLDOWN_MS),
                 "slot {slot} moved again during the cooldown"
             );
             self.counters[slot] = 0;
@@ -121,7 +121,7 @@ impl Cluster {
     /// Returns six tenants in one shard that together generate half of the total load.
     fn tenants_in(&self, shard: u16, rng: &mut StdRng) -> Vec<Tenant> {
         let slots: Vec<u16> = self.owners[&Shard(shard)].iter().collect();
-        (0..6).map(|_| (slots[rng.random_range(0..slots.len())], BASELINE * u64::from(SLOTS) / 6)).collect()
+        (0..6).map(|_| (slots[rng.random_range(0..slots.len())], BASELINE_TRAFFIC * u64::from(SLOTS) / 6)).collect()
     }
 }
 
@@ -172,7 +172,7 @@ fn shifting_load_respects_cooldown() {
         let mut tenants = cluster.tenants_in(largest.0, &mut rng);
         let arrived =
             cluster.owners[&largest].iter().filter(|slot| cluster.moved_at[usize::from(*slot)].is_some());
-        tenants.extend(arrived.take(3).map(|slot| (slot, BASELINE * 4000)));
+        tenants.extend(arrived.take(3).map(|slot| (slot, BASELINE_TRAFFIC * 4000)));
         for _ in 0..7 {
             cluster.minute(&tenants);
         }

@@ -27,12 +27,12 @@ fn cases_match_expected_plans() {
             let snapshot = plan_world::parse_world(&lines).map_err(|why| format!("case {title}: {why}"))?;
             let actual = plan(&snapshot, &FailureBackoff::default());
             if let Some(harmful) =
-                actual.steps.iter().find(|p| file == FALSE_REPORTS && !is_harmless(&p.step, &snapshot))
+                actual.steps.iter().find(|p| file == FALSE_REPORTS_FILE && !is_harmless(&p.step, &snapshot))
             {
                 return Err(format!("case {title}: {} was planned from a false report", harmful.step));
             }
             write!(out, "\ncase {input}\n{SEPARATOR}{actual}").unwrap();
-            if file == FENCES {
+            if file == FENCES_FILE {
                 write_fences(&mut out, &actual, &snapshot);
             }
         }
@@ -41,11 +41,11 @@ fn cases_match_expected_plans() {
 }
 
 /// The case file whose output also includes the planned fence actions.
-const FENCES: &str = "fences";
+const FENCES_FILE: &str = "fences";
 
-fn write_fences(out: &mut String, plan: &Plan, s: &Snapshot) {
-    for pod in s.kubernetes.pods.values() {
-        let order = match plan.fences.get(&pod.uid) {
+fn write_fences(out: &mut String, plan: &Plan, snapshot: &Snapshot) {
+    for pod in snapshot.kubernetes.pods.values() {
+        let action = match plan.fences.get(&pod.uid) {
             None => continue,
             Some(FenceOrder::LetTrip) => "let it close".to_owned(),
             Some(FenceOrder::Arm(fence)) => {
@@ -53,23 +53,23 @@ fn write_fences(out: &mut String, plan: &Plan, s: &Snapshot) {
                 format!("arm it for {} replicas{expiry}", fence.tripped.replicas)
             }
         };
-        writeln!(out, "fence of {} | {order}", pod.name).unwrap();
+        writeln!(out, "fence of {} | {action}", pod.name).unwrap();
     }
 }
 
 /// The cases with nodes that report false data.
-const FALSE_REPORTS: &str = "lies";
+const FALSE_REPORTS_FILE: &str = "lies";
 
 /// Whether a step is acceptable as the result of a false report: introductions and labels that can
 /// be undone, and `CLUSTER FORGET` of an id that its own node no longer uses.
-fn is_harmless(step: &Step, s: &Snapshot) -> bool {
+fn is_harmless(step: &Step, snapshot: &Snapshot) -> bool {
     match step {
         Step::Node(NodeStep::Meet { .. }) | Step::Api(ApiStep::SetGate { .. } | ApiStep::SetRole { .. }) => {
             true
         }
         Step::Node(NodeStep::Forget { id, .. }) => {
             let pod_uid = PodUid::new(id.as_str().replacen('n', "u", 1));
-            s.valkey.nodes.get(&pod_uid).and_then(Observed::reported).is_some_and(|report| report.id != *id)
+            snapshot.valkey.nodes.get(&pod_uid).and_then(Observed::reported).is_some_and(|report| report.id != *id)
         }
         _ => false,
     }

@@ -13,13 +13,13 @@ const PRIMARY: &str = "valkey-c-0-0";
 const REPLICA: &str = "valkey-c-0-1";
 
 fn resources(text: &str) -> Resources {
-    let mut all = Resources::default();
+    let mut parsed = Resources::default();
     for (path, amount) in text.split(' ').filter_map(|word| word.split_once('=')) {
         let (kind, name) = path.split_once('.').unwrap();
-        let amounts = if kind == "limits" { &mut all.limits } else { &mut all.requests };
+        let amounts = if kind == "limits" { &mut parsed.limits } else { &mut parsed.requests };
         amounts.insert(name.to_owned(), amount.to_owned());
     }
-    all
+    parsed
 }
 
 fn set_spec(s: &mut Snapshot, text: &str) {
@@ -47,7 +47,7 @@ fn pod<'a>(s: &'a mut Snapshot, name: &str) -> &'a mut PodResources {
     &mut s.kubernetes.pods.get_mut(&PodName::new(name)).unwrap().resources
 }
 
-fn request<'a>(s: &'a mut Snapshot, name: &str) -> &'a mut PodResources {
+fn request_resize<'a>(s: &'a mut Snapshot, name: &str) -> &'a mut PodResources {
     let attempt = ResizeAttempt { to: resources(LARGE), since: s.now, rejection: None };
     let pod = pod(s, name);
     pod.recorded = Some(resources(SMALL));
@@ -70,7 +70,7 @@ fn steps(s: &mut Snapshot) -> Vec<StepKind> {
     plan(s, &FailureBackoff::default()).steps.iter().map(|proposal| proposal.step.kind()).collect()
 }
 
-fn failure(s: &mut Snapshot, name: &str) -> Option<String> {
+fn resize_failure(s: &mut Snapshot, name: &str) -> Option<String> {
     add_rollout(s);
     match &s.rollout.resizes[&s.kubernetes.pods[&PodName::new(name)].uid] {
         Resize::Failed(why) => Some(why.clone()),
@@ -133,7 +133,7 @@ fn limit_range_defaults_are_ignored() {
 fn primary_follows_its_replica() {
     let mut s = with_changed_resources(SMALL, LARGE);
     assert!(plan_text(&mut s).starts_with(&format!("resize {REPLICA}")));
-    request(&mut s, REPLICA);
+    request_resize(&mut s, REPLICA);
     assert_eq!(steps(&mut s), []);
     apply(pod(&mut s, REPLICA));
     assert_eq!(steps(&mut s), [StepKind::ResizePod, StepKind::CompleteResize]);
@@ -142,7 +142,7 @@ fn primary_follows_its_replica() {
 #[test]
 fn retries_request_after_operator_crash() {
     let mut s = with_changed_resources(SMALL, LARGE);
-    request(&mut s, REPLICA).requested = resources(SMALL).with_default_requests();
+    request_resize(&mut s, REPLICA).requested = resources(SMALL).with_default_requests();
     s.now = s.now.plus_ms(600_000);
     assert!(plan_text(&mut s).starts_with(&format!("resize {REPLICA}")));
 }
@@ -151,21 +151,21 @@ fn retries_request_after_operator_crash() {
 fn fallback_names_its_cause() {
     let mut s = with_changed_resources(SMALL, LARGE);
     let condition = |is_infeasible| Some(ResizeCondition { is_infeasible, message: "no room".to_owned() });
-    request(&mut s, REPLICA).condition = condition(true);
-    assert!(failure(&mut s, REPLICA).unwrap().ends_with("Infeasible: no room"));
+    request_resize(&mut s, REPLICA).condition = condition(true);
+    assert!(resize_failure(&mut s, REPLICA).unwrap().ends_with("Infeasible: no room"));
     pod(&mut s, REPLICA).condition = condition(false);
-    assert_eq!(failure(&mut s, REPLICA), None);
+    assert_eq!(resize_failure(&mut s, REPLICA), None);
     s.now = s.now.plus_ms(30_000);
-    assert!(failure(&mut s, REPLICA).unwrap().ends_with("30 s: no room"));
+    assert!(resize_failure(&mut s, REPLICA).unwrap().ends_with("30 s: no room"));
     pod(&mut s, PRIMARY).applied = None;
-    assert!(failure(&mut s, PRIMARY).unwrap().contains("Kubernetes 1.33"));
+    assert!(resize_failure(&mut s, PRIMARY).unwrap().contains("Kubernetes 1.33"));
     assert_eq!(steps(&mut s), [StepKind::CreatePod]);
 }
 
 #[test]
 fn revert_cancels_request_without_shrinking() {
     let mut s = with_changed_resources(SMALL, SMALL);
-    request(&mut s, REPLICA);
+    request_resize(&mut s, REPLICA);
     assert_eq!(steps(&mut s), [StepKind::ResizePod]);
     apply(pod(&mut s, REPLICA));
     assert_eq!(steps(&mut s), [StepKind::CreatePod]);

@@ -55,9 +55,9 @@ fn loaded_layout(shape: Shape, current: &[Slots], data: &SourceData) -> Result<V
     let layout = match choose_layout(&task, current, maxmemory, data) {
         LayoutChoice::Keep => current.to_vec(),
         LayoutChoice::TooLarge(why) => return Err(why),
-        LayoutChoice::Change(division) => {
-            assert!(TransferResult::NeedsLayout(division.clone()).into_message().len() < 4096);
-            division.parts(&task.slots).unwrap()
+        LayoutChoice::Change(encoded_layout) => {
+            assert!(TransferResult::NeedsLayout(encoded_layout.clone()).into_message().len() < 4096);
+            encoded_layout.parts(&task.slots).unwrap()
         }
     };
     task.reshard_to = None;
@@ -142,15 +142,15 @@ fn either_remedy_makes_data_fit() {
         let current: Vec<Slots> = even_layout(4).into_iter().step_by(1 + case % 3).collect();
         let shards = u16::try_from(current.len()).unwrap();
         let before = Shape { maxmemory: (random_below(3) == 0).then_some(50 * MIB), ..shape(shards, 128) };
-        let Err(why) = loaded_layout(before, &current, &source) else { continue };
+        let Err(too_large) = loaded_layout(before, &current, &source) else { continue };
         refusals += 1;
-        let (limit, maxmemory) = (why.limit.unwrap_or(before.limit), why.maxmemory.or(before.maxmemory));
+        let (limit, maxmemory) = (too_large.limit.unwrap_or(before.limit), too_large.maxmemory.or(before.maxmemory));
         let more =
-            why.more_shards.map(|more| Shape { shards: shards + u16::try_from(more).unwrap(), ..before });
+            too_large.more_shards.map(|more| Shape { shards: shards + u16::try_from(more).unwrap(), ..before });
         for remedied in more.into_iter().chain([Shape { shards, limit, maxmemory }]) {
             assert!(
                 loaded_layout(remedied, &current, &source).is_ok(),
-                "case {case}: {remedied:?} after: {why}"
+                "case {case}: {remedied:?} after: {too_large}"
             );
         }
     }

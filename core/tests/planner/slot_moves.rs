@@ -12,27 +12,27 @@ fn even_layout(shards: u16) -> BTreeMap<Shard, Slots> {
 }
 
 fn apply_moves(owners: &BTreeMap<Shard, Slots>, moves: &[SlotMove]) -> BTreeMap<Shard, Slots> {
-    let mut out = owners.clone();
+    let mut layout = owners.clone();
     for m in moves {
-        let from = out.entry(m.from).or_default();
+        let from = layout.entry(m.from).or_default();
         assert!(m.slots.is_subset(from) && !m.slots.is_empty() && m.from != m.to, "{m:?}");
         *from = from.minus(&m.slots);
-        let to = out.entry(m.to).or_default();
+        let to = layout.entry(m.to).or_default();
         *to = to.or(&m.slots);
     }
-    out
+    layout
 }
 
 /// Checks that the moves lead to complete, balanced shards, and that only surplus slots move.
 fn assert_balanced(owners: &BTreeMap<Shard, Slots>, desired: u16) -> BTreeMap<Shard, Slots> {
     let moves = balancing_moves(owners, desired);
-    let out = apply_moves(owners, &moves);
+    let layout = apply_moves(owners, &moves);
     let total: u16 = owners.values().map(Slots::len).sum();
-    let sizes: Vec<u16> = (0..desired).map(|i| out.get(&Shard(i)).map_or(0, Slots::len)).collect();
+    let sizes: Vec<u16> = (0..desired).map(|i| layout.get(&Shard(i)).map_or(0, Slots::len)).collect();
     let (min, max) = (sizes.iter().min().unwrap(), sizes.iter().max().unwrap());
     assert!(max - min <= 1, "{desired}: {sizes:?}");
     assert_eq!(sizes.iter().sum::<u16>(), total);
-    assert!(out.iter().all(|(s, slots)| s.0 < desired || slots.is_empty()));
+    assert!(layout.iter().all(|(s, slots)| s.0 < desired || slots.is_empty()));
     // To minimize moves, the largest shards keep the slots left over from the division.
     let mut initial_sizes: Vec<u16> =
         (0..desired).map(|i| owners.get(&Shard(i)).map_or(0, Slots::len)).collect();
@@ -41,8 +41,8 @@ fn assert_balanced(owners: &BTreeMap<Shard, Slots>, desired: u16) -> BTreeMap<Sh
     let size = |i: usize| total / desired + u16::from(i < remainder);
     let unmoved: u16 = initial_sizes.iter().enumerate().map(|(i, n)| (*n).min(size(i))).sum();
     assert_eq!(moves.iter().map(|m| m.slots.len()).sum::<u16>(), total - unmoved);
-    assert!(balancing_moves(&out, desired).is_empty(), "replanning should move no slots");
-    out
+    assert!(balancing_moves(&layout, desired).is_empty(), "replanning should move no slots");
+    layout
 }
 
 #[test]
@@ -70,10 +70,10 @@ fn scaling_round_trip_restores_ranges() {
 
 #[test]
 fn replanning_midway_adds_no_moves() {
-    let all = balancing_moves(&even_layout(3), 4);
-    let half = apply_moves(&even_layout(3), all.get(..1).unwrap());
-    let left: u16 = balancing_moves(&half, 4).iter().map(|m| m.slots.len()).sum();
-    assert_eq!(left, all.iter().skip(1).map(|m| m.slots.len()).sum::<u16>());
+    let moves = balancing_moves(&even_layout(3), 4);
+    let midway = apply_moves(&even_layout(3), moves.get(..1).unwrap());
+    let left: u16 = balancing_moves(&midway, 4).iter().map(|m| m.slots.len()).sum();
+    assert_eq!(left, moves.iter().skip(1).map(|m| m.slots.len()).sum::<u16>());
 }
 
 #[test]

@@ -175,9 +175,9 @@ fn collect_leaves(schema: &Value, steps: &[String], required: bool, out: &mut Ve
     let has_sample = SAMPLES.iter().any(|(sample, ..)| *sample == path);
     if let Some(properties) = schema["properties"].as_object().filter(|_| !has_sample) {
         for (name, property) in properties {
-            let needed = schema["required"].as_array().is_some_and(|all| all.contains(&json!(name)));
+            let is_required = schema["required"].as_array().is_some_and(|names| names.contains(&json!(name)));
             let steps: Vec<String> = steps.iter().cloned().chain([name.clone()]).collect();
-            collect_leaves(property, &steps, needed, out);
+            collect_leaves(property, &steps, is_required, out);
         }
     } else if schema["items"]["properties"].is_object() && !has_sample {
         let steps: Vec<String> = steps.iter().cloned().chain(["[]".to_owned()]).collect();
@@ -196,8 +196,8 @@ fn values(field: &Field) -> Vec<Value> {
 }
 
 fn sample_values(schema: &Value) -> Vec<Value> {
-    if let Some(all) = schema["enum"].as_array() {
-        return all.clone();
+    if let Some(variants) = schema["enum"].as_array() {
+        return variants.clone();
     }
     if schema["x-kubernetes-int-or-string"] == true {
         return vec![json!(1), json!(2)];
@@ -235,7 +235,7 @@ fn spec_with(field: &Field, value: Option<&Value>) -> Value {
     }
     let (mut cursor, mut schema) = (&mut spec, spec_schema());
     for (i, step) in field.steps.iter().enumerate() {
-        let last = i + 1 == field.steps.len();
+        let is_last = i + 1 == field.steps.len();
         if step == "[]" {
             schema = schema["items"].clone();
             if !cursor.is_array() {
@@ -245,7 +245,7 @@ fn spec_with(field: &Field, value: Option<&Value>) -> Value {
             continue;
         }
         schema = schema["properties"][step].clone();
-        if last {
+        if is_last {
             match value {
                 Some(value) => cursor[step] = value.clone(),
                 None => drop(cursor.as_object_mut().unwrap().remove(step)),
@@ -265,8 +265,8 @@ fn effects(spec: &Value) -> Result<String, String> {
     let metadata = json!({"name": "c", "namespace": "ns", "uid": "u"});
     let object = json!({"apiVersion": "valkey.io/v1alpha1", "kind": "ValkeyCluster", "metadata": metadata, "spec": spec});
     let cr: ValkeyCluster = serde_json::from_value(object).map_err(|e| e.to_string())?;
-    let d = api::desired(&cr)?;
-    let revision = resources::pod_revision(&d);
+    let desired = api::desired(&cr)?;
+    let revision = resources::pod_revision(&desired);
     let pod = PodPlan {
         name: PodName::new("valkey-c-0-0"),
         shard: Shard(0),
@@ -279,24 +279,24 @@ fn effects(spec: &Value) -> Result<String, String> {
     };
     let mut out = format!("{revision}\n");
     let objects = [
-        serde_json::to_value(resources::build_client_service(&d)),
-        serde_json::to_value(resources::build_config_map(&EffectiveSpec::unadjusted(d.clone()))),
+        serde_json::to_value(resources::build_client_service(&desired)),
+        serde_json::to_value(resources::build_config_map(&EffectiveSpec::unadjusted(desired.clone()))),
         serde_json::to_value(resources::build_password_secret(
-            &EffectiveSpec::unadjusted(d.clone()),
+            &EffectiveSpec::unadjusted(desired.clone()),
             &Credentials::new("a", "b", "c"),
         )),
-        serde_json::to_value(d.budget.then(|| resources::disruption_budgets::build(&d, Shard(0)))),
-        serde_json::to_value(resources::build_network_policy(&d)),
-        serde_json::to_value(resources::build_transfer_policy(&d)),
-        serde_json::to_value(resources::build_pod(&d, &revision, &pod)),
+        serde_json::to_value(desired.budget.then(|| resources::disruption_budgets::build(&desired, Shard(0)))),
+        serde_json::to_value(resources::build_network_policy(&desired)),
+        serde_json::to_value(resources::build_transfer_policy(&desired)),
+        serde_json::to_value(resources::build_pod(&desired, &revision, &pod)),
     ];
     for object in objects {
         let _ = writeln!(out, "{}", object.unwrap());
     }
-    for world in worlds(&d) {
+    for world in worlds(&desired) {
         let _ = writeln!(out, "{}", plan(&world, &FailureBackoff::default()));
     }
-    let _ = writeln!(out, "{:?}", transfer_pods(&d));
+    let _ = writeln!(out, "{:?}", transfer_pods(&desired));
     Ok(out)
 }
 
@@ -325,14 +325,14 @@ fn worlds(desired: &Desired) -> Vec<Snapshot> {
         ..large_cluster::settled(3, 1)
     };
     let recorded_layout = DataLayout { shards: 3, revision: "now".into() };
-    let mut other = Snapshot { revision: "other".into(), ..baseline() };
-    other.recorded.shape = Some(recorded_layout);
-    let fewer = Snapshot {
+    let mut outdated = Snapshot { revision: "other".into(), ..baseline() };
+    outdated.recorded.shape = Some(recorded_layout);
+    let fewer_shards = Snapshot {
         desired: EffectiveSpec::unadjusted(desired.clone()),
         revision: "now".into(),
         ..large_cluster::settled(2, 1)
     };
-    vec![baseline(), other, fewer]
+    vec![baseline(), outdated, fewer_shards]
 }
 
 #[test]

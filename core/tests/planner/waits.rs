@@ -6,8 +6,8 @@ use valkey_cluster_core::model::{FailureBackoff, Snapshot, StepKind};
 use valkey_cluster_core::plan::plan;
 use valkey_cluster_core::report::report;
 
-fn hands_over(s: &Snapshot) -> bool {
-    plan(s, &FailureBackoff::default())
+fn hands_over(snapshot: &Snapshot) -> bool {
+    plan(snapshot, &FailureBackoff::default())
         .steps
         .iter()
         .any(|proposal| proposal.step.kind() == StepKind::HandOver)
@@ -16,7 +16,7 @@ fn hands_over(s: &Snapshot) -> bool {
 #[test]
 fn ready_while_former_primary_redirects() {
     let clients = "clients 0-1 led=20000 redirected=1000 closed=19000";
-    let s = parse_world(&[
+    let snapshot = parse_world(&[
         "cluster 1x1 healthy",
         "member 0-2",
         "pod 0-1 terminating",
@@ -24,15 +24,15 @@ fn ready_while_former_primary_redirects() {
         clients,
     ])
     .unwrap();
-    let plan = plan(&s, &FailureBackoff::default());
-    let status = report(&s, &plan, &[], None).status;
+    let plan = plan(&snapshot, &FailureBackoff::default());
+    let status = report(&snapshot, &plan, &[], None).status;
     assert!(plan.steps.is_empty(), "{plan}");
     assert_eq!((status.state, status.waiting.len()), (Some(State::Ready), 1));
 }
 
 #[test]
 fn early_failover_requires_shortage_and_same_version() {
-    let mut s = parse_world(&[
+    let mut snapshot = parse_world(&[
         "cluster 1x1 healthy",
         "member 0-2",
         "pod 0-0 revision=old",
@@ -40,9 +40,9 @@ fn early_failover_requires_shortage_and_same_version() {
         "pod 0-2 worker=w3",
     ])
     .unwrap();
-    assert!(!hands_over(&s));
-    s.history.prestart_given_up = Some(s.now);
-    assert!(hands_over(&s));
-    change_world(&mut s, &["node 0-2 version=9.9.0"]).unwrap();
-    assert!(!hands_over(&s));
+    assert!(!hands_over(&snapshot));
+    snapshot.history.prestart_given_up = Some(snapshot.now);
+    assert!(hands_over(&snapshot));
+    change_world(&mut snapshot, &["node 0-2 version=9.9.0"]).unwrap();
+    assert!(!hands_over(&snapshot));
 }

@@ -13,7 +13,7 @@ use super::restores::lose;
 
 const START: &str = "start backup of 0-16383";
 const STOP: &str = "stop backup";
-const NOTHING: [&str; 0] = [];
+const NO_STEPS: [&str; 0] = [];
 const SUCCEEDED: &str = "transfer backup succeeded";
 const FAILED: &str = "transfer backup failed";
 
@@ -31,7 +31,7 @@ fn backed_up() -> Passes {
 #[test]
 fn stays_ready_during_first_backup() {
     let mut c = running();
-    assert_eq!(c.after(&["transfer backup copying"]), NOTHING);
+    assert_eq!(c.after(&["transfer backup copying"]), NO_STEPS);
     assert!(c.is_ready() && c.condition("BackupReady").starts_with("False NoBackupYet"), "{:?}", c.status);
     assert_eq!(c.status.operation.as_ref().unwrap().progress, "Copying 5/30 keys");
     assert_eq!(c.status.backup.as_ref().unwrap().running.as_deref(), Some("valkey-c-backup"));
@@ -47,18 +47,18 @@ fn stays_ready_during_first_backup() {
 fn each_request_triggers_one_backup() {
     let mut c = backed_up();
     assert_eq!(c.after(&["backup request=a"]), [START]);
-    assert_eq!(c.after(&["backup request=b"]), NOTHING, "only one backup should run at a time");
+    assert_eq!(c.after(&["backup request=b"]), NO_STEPS, "only one backup should run at a time");
     assert_eq!(c.after(&[SUCCEEDED]), [STOP, START], "the second request should get its own backup");
     assert_eq!(c.status.backup.as_ref().unwrap().request.as_deref(), Some("a"));
     assert_eq!(c.after(&[SUCCEEDED]), [STOP]);
     c.wait(1_000_000);
-    assert_eq!(c.after(&[]), NOTHING);
+    assert_eq!(c.after(&[]), NO_STEPS);
 }
 
 #[test]
 fn schedule_coalesces_missed_backups() {
     let mut c = backed_up();
-    assert_eq!(c.after(&["backup schedule=@hourly"]), NOTHING);
+    assert_eq!(c.after(&["backup schedule=@hourly"]), NO_STEPS);
     c.wait(3599 - c.snapshot.now.0 / 1000);
     assert_eq!((c.pass().len(), c.pass().len()), (0, 1), "the backup should start on the hour");
     assert_eq!(c.after(&[SUCCEEDED]), [STOP]);
@@ -96,7 +96,7 @@ fn storage_change_replaces_stuck_pod() {
     let mut c = backed_up();
     c.after(&["backup claim=wrong"]);
     assert!(c.condition("BackupReady").starts_with("False NoBackupYet"));
-    assert_eq!(c.after(&["transfer backup stuck"]), NOTHING);
+    assert_eq!(c.after(&["transfer backup stuck"]), NO_STEPS);
     assert_eq!(c.condition("BackupReady"), "False BackupFailed: no such volume");
     assert_eq!(c.after(&["backup claim=right"]), [STOP, START]);
 }
@@ -118,7 +118,7 @@ fn rejected_pod_fails_backup_not_cluster() {
 fn deleted_pod_is_recreated_without_failure() {
     let mut c = backed_up();
     c.after(&["backup request=a"]);
-    assert_eq!(c.after(&["transfer backup terminating", FAILED]), NOTHING);
+    assert_eq!(c.after(&["transfer backup terminating", FAILED]), NO_STEPS);
     assert_eq!(c.after(&["transfer backup absent"]), [START]);
     assert!(c.condition("BackupReady").starts_with("True") && c.count_events("BackupFailed") == 0);
 }
@@ -127,7 +127,7 @@ fn deleted_pod_is_recreated_without_failure() {
 fn backup_survives_operator_restart() {
     let mut c = running();
     c.restart_operator();
-    assert_eq!(c.after(&[]), NOTHING);
+    assert_eq!(c.after(&[]), NO_STEPS);
     c.change(&[SUCCEEDED]);
     c.pass();
     c.restart_operator();
@@ -146,7 +146,7 @@ fn backup_yields_to_slot_migration() {
 #[test]
 fn backup_waits_for_all_primaries() {
     let mut c = backed_up();
-    assert_eq!(c.after(&["node 1-0 silent=Timeout", "backup request=a"]), NOTHING);
+    assert_eq!(c.after(&["node 1-0 silent=Timeout", "backup request=a"]), NO_STEPS);
     assert_eq!(c.after(&["pod 1-0 absent", "node 1-1 primary=5461-10921 epoch=9", "known"]), [START]);
 }
 
@@ -163,7 +163,7 @@ fn backup_briefly_yields_quota_to_member() {
     let now = c.snapshot.now;
     c.snapshot.history.quota_refusals = Some(QuotaRefusals { first: now, last: now });
     assert_eq!(c.after(&[]), [STOP]);
-    assert_eq!(c.after(&[]), NOTHING);
+    assert_eq!(c.after(&[]), NO_STEPS);
     c.wait(60);
     assert_eq!(c.after(&[]), [START], "backups should resume if yielding the quota did not help");
 }
@@ -173,7 +173,7 @@ fn task_of(c: &Passes) -> &Task {
 }
 
 /// Finishes the backup Pod with this result, and returns the resulting transfer steps.
-fn end_with(c: &mut Passes, result: TransferResult) -> Vec<String> {
+fn finish_backup_pod(c: &mut Passes, result: TransferResult) -> Vec<String> {
     c.snapshot.kubernetes.transfers.backup.as_mut().unwrap().state = TransferState::Ended(result);
     c.after(&[])
 }
@@ -219,7 +219,7 @@ fn reports_held_backup_until_released() {
         findings: vec!["it says why".to_owned()],
         ..BackedUp::default()
     };
-    assert_eq!(end_with(&mut c, TransferResult::BackedUp(result)), [STOP]);
+    assert_eq!(finish_backup_pod(&mut c, TransferResult::BackedUp(result)), [STOP]);
     assert!(
         c.condition("BackupHeld")
             .contains("Backup good with 30 keys is the last one before the loss of a shard")
@@ -229,7 +229,7 @@ fn reports_held_backup_until_released() {
             .contains("Backup theirs with 30 keys belongs to cluster ns/staging")
     );
     assert!(c.condition("BackupWarning").ends_with("it says why") && c.is_ready());
-    assert_eq!(c.after(&["backup release=other"]), NOTHING);
+    assert_eq!(c.after(&["backup release=other"]), NO_STEPS);
     assert_eq!(c.after(&["backup release=good"]), [START]);
     assert_eq!(c.after(&[FAILED]), [STOP], "the retry should wait for the usual backoff");
     assert_eq!([c.after(&[]), c.after(&[SUCCEEDED])].concat(), [START, STOP]);
@@ -246,7 +246,7 @@ fn new_pin_restarts_running_backup() {
 #[test]
 fn verification_waits_and_is_recorded_separately() {
     let mut c = running();
-    assert_eq!(c.after(&["backup verify=latest"]), NOTHING);
+    assert_eq!(c.after(&["backup verify=latest"]), NO_STEPS);
     assert_eq!(c.after(&[SUCCEEDED]), [STOP, "verify backup latest"]);
     let backups = c.status.backup.clone();
     assert!(c.is_ready() && !c.snapshot.kubernetes.transfers.is_backing_up());
@@ -257,7 +257,7 @@ fn verification_waits_and_is_recorded_separately() {
         damage: Some("a part is missing".to_owned()),
         journal: None,
     };
-    assert_eq!(end_with(&mut c, TransferResult::Verified(damaged)), [STOP]);
+    assert_eq!(finish_backup_pod(&mut c, TransferResult::Verified(damaged)), [STOP]);
     assert_eq!(
         c.condition("BackupWarning"),
         "True BackupWarning: Backup t1000000 is damaged: a part is missing"
@@ -271,7 +271,7 @@ fn verification_waits_and_is_recorded_separately() {
         ["verify backup other", STOP]
     );
     c.wait(1000);
-    assert_eq!(c.after(&[]), NOTHING, "a failed verification should not be retried");
+    assert_eq!(c.after(&[]), NO_STEPS, "a failed verification should not be retried");
     assert_eq!(c.status.last_verification.as_ref().unwrap().result, VerificationResult::Failed);
 }
 
@@ -312,7 +312,7 @@ fn reports_deleted_encryption_key_early() {
     c.snapshot.desired.backup.as_mut().unwrap().storage.key_secret = Some("key".to_owned());
     assert_eq!([c.after(&[]), c.after(&[SUCCEEDED])].concat(), [START, STOP]);
     c.snapshot.secrets.missing_for_backup.insert("key".to_owned());
-    assert_eq!(c.after(&[]), NOTHING);
+    assert_eq!(c.after(&[]), NO_STEPS);
     let condition = c.condition("BackupReady");
     assert!(
         condition.starts_with("False BackupFailed: the Secret key does not exist, and no encrypted backup"),

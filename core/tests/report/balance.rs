@@ -11,14 +11,14 @@ use super::passes::Passes;
 /// Three hot slots in shard 0, which rebalancing spreads across the shards.
 const HOT_SLOTS: &str = "load weights 0-16383=1000 100,200,300=3000000";
 const HOT_KEY: &str = "load weights 0-16383=1000 100=90000000";
-const EVEN: &str = "load weights 0-16383=5000";
+const EVEN_LOAD: &str = "load weights 0-16383=5000";
 const BALANCED_LAYOUT: [&str; 3] = ["0-199 201-299 301-5460", "300 5461-10921", "200 10922-16383"];
-const MOVED: [&str; 3] = [
+const REBALANCED_NODES: [&str; 3] = [
     "node 0-0 primary=0-199,201-299,301-5460",
     "node 1-0 primary=300,5461-10921",
     "node 2-0 primary=200,10922-16383 known",
 ];
-const FULL: &str = "all nodes data=6000 used=6000 limit=8000";
+const NEARLY_FULL_NODES: &str = "all nodes data=6000 used=6000 limit=8000";
 const LARGE_SLOTS: &str = "load bytes 0-16383=3000";
 
 fn cluster(lines: &[&str]) -> Passes {
@@ -38,7 +38,7 @@ fn assert_unbalanced(c: &Passes, reason: &str, expected: &str) {
     assert!(text.starts_with(&format!("True {reason}: ")) && text.contains(expected), "{text}");
 }
 
-fn notes(c: &Passes) -> Vec<String> {
+fn balancing_notes(c: &Passes) -> Vec<String> {
     let events = report_for(&c.snapshot, Some(&c.status)).events;
     let balancing_events = events.iter().filter(|event| event.reason.starts_with("Balancing"));
     balancing_events.map(|event| format!("{}: {}", event.reason, event.note)).collect()
@@ -46,24 +46,24 @@ fn notes(c: &Passes) -> Vec<String> {
 
 #[test]
 fn even_or_unknown_load_is_not_reported() {
-    let without = Passes::new(&["cluster 3x1 healthy"]);
-    for lines in [&[EVEN][..], &[], &[HOT_SLOTS, "load looks 4"]] {
-        assert_eq!(cluster(lines).status, without.status, "{lines:?}");
+    let without_balance = Passes::new(&["cluster 3x1 healthy"]);
+    for lines in [&[EVEN_LOAD][..], &[], &[HOT_SLOTS, "load looks 4"]] {
+        assert_eq!(cluster(lines).status, without_balance.status, "{lines:?}");
     }
 }
 
 #[test]
 fn reports_imbalance_and_stays_ready() {
-    let paused = "layout Load 0-5460 5461-10921 10922-16383 reached=1000";
+    let in_cooldown = "layout Load 0-5460 5461-10921 10922-16383 reached=1000";
     let cases: [(&[&str], &str, &str); 4] = [
         (
             &[HOT_KEY],
             "HotSlot",
             "Shard 0 has more traffic than spec.balance allows, and moving slots would not help because slot 100 ",
         ),
-        (&[HOT_SLOTS, FULL, LARGE_SLOTS], "NoRoom", "raise the memory limits"),
+        (&[HOT_SLOTS, NEARLY_FULL_NODES, LARGE_SLOTS], "NoRoom", "raise the memory limits"),
         (&["balance mode=Report", HOT_SLOTS], "ReportOnly", "set spec.balance.mode to Automatic"),
-        (&[HOT_SLOTS, paused], "Waiting", "no other operation is in progress, but not before "),
+        (&[HOT_SLOTS, in_cooldown], "Waiting", "no other operation is in progress, but not before "),
     ];
     for (lines, reason, expected) in cases {
         let mut c = cluster(lines);
@@ -106,7 +106,7 @@ fn proposes_rebalancing_once() {
     c.change(&[HOT_SLOTS]);
     let note = "BalancingProposed: Automatic mode would move slot 300 from shard 0 to 1, slot 200 from \
                 shard 0 to 2, which takes the busiest shard's traffic from 170% to 100% of the mean";
-    assert_eq!(notes(&c), [note]);
+    assert_eq!(balancing_notes(&c), [note]);
     c.after(&[]);
     assert_eq!((c.count_events("BalancingProposed"), c.status.balance.is_none()), (1, true));
     assert!(causes_update(&mut c, &["balance mode=Automatic"]) && c.count_events("BalancingStarted") == 1);
@@ -115,7 +115,7 @@ fn proposes_rebalancing_once() {
 #[test]
 fn briefly_unowned_slot_keeps_cluster_ready() {
     let mut c = cluster(&[HOT_SLOTS]);
-    c.change(&[MOVED[0]]);
+    c.change(&[REBALANCED_NODES[0]]);
     c.pass();
     assert!(c.status.waiting.iter().any(|step| step.reason == "AssigningSlots"), "{:?}", c.status.waiting);
     assert!(c.is_ready(), "{:?}", c.status.conditions);
@@ -146,12 +146,12 @@ fn stays_ready_throughout_rebalancing() {
     assert_eq!(c.status.operation.as_ref().map(|operation| operation.kind), Some(OperationKind::Rebalancing));
 
     // The target claims a slot before the source has given it up.
-    c.change(&[MOVED[1]]);
+    c.change(&[REBALANCED_NODES[1]]);
     c.pass();
     assert!(c.is_ready() && c.status.balance.as_ref() == Some(&planned), "{:?}", c.status.conditions);
 
-    c.change(&MOVED);
-    assert_eq!(notes(&c), ["BalancingCompleted: Rebalancing finished; all planned slots have moved"]);
+    c.change(&REBALANCED_NODES);
+    assert_eq!(balancing_notes(&c), ["BalancingCompleted: Rebalancing finished; all planned slots have moved"]);
     c.pass();
     assert!(c.is_ready());
     c.after(&[HOT_SLOTS]);
@@ -165,8 +165,8 @@ fn stays_ready_throughout_rebalancing() {
 #[test]
 fn reports_slots_skipped_for_capacity() {
     let mut c = cluster(&[HOT_SLOTS]);
-    c.change(&[FULL, "load bytes 200,300=3000"]);
-    assert_eq!(notes(&c), ["BalancingCompleted: Rebalancing finished, but skipped slots that did not fit"]);
+    c.change(&[NEARLY_FULL_NODES, "load bytes 200,300=3000"]);
+    assert_eq!(balancing_notes(&c), ["BalancingCompleted: Rebalancing finished, but skipped slots that did not fit"]);
     c.pass();
     c.after(&[LARGE_SLOTS]);
     assert_eq!(c.status.balance.as_ref().unwrap().layout, ["0-5460", "5461-10921", "10922-16383"]);
@@ -239,7 +239,7 @@ fn significant_load_change_updates_condition() {
 #[test]
 fn balance_record_round_trips() {
     let mut c = cluster(&[]);
-    for lines in [&[HOT_SLOTS][..], &MOVED, &["spec shards=2"]] {
+    for lines in [&[HOT_SLOTS][..], &REBALANCED_NODES, &["spec shards=2"]] {
         c.change(lines);
         let record = planned(&c.snapshot).balance_record;
         c.pass();
@@ -261,7 +261,7 @@ fn discards_invalid_layout() {
         let mut c = cluster(&[HOT_SLOTS]);
         c.status.balance.as_mut().unwrap().layout = layout.iter().map(|slots| (*slots).to_owned()).collect();
         c.snapshot.recorded = recorded_state(&c.status);
-        c.change(&[EVEN]);
+        c.change(&[EVEN_LOAD]);
         assert!(c.pass().is_empty() && c.status.balance.is_none() && c.is_ready(), "{layout:?}");
     }
 }
@@ -277,7 +277,7 @@ fn standby_does_not_start_rebalancing() {
 #[test]
 fn disabling_balance_clears_status() {
     let mut c = cluster(&[HOT_SLOTS]);
-    c.after(&MOVED);
+    c.after(&REBALANCED_NODES);
     c.after(&[HOT_KEY]);
     assert_unbalanced(&c, "HotSlot", "slot 100 ");
     c.change(&["balance off"]);
@@ -295,7 +295,7 @@ fn disabling_balance_clears_status() {
 /// Returns a cluster that has completed a rebalancing round.
 fn rebalanced() -> Passes {
     let layout = "layout Load 0-199,201-299,301-5460 300,5461-10921 200,10922-16383 reached=1000";
-    let mut c = cluster(&[&[EVEN, layout][..], &MOVED].concat());
+    let mut c = cluster(&[&[EVEN_LOAD, layout][..], &REBALANCED_NODES].concat());
     c.pass();
     assert!(c.is_ready(), "{:?}", c.status);
     c

@@ -97,7 +97,7 @@ pub(crate) fn member_positions(replicas: u16) -> impl Iterator<Item = (u16, u16)
 
 pub(crate) fn node(replicas: u16, shard: u16, index: u16) -> NodeReport {
     let slots_of = |shard: u16| Slots::share(shard, 3);
-    let peers = member_positions(replicas).filter(|at| *at != (shard, index)).map(|(s, i)| {
+    let peers = member_positions(replicas).filter(|position| *position != (shard, index)).map(|(s, i)| {
         let peer = Peer {
             announced: None,
             ip: Some(ip(s, i)),

@@ -13,9 +13,9 @@ use valkey_cluster_core::view::history::{record_snapshot, returned_nodes};
 use super::clusters::{change, formed, healthy, id, ip, planned, pod_name, pod_uid, report_for};
 
 /// Records the snapshot in the history, as a reconciliation does, then advances the clock by `ms`.
-fn pass(s: &mut Snapshot, ms: i64) {
-    let seen = s.clone();
-    record_snapshot(&mut s.history, &seen);
+fn record_and_advance(s: &mut Snapshot, ms: i64) {
+    let observed = s.clone();
+    record_snapshot(&mut s.history, &observed);
     s.now = s.now.plus_ms(ms);
 }
 
@@ -42,18 +42,18 @@ fn marks_as_stale(s: &Snapshot) -> bool {
 #[test]
 fn only_consecutive_sync_failures_degrade() {
     let mut s = formed(1);
-    pass(&mut s, 1000);
+    record_and_advance(&mut s, 1000);
     link(&mut s, false);
     let reason_after = |s: &mut Snapshot, requested: u64, forks: u64| {
         change(s, 0, 0, |n| (n.syncs.requested, n.syncs.forks) = (requested, forks));
-        pass(s, 1000);
+        record_and_advance(s, 1000);
         report_for(s, Some(&healthy())).status.reason
     };
     assert_ne!(reason_after(&mut s, 1, 0), "SyncFails");
     assert_ne!(reason_after(&mut s, 2, 0), "SyncFails", "a request without a new fork should not count");
     assert_eq!(reason_after(&mut s, 3, 1), "SyncFails");
     link(&mut s, true);
-    pass(&mut s, 60_000);
+    record_and_advance(&mut s, 60_000);
     assert_eq!(reason_after(&mut s, 3, 2), "ClusterHealthy");
     link(&mut s, false);
     assert_ne!(reason_after(&mut s, 4, 2), "SyncFails", "a minute in sync should reset the count");
@@ -69,10 +69,10 @@ fn warns_if_sync_exceeds_grace_period() {
             n.memory = Some(Memory { data: 1 << 30, ..Memory::default() });
             (n.syncs.is_forked, n.syncs.receivers) = (true, [Some(ip(0, 1))].into());
         });
-        pass(&mut s, ms);
+        record_and_advance(&mut s, ms);
         link(&mut s, true);
         change(&mut s, 0, 0, |n| (n.syncs.is_forked, n.syncs.receivers) = (false, [].into()));
-        pass(&mut s, 1000);
+        record_and_advance(&mut s, 1000);
         condition(&s, "GracePeriodTooShort")
     };
     assert_eq!(warning_after(45_000), None);
@@ -96,9 +96,9 @@ fn former_primary_is_stale_after_unplanned_failover() {
     let mut after = formed(1);
     change(&mut after, 0, 0, |n| n.keys = 1);
     let mut handed_over = after.clone();
-    pass(&mut handed_over, 1000);
+    record_and_advance(&mut handed_over, 1000);
     handed_over.kubernetes.pods.get_mut(&pod_name(0, 1)).unwrap().role_label = Some(RoleLabel::Primary);
-    pass(&mut handed_over, 1000);
+    record_and_advance(&mut handed_over, 1000);
     assert!(!marks_as_stale(&handed_over));
 
     let mut while_unresponsive = after.clone();
@@ -106,12 +106,12 @@ fn former_primary_is_stale_after_unplanned_failover() {
     change(&mut while_unresponsive, 1, 0, |n| {
         n.peers.lines_mut().get_mut(&id(0, 1)).unwrap().slots = Slots::share(0, 3);
     });
-    pass(&mut while_unresponsive, 1000);
+    record_and_advance(&mut while_unresponsive, 1000);
     assert!(marks_as_stale(&Snapshot { history: while_unresponsive.history, ..after.clone() }));
 
     let label_as_deposed = |s: &mut Snapshot| {
         s.kubernetes.pods.get_mut(&pod_name(0, 1)).unwrap().role_label = Some(RoleLabel::Deposed);
-        pass(s, 1000);
+        record_and_advance(s, 1000);
     };
     label_as_deposed(&mut handed_over);
     assert!(!marks_as_stale(&handed_over), "observed history should override the label");
@@ -121,7 +121,7 @@ fn former_primary_is_stale_after_unplanned_failover() {
 
     let mut without_operator = after;
     without_operator.kubernetes.pods.get_mut(&pod_name(0, 1)).unwrap().role_label = Some(RoleLabel::Primary);
-    pass(&mut without_operator, 1000);
+    record_and_advance(&mut without_operator, 1000);
     assert!(marks_as_stale(&without_operator));
 }
 
@@ -129,10 +129,10 @@ fn former_primary_is_stale_after_unplanned_failover() {
 fn promoting_lagging_replica_reports_loss() {
     let warnings = |behind_ms: i64| {
         let mut s = formed(1);
-        pass(&mut s, 1000);
+        record_and_advance(&mut s, 1000);
         link(&mut s, false);
-        pass(&mut s, behind_ms);
-        pass(&mut s, 1000);
+        record_and_advance(&mut s, behind_ms);
+        record_and_advance(&mut s, 1000);
         s.valkey.nodes.insert(pod_uid(0, 0), Observed::Unreachable(ProbeFailure::Refused));
         change(&mut s, 0, 1, |n| n.role = Role::Primary { slots: Slots::share(0, 3) });
         report_for(&s, Some(&healthy()))
@@ -147,29 +147,29 @@ fn promoting_lagging_replica_reports_loss() {
 #[test]
 fn probes_forgotten_node_when_worker_returns() {
     let mut s = formed(1);
-    pass(&mut s, 1000);
+    record_and_advance(&mut s, 1000);
     let worker: WorkerName = s.kubernetes.pods[&pod_name(0, 1)].worker.clone().unwrap();
-    let lost = Some(s.now);
+    let lost_at = Some(s.now);
     Arc::make_mut(&mut s.kubernetes.workers)
         .entry(worker.clone())
         .or_insert_with(|| testkit::defaults::worker(worker.as_str(), None));
-    Arc::make_mut(&mut s.kubernetes.workers).get_mut(&worker).unwrap().unreachable_since = lost;
+    Arc::make_mut(&mut s.kubernetes.workers).get_mut(&worker).unwrap().unreachable_since = lost_at;
     s.kubernetes.pods.remove(&pod_name(0, 1));
     s.valkey.nodes.remove(&pod_uid(0, 1));
-    pass(&mut s, 1000);
-    for seen in s.valkey.nodes.values_mut() {
-        if let Observed::Reported(node) = seen {
+    record_and_advance(&mut s, 1000);
+    for observed in s.valkey.nodes.values_mut() {
+        if let Observed::Reported(node) = observed {
             node.peers.lines_mut().remove(&id(0, 1));
         }
     }
-    pass(&mut s, 86_400_000);
+    record_and_advance(&mut s, 86_400_000);
     let probed_addresses =
         |s: &Snapshot| returned_nodes(&ClusterView::new(s)).map(|(_, ip)| ip).collect::<Vec<_>>();
     assert!(probed_addresses(&s).is_empty(), "a node on an unreachable worker should not be probed");
     Arc::make_mut(&mut s.kubernetes.workers).get_mut(&worker).unwrap().unreachable_since = None;
     assert_eq!(probed_addresses(&s), [ip(0, 1)]);
     s.valkey.podless_nodes.insert(id(0, 1), Observed::Unreachable(ProbeFailure::Refused));
-    pass(&mut s, 1000);
+    record_and_advance(&mut s, 1000);
     assert!(probed_addresses(&s).is_empty(), "an exited node should not be probed");
 }
 

@@ -81,13 +81,13 @@ fn tracks_consecutive_quota_rejections() {
     let steps = planned(&s).steps;
     let create = &steps.iter().find(|p| p.step.kind() == StepKind::CreatePod).unwrap().step;
     let (start, refused) = (s.now, Outcome::Failed(REFUSAL.to_owned()));
-    let mut first_after = |outcome: &Outcome, ms: i64| {
+    let mut series_start_after = |outcome: &Outcome, ms: i64| {
         s.history.record_outcome(create, outcome, start.plus_ms(ms));
         s.history.quota_refusals.map(|series| series.first.since(start))
     };
-    assert_eq!(first_after(&Outcome::Failed("timeout".to_owned()), 0), None);
-    assert_eq!(first_after(&refused, 1_000), Some(1_000));
-    assert_eq!(first_after(&refused, 31_000), Some(1_000));
-    assert_eq!(first_after(&refused, 600_000), Some(600_000));
-    assert_eq!(first_after(&Outcome::Done, 601_000), None);
+    assert_eq!(series_start_after(&Outcome::Failed("timeout".to_owned()), 0), None);
+    assert_eq!(series_start_after(&refused, 1_000), Some(1_000));
+    assert_eq!(series_start_after(&refused, 31_000), Some(1_000));
+    assert_eq!(series_start_after(&refused, 600_000), Some(600_000));
+    assert_eq!(series_start_after(&Outcome::Done, 601_000), None);
 }

@@ -38,7 +38,7 @@ impl Namespace {
                 live.map_or(GeneratedSecret::Missing, |live| binding.state_of(live)),
             );
             observed.user_passwords =
-                live.and_then(valid_passwords).map(|all| (USER.to_owned(), Ok(all))).into_iter().collect();
+                live.and_then(valid_passwords).map(|passwords| (USER.to_owned(), Ok(passwords))).into_iter().collect();
             for step in self.cluster.pass() {
                 if let Step::Api(ApiStep::WriteUserSecret { change, .. }) = step {
                     let request = &self.cluster.snapshot.requests.password_rotation;

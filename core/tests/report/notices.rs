@@ -17,29 +17,29 @@ use super::clusters::{change, formed, golden, healthy, id, member_positions, pod
 
 #[test]
 fn briefly_busy_primary_is_not_lost() {
-    let unresponsive = |why, ms: i64| {
+    let unresponsive = |failure, ms: i64| {
         let mut s = formed(1);
         s.now = Moment(START + 60_000);
-        s.valkey.nodes.insert(pod_uid(1, 0), Observed::Unreachable(why));
+        s.valkey.nodes.insert(pod_uid(1, 0), Observed::Unreachable(failure));
         s.history.unreachable_since.insert(pod_uid(1, 0), s.now.plus_ms(-ms));
         s
     };
     let report = |s: &Snapshot| report_for(s, Some(&healthy()));
-    for why in [ProbeFailure::Timeout, ProbeFailure::Busy] {
-        let early = report(&unresponsive(why, 4_999));
+    for failure in [ProbeFailure::Timeout, ProbeFailure::Busy] {
+        let early = report(&unresponsive(failure, 4_999));
         let condition = early.status.conditions.iter().find(|c| c.type_ == "Ready").unwrap();
-        assert_eq!((condition.reason.as_str(), early.events), ("PrimaryBusy", vec![]), "{why:?}");
-        assert!(early.status.conditions.iter().all(|c| c.type_ != "Degraded"), "{why:?}");
+        assert_eq!((condition.reason.as_str(), early.events), ("PrimaryBusy", vec![]), "{failure:?}");
+        assert!(early.status.conditions.iter().all(|c| c.type_ != "Degraded"), "{failure:?}");
     }
     let mut lost_by_peer = unresponsive(ProbeFailure::Timeout, 5_000);
     change(&mut lost_by_peer, 0, 0, |n| n.peers.lines_mut().get_mut(&id(1, 0)).unwrap().answers = false);
     assert_eq!(report(&lost_by_peer).status.reason, "PrimaryLost");
-    for (why, reason) in [
+    for (failure, reason) in [
         (ProbeFailure::Timeout, "NodeSilent"),
         (ProbeFailure::Busy, "NodeBusy"),
         (ProbeFailure::TooManyClients, "TooManyClients"),
     ] {
-        let status = report(&unresponsive(why, 60_000)).status;
+        let status = report(&unresponsive(failure, 60_000)).status;
         assert_eq!(status.reason, reason, "a primary that is known to be alive should not count as lost");
         assert!(!format!("{status:?}").contains("taint"), "{status:?}");
     }
@@ -68,11 +68,11 @@ fn reports_slow_loading_replicas() {
         s.now = Moment(START + 60_000);
         change(&mut s, 0, 1, |n| n.loading = true);
         let mut before = Snapshot { now: s.now.plus_ms(-ms), ..s.clone() };
-        for seen in
+        for observed in
             [before.valkey.nodes[&pod_uid(0, 1)].clone(), Observed::Unreachable(ProbeFailure::Timeout)]
         {
             // A loading node only responds intermittently.
-            before.valkey.nodes.insert(pod_uid(0, 1), seen);
+            before.valkey.nodes.insert(pod_uid(0, 1), observed);
             record_snapshot(&mut s.history, &before);
         }
         report_for(&s, Some(&healthy())).status
@@ -125,8 +125,8 @@ fn reports_known_bugs_around_upgrade() {
     let fault = |r: &Report| r.status.conditions.iter().find(|c| c.type_ == "KnownFault").cloned();
     assert!(recorded_state(&healthy()).known_faults.is_empty());
     let first = report_for(&s, Some(&healthy()));
-    let found = fault(&first).unwrap();
-    assert!(found.message.contains("valkey:9.1.2: Valkey 9.1.0 to 9.1.2 crashes"), "{}", found.message);
+    let condition = fault(&first).unwrap();
+    assert!(condition.message.contains("valkey:9.1.2: Valkey 9.1.0 to 9.1.2 crashes"), "{}", condition.message);
     assert!(first.events.iter().any(|e| e.warning && e.reason == "KnownFault"));
     assert_eq!(recorded_state(&first.status).known_faults, ["valkey:9.1.2/stream-upgrade", "8.1.1/publish"]);
     assert!(

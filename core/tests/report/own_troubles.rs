@@ -98,14 +98,14 @@ fn slow_optional_move_does_not_degrade() {
 }
 
 /// Returns a 96Mi cluster whose primary was resized to 512Mi.
-fn resized(more: &[&str]) -> Snapshot {
+fn resized(extra_lines: &[&str]) -> Snapshot {
     let lines = [
         "cluster 1x1 healthy",
         "pod 0-0 memory=536870912",
         "pod 0-1 memory=100663296",
         "all nodes config.maxmemory=65431142",
     ];
-    parse_world(&[&lines, more].concat()).unwrap()
+    parse_world(&[&lines, extra_lines].concat()).unwrap()
 }
 
 fn planned_primary_maxmemory(s: &Snapshot) -> Option<String> {

@@ -41,8 +41,8 @@ impl Passes {
         let mut history = self.snapshot.history.clone();
         record_snapshot(&mut history, &self.snapshot);
         self.snapshot.history = history;
-        let (seen, refusal) = (self.snapshot.clone(), self.refusal);
-        let plan = planned(&seen);
+        let (observed, refusal) = (self.snapshot.clone(), self.refusal);
+        let plan = planned(&observed);
         let result = |proposal: &Proposal| {
             let outcome = match (&proposal.step, refusal) {
                 (Step::Api(ApiStep::StartTransfer(_)), Some(why)) => Outcome::Failed(why.to_owned()),
@@ -51,8 +51,8 @@ impl Passes {
             };
             StepResult { proposal: proposal.clone(), outcome }
         };
-        let done: Vec<StepResult> = plan.steps.iter().map(result).collect();
-        let report = report(&seen, &plan, &done, Some(&self.status));
+        let step_results: Vec<StepResult> = plan.steps.iter().map(result).collect();
+        let report = report(&observed, &plan, &step_results, Some(&self.status));
         self.events.extend(report.events.into_iter().map(|event| event.reason));
         self.status = serde_json::from_value(serde_json::to_value(report.status).unwrap()).unwrap();
         self.snapshot.recorded = recorded_state(&self.status);
@@ -90,8 +90,8 @@ impl Passes {
 
     /// Returns the status, the reason and the message of a condition.
     pub(crate) fn condition(&self, type_: &str) -> String {
-        let found = self.status.conditions.iter().find(|condition| condition.type_ == type_);
-        found.map(|c| format!("{} {}: {}", c.status, c.reason, c.message)).unwrap_or_default()
+        let matching = self.status.conditions.iter().find(|condition| condition.type_ == type_);
+        matching.map(|c| format!("{} {}: {}", c.status, c.reason, c.message)).unwrap_or_default()
     }
 
     pub(crate) fn count_events(&self, reason: &str) -> usize {

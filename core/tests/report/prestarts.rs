@@ -20,9 +20,9 @@ fn prestarts(s: &Snapshot, attempts: &FailureBackoff) -> bool {
     plan(s, attempts).steps.iter().any(|p| p.step.is_prestart())
 }
 
-fn assert_no_problem(s: &Snapshot, done: &[StepResult]) {
+fn assert_no_problem(s: &Snapshot, step_results: &[StepResult]) {
     let before = report_for(&upgrading(), None).status;
-    let report = report(s, &planned(s), done, Some(&before));
+    let report = report(s, &planned(s), step_results, Some(&before));
     let degraded = report.status.conditions.iter().find(|c| c.type_ == "Degraded" && c.status == "True");
     assert_eq!(degraded, None);
     assert_eq!(report.events.iter().find(|event| event.warning).map(|event| &event.note), None);

@@ -10,9 +10,9 @@ use super::passes::Passes;
 const START: &str = "start restore of 0-16383";
 const REFILL: &str = "start restore of 5461-10921";
 const STOP: &str = "stop restore";
-const NOTHING: [&str; 0] = [];
+const NO_STEPS: [&str; 0] = [];
 const SUCCEEDED: &str = "transfer restore succeeded";
-const ALL: &str = "n0-0 n0-1 n1-0 n1-1 n2-0 n2-1";
+const ALL_NODES: &str = "n0-0 n0-1 n1-0 n1-1 n2-0 n2-1";
 /// Shard 1 fails over to its replica.
 const FAILOVER: [&str; 3] = ["pod 1-0 absent", "node 1-1 primary=5461-10921 epoch=9", "known"];
 
@@ -23,12 +23,12 @@ fn loading(restore: &str) -> Passes {
         c.status.restore.is_some() && !c.status.formed,
         "the restore should be recorded before formation"
     );
-    assert_eq!(c.after(&[]), NOTHING);
+    assert_eq!(c.after(&[]), NO_STEPS);
     assert!(c.status.formed);
     assert_closed(&c);
     let mut formed = parse_world(&["cluster 3x1 healthy", "all nodes keys=0", "all pods gate=none"]).unwrap();
-    for (uid, seen) in &mut formed.valkey.nodes {
-        let Observed::Reported(node) = seen else { continue };
+    for (uid, observed) in &mut formed.valkey.nodes {
+        let Observed::Reported(node) = observed else { continue };
         let before = c.snapshot.valkey.nodes[uid].reported().unwrap();
         node.users.clone_from(&before.users);
     }
@@ -61,12 +61,12 @@ fn restored() -> Passes {
 fn stays_closed_until_restore_succeeds() {
     let mut c = loading("restore backup");
     c.wait(86_400);
-    assert_eq!(c.after(&["transfer restore copying"]), NOTHING);
+    assert_eq!(c.after(&["transfer restore copying"]), NO_STEPS);
     assert_closed(&c);
     assert_eq!(c.status.operation.as_ref().unwrap().progress, "Copying 5/30 keys");
     assert_eq!(c.condition("Degraded"), "");
     assert_eq!(c.after(&[SUCCEEDED]), [STOP, "start backup of 0-16383"]);
-    assert_open(&c, ALL);
+    assert_open(&c, ALL_NODES);
     assert_eq!((c.status.last_restore.as_ref().unwrap().keys, c.count_events("RestoreCompleted")), (30, 1));
 }
 
@@ -76,7 +76,7 @@ fn revokes_restore_user_before_opening() {
     c.change(&[SUCCEEDED]);
     let mut next = || {
         c.pass();
-        (c.nodes_open_to("_restore") == ALL, c.nodes_open_to("default") == ALL, c.is_ready())
+        (c.nodes_open_to("_restore") == ALL_NODES, c.nodes_open_to("default") == ALL_NODES, c.is_ready())
     };
     assert_eq!([next(), next(), next()], [(true, false, false), (false, false, false), (false, true, false)]);
 }
@@ -92,13 +92,13 @@ fn failed_restore_retries_and_stays_closed() {
         assert_closed(&c);
     }
     c.after(&[SUCCEEDED]);
-    assert_open(&c, ALL);
+    assert_open(&c, ALL_NODES);
 }
 
 #[test]
 fn deleted_pod_restarts_restore() {
     let mut c = loading("restore backup");
-    assert_eq!(c.after(&["transfer restore terminating", "transfer restore failed"]), NOTHING);
+    assert_eq!(c.after(&["transfer restore terminating", "transfer restore failed"]), NO_STEPS);
     assert_eq!(c.after(&["transfer restore absent"]), [START]);
     assert_closed(&c);
 }
@@ -107,17 +107,17 @@ fn deleted_pod_restarts_restore() {
 fn restore_survives_operator_restart() {
     let mut c = loading("restore backup");
     c.restart_operator();
-    assert_eq!(c.after(&[]), NOTHING);
+    assert_eq!(c.after(&[]), NO_STEPS);
     assert_closed(&c);
     c.restart_operator();
     assert_eq!(c.after(&["backup off", SUCCEEDED]), [STOP]);
-    assert_open(&c, ALL);
+    assert_open(&c, ALL_NODES);
 }
 
 #[test]
 fn failover_invalidates_restore_result() {
     let mut c = loading("restore backup");
-    assert_eq!(c.after(&[SUCCEEDED, "node 1-0 silent=Timeout"]), NOTHING);
+    assert_eq!(c.after(&[SUCCEEDED, "node 1-0 silent=Timeout"]), NO_STEPS);
     assert_closed(&c);
     assert_eq!(c.after(&FAILOVER), [STOP, START]);
     assert_closed(&c);
@@ -142,7 +142,7 @@ fn source_change_invalidates_restore_result() {
 fn removing_restore_opens_cluster_with_warning() {
     let mut c = loading("restore backup");
     assert_eq!(c.after(&["backup off", "restore off"]), [STOP]);
-    assert_open(&c, ALL);
+    assert_open(&c, ALL_NODES);
     assert!(c.status.last_restore.as_ref().unwrap().warning.is_some());
     assert_eq!(c.count_events("RestoreIncomplete"), 1);
     c.after(&["restore backup"]);
@@ -159,7 +159,7 @@ fn running_cluster_ignores_restore() {
         for line in ["restore backup", "restore follow"] {
             c.change(&[line]);
             assert_eq!((c.pass(), c.pass()), (vec![], vec![]));
-            assert_open(&c, ALL);
+            assert_open(&c, ALL_NODES);
             assert_eq!(c.condition("RestoreIgnored").starts_with("True"), should_warn);
         }
     }
@@ -171,8 +171,8 @@ fn stale_record_does_not_close_cluster() {
     let outdated = (c.status.clone(), c.snapshot.recorded.clone());
     c.after(&["backup off", SUCCEEDED]);
     (c.status, c.snapshot.recorded) = outdated;
-    assert_eq!(c.after(&[]), NOTHING);
-    assert_open(&c, ALL);
+    assert_eq!(c.after(&[]), NO_STEPS);
+    assert_open(&c, ALL_NODES);
 }
 
 #[test]
@@ -185,8 +185,8 @@ fn erased_status_does_not_repeat_restore() {
             c.after(&["all nodes silent=Timeout"]);
             c.snapshot.valkey.nodes = nodes;
         }
-        assert_eq!(c.after(&[]), NOTHING);
-        assert_open(&c, ALL);
+        assert_eq!(c.after(&[]), NO_STEPS);
+        assert_open(&c, ALL_NODES);
     }
 }
 
@@ -201,10 +201,10 @@ fn erased_status_keeps_loading_cluster_closed() {
 #[test]
 fn paused_cluster_opens_on_resume() {
     let mut c = loading("restore backup");
-    assert_eq!(c.after(&["backup off", "spec paused=true", SUCCEEDED]), NOTHING);
+    assert_eq!(c.after(&["backup off", "spec paused=true", SUCCEEDED]), NO_STEPS);
     assert_closed(&c);
     assert_eq!(c.after(&["spec paused=false"]), [STOP]);
-    assert_open(&c, ALL);
+    assert_open(&c, ALL_NODES);
 }
 
 #[test]
@@ -229,13 +229,13 @@ fn import_follows_until_cutover() {
         nodes.map(|node| node.config["import-mode"].clone()).collect()
     };
     let mut c = loading("restore follow");
-    assert_eq!(c.after(&["backup off", "transfer restore following"]), NOTHING);
+    assert_eq!(c.after(&["backup off", "transfer restore following"]), NO_STEPS);
     assert_eq!(c.status.restore.as_ref().unwrap().lag_bytes, Some(7));
     assert_eq!(import_mode(&c), ["yes"; 6]);
     assert_eq!(c.after(&["restore import"]), ["cut over"]);
     assert_closed(&c);
     assert_eq!(c.after(&[SUCCEEDED]), [STOP]);
-    assert_open(&c, ALL);
+    assert_open(&c, ALL_NODES);
     assert_eq!(import_mode(&c), ["no"; 6]);
 }
 
@@ -282,7 +282,7 @@ fn following_import_restarts_if_pod_exits() {
 #[test]
 fn rotation_keeps_restore_pod_password() {
     let mut c = loading("restore follow");
-    assert_eq!(c.after(&["passwords new"]), NOTHING);
+    assert_eq!(c.after(&["passwords new"]), NO_STEPS);
     for node in c.snapshot.valkey.nodes.values().filter_map(Observed::reported) {
         let line = &node.users.as_ref().unwrap()["_restore"];
         assert!(line.contains("#transfer-old") && line.contains("#transfer-new"), "{line}");
@@ -295,7 +295,7 @@ fn applies_requested_layout_before_retrying() {
     c.change(&["all nodes keys=0"]);
     assert_eq!(c.after(&["backup off", "transfer restore needs=10922-16383/0-99/100-10921"]), [STOP]);
     c.restart_operator();
-    assert_eq!(c.after(&[]), NOTHING);
+    assert_eq!(c.after(&[]), NO_STEPS);
     assert_closed(&c);
     assert_eq!(c.condition("Degraded"), "");
     let layout = &c.status.restore.as_ref().unwrap().layout;
@@ -307,7 +307,7 @@ fn applies_requested_layout_before_retrying() {
     );
     assert_eq!(c.after(&["node 0-0 primary=0-99", "node 1-0 primary=100-10921", "known"]), [START]);
     assert_eq!(c.after(&[SUCCEEDED]), [STOP]);
-    assert_eq!((c.status.restore.is_none(), c.nodes_open_to("default").as_str()), (true, ALL));
+    assert_eq!((c.status.restore.is_none(), c.nodes_open_to("default").as_str()), (true, ALL_NODES));
 }
 
 /// Returns a cluster without replicas that has a backup, and refills lost shards.
@@ -350,7 +350,7 @@ fn refill_includes_newly_added_shard() {
     assert_eq!(c.after(&["spec shards=4"]), [format!("{REFILL} for 2 shards")]);
     assert_eq!(c.after(&["transfer restore needs=5461-7999/8000-10921"]), [STOP]);
     c.change(&["pod 3-0 fresh", "node 3-0 admitted=true", "pod 3-0 leads=true", "known"]);
-    assert_eq!(c.after(&[]), NOTHING);
+    assert_eq!(c.after(&[]), NO_STEPS);
     assert_eq!(c.nodes_open_to("default"), "n0-0 n2-0");
     let moved = ["node 1-1 primary=8000-10921", "node 3-0 primary=5461-7999 state=ok epoch=100", "known"];
     assert_eq!(c.after(&moved), [REFILL]);
@@ -386,6 +386,6 @@ fn returning_primary_cancels_refill() {
     c.pass();
     assert_eq!(c.status.restore.as_ref().unwrap().shards, [1]);
     c.snapshot.valkey = before;
-    assert_eq!(c.after(&[]), NOTHING);
-    assert_open(&c, ALL);
+    assert_eq!(c.after(&[]), NO_STEPS);
+    assert_open(&c, ALL_NODES);
 }

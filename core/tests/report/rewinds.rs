@@ -8,10 +8,10 @@ use valkey_cluster_core::model::{Moment, RecordedState};
 
 use super::passes::Passes;
 
-const TIME: Moment = Moment(900_000);
-const NOTHING: [&str; 0] = [];
+const TARGET_TIME: Moment = Moment(900_000);
+const NO_STEPS: [&str; 0] = [];
 
-/// Returns a cluster whose journal covers [`TIME`].
+/// Returns a cluster whose journal covers [`TARGET_TIME`].
 fn recording() -> Passes {
     let mut c = Passes::new(&["cluster 2x1 healthy", "backup continuous", "user app ~* +@all"]);
     c.snapshot.recorded.image = Some(c.snapshot.desired.template.image.clone());
@@ -39,7 +39,7 @@ fn request(c: &mut Passes, number: i64, to: Moment) -> Vec<String> {
 /// Returns a cluster in which the check for rewind request 2 has finished with `result`.
 fn checked(result: Result<(), String>) -> Passes {
     let mut c = recording();
-    assert_eq!(request(&mut c, 2, TIME), ["check the rewind"]);
+    assert_eq!(request(&mut c, 2, TARGET_TIME), ["check the rewind"]);
     assert_ne!(c.nodes_open_to("default"), "");
     c.snapshot.kubernetes.transfers.backup.as_mut().unwrap().state =
         TransferState::Ended(TransferResult::RewindChecked(result));
@@ -63,7 +63,7 @@ fn phase(c: &Passes) -> RewindState {
 #[test]
 fn reopens_if_final_writes_are_not_stored() {
     let mut c = checked(Ok(()));
-    assert_eq!(c.after(&["backup request=a"]), NOTHING);
+    assert_eq!(c.after(&["backup request=a"]), NO_STEPS);
     assert_eq!((phase(&c), c.nodes_open_to("default").as_str()), (RewindState::Closing, ""));
     c.wait(120);
     assert_eq!(c.after(&[]), ["start backup of 0-16383"]);
@@ -88,7 +88,7 @@ fn new_request_replaces_failing_load() {
     let mut c = loading();
     let undo_to = c.status.rewind.clone().unwrap().undo_to;
     c.after(&["transfer restore failed"]);
-    assert_eq!(request(&mut c, 3, TIME.plus_ms(1)), ["start restore of 0-16383"]);
+    assert_eq!(request(&mut c, 3, TARGET_TIME.plus_ms(1)), ["start restore of 0-16383"]);
     c.after(&["transfer restore succeeded"]);
     assert_eq!((phase(&c), c.status.rewind.unwrap().undo_to), (RewindState::Done, undo_to));
 }
@@ -96,7 +96,7 @@ fn new_request_replaces_failing_load() {
 #[test]
 fn new_request_waits_for_healthy_load() {
     let mut c = loading();
-    assert_eq!(request(&mut c, 3, TIME.plus_ms(1)), NOTHING);
+    assert_eq!(request(&mut c, 3, TARGET_TIME.plus_ms(1)), NO_STEPS);
     c.after(&["transfer restore succeeded"]);
     assert_eq!(phase(&c), RewindState::Checking);
 }
@@ -105,14 +105,14 @@ fn new_request_waits_for_healthy_load() {
 fn rejects_request_predating_upgrade() {
     let mut c = recording();
     c.snapshot.recorded.image = None;
-    assert_eq!(request(&mut c, 1, TIME), NOTHING);
+    assert_eq!(request(&mut c, 1, TARGET_TIME), NO_STEPS);
     assert_eq!(phase(&c), RewindState::Refused);
 }
 
 #[test]
 fn survives_long_check_but_not_frozen_operator() {
     let mut c = recording();
-    request(&mut c, 1, TIME);
+    request(&mut c, 1, TARGET_TIME);
     for _ in 0..10 {
         c.wait(100);
         c.pass();
@@ -156,7 +156,7 @@ fn ignores_used_numbers_and_other_uids() {
         ("true".to_owned(), "UID NUMBER TIME"),
     ] {
         c.snapshot.requests.rewind = Some(annotation);
-        assert_eq!(c.after(&[]), NOTHING);
+        assert_eq!(c.after(&[]), NO_STEPS);
         assert!(c.condition("RestoreIgnored").contains(why), "{}", c.condition("RestoreIgnored"));
     }
 }

@@ -26,8 +26,8 @@ fn with_changed_setting() -> Snapshot {
 }
 
 fn degraded(status: &ValkeyClusterStatus) -> Option<(&str, &str)> {
-    let found = status.conditions.iter().find(|c| c.type_ == "Degraded" && c.status == "True");
-    found.map(|c| (c.reason.as_str(), c.message.as_str()))
+    let condition = status.conditions.iter().find(|c| c.type_ == "Degraded" && c.status == "True");
+    condition.map(|c| (c.reason.as_str(), c.message.as_str()))
 }
 
 #[test]

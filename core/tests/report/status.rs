@@ -221,11 +221,11 @@ fn reports_all_rejected_settings() {
     for (shard, index) in member_positions(1) {
         for (key, value) in &config[..4] {
             change(&mut s, shard, index, |n| drop(n.config.insert((*key).to_owned(), "0".to_owned())));
-            let answer = (
+            let rejection = (
                 (*value).to_owned(),
                 acl::encode_refusal(&format!("ERR {key} - argument must be a memory value")),
             );
-            s.valkey.applied.insert((id(shard, index), (*key).to_owned()), answer);
+            s.valkey.applied.insert((id(shard, index), (*key).to_owned()), rejection);
         }
     }
     let first = report_for(&s, Some(&healthy()));
@@ -296,8 +296,8 @@ fn reports_quota_rejection() {
 #[test]
 fn no_node_responds() {
     let mut s = formed(1);
-    for (uid, seen) in &mut s.valkey.nodes {
-        *seen = Observed::Unreachable(ProbeFailure::Timeout);
+    for (uid, observed) in &mut s.valkey.nodes {
+        *observed = Observed::Unreachable(ProbeFailure::Timeout);
         s.history.unreachable_since.insert(uid.clone(), s.now.plus_ms(-5_000));
     }
     let report = report_for(&s, Some(&healthy()));
@@ -384,9 +384,9 @@ fn reports_outdated_pods() {
 #[test]
 fn formed_flag_never_resets() {
     let s = empty(1);
-    let latch = Proposal::new(ApiStep::MarkFormed, Reason::Form, "slots are about to be assigned");
+    let mark_formed = Proposal::new(ApiStep::MarkFormed, Reason::Form, "slots are about to be assigned");
     let latched =
-        report(&s, &Plan::default(), &[StepResult { proposal: latch, outcome: Outcome::Done }], None).status;
+        report(&s, &Plan::default(), &[StepResult { proposal: mark_formed, outcome: Outcome::Done }], None).status;
     assert!(latched.formed);
     assert!(report_for(&s, Some(&latched)).status.formed);
     assert!(latched.topology.is_empty(), "the topology should be empty until formation completes");
@@ -397,14 +397,14 @@ fn counters_only_grow() {
     let (mut s, mut previous, mut last) = (formed(1), healthy(), (0, 0));
     s.desired.replicas = 0;
     s.desired.generation = 2;
-    for gone in [0, 2, 1] {
-        lose(&mut s, gone, 1);
-        change(&mut s, gone, 0, |n| n.online_replicas.clear());
+    for shard in [0, 2, 1] {
+        lose(&mut s, shard, 1);
+        change(&mut s, shard, 0, |n| n.online_replicas.clear());
         previous = report_for(&s, Some(&previous)).status;
         let Some(operation) = &previous.operation else { continue };
-        let now = (operation.done, operation.total);
-        assert!(now.0 >= last.0 && now.1 >= last.1, "progress went backwards from {last:?} to {now:?}");
-        last = now;
+        let progress = (operation.done, operation.total);
+        assert!(progress.0 >= last.0 && progress.1 >= last.1, "progress went backwards from {last:?} to {progress:?}");
+        last = progress;
     }
 }
 
@@ -413,12 +413,12 @@ fn reports_invalid_spec() {
     let mut cr = ValkeyCluster::new("c", ValkeyClusterSpec::default());
     cr.metadata.generation = Some(7);
     cr.status = Some(healthy());
-    let sentence = "spec.shards is 0: set it to a number from 1 to 1000";
-    let status = invalid_spec_status(&cr, sentence, Moment(START + 5000));
+    let message = "spec.shards is 0: set it to a number from 1 to 1000";
+    let status = invalid_spec_status(&cr, message, Moment(START + 5000));
     assert_eq!(status.formed, cr.status.as_ref().unwrap().formed);
     cr.status = Some(status.clone());
     assert_eq!(
-        invalid_spec_status(&cr, sentence, Moment(START + 9000)),
+        invalid_spec_status(&cr, message, Moment(START + 9000)),
         status,
         "repeating the report should not change the status"
     );
@@ -431,7 +431,7 @@ fn reports_invalid_spec() {
 #[test]
 fn conditions_follow_api_conventions() {
     let mut silent = formed(1);
-    silent.valkey.nodes.values_mut().for_each(|seen| *seen = Observed::NotProbed);
+    silent.valkey.nodes.values_mut().for_each(|observed| *observed = Observed::NotProbed);
     for s in [&empty(0), &pending(1), &formed(2), &silent] {
         let status = report_for(s, None).status;
         assert!(status.conditions.len() >= 4);

@@ -84,13 +84,13 @@ fn rules_have_valid_and_invalid_examples() {
         let id = path.file_stem().unwrap().to_str().unwrap().to_owned();
         assert!(rules.remove(&id), "{id} is not a rule, or has two example files");
         let (text, documents) = documents(&path);
-        let sentence = text.lines().next().unwrap().strip_prefix("# refused with: ").unwrap();
+        let expected = text.lines().next().unwrap().strip_prefix("# refused with: ").unwrap();
         let [accepted, refused] = documents.as_slice() else { panic!("{id}: expected two documents") };
         assert_eq!(admission_errors(accepted), Vec::<String>::new(), "{id}");
         // Validate the second document as an update of the first, so that transition rules apply too.
         let messages = update_errors(Some(accepted), refused);
         assert_eq!(messages.len(), 1, "{id}: expected one error, got {messages:?}");
-        assert!(messages[0].contains(sentence), "{id}: {messages:?} should contain {sentence:?}");
+        assert!(messages[0].contains(expected), "{id}: {messages:?} should contain {expected:?}");
     }
     assert!(rules.is_empty(), "rules without examples: {rules:?}");
 }
@@ -124,7 +124,7 @@ fn rejects_unsupported_fields_with_advice() {
             "apiVersion": "valkey.io/v1alpha1", "kind": "ValkeyCluster",
             "metadata": {"name": "c", "namespace": "default"}, "spec": {"shards": 3}
         });
-        let parent = field.within.iter().fold(&mut object, |at, name| &mut at[name]);
+        let parent = field.within.iter().fold(&mut object, |node, name| &mut node[name]);
         if !parent.is_object() {
             *parent = json!({});
         }
@@ -137,7 +137,7 @@ fn rejects_unsupported_fields_with_advice() {
             "the object should be valid without {}",
             field.path()
         );
-        field.within.iter().fold(&mut object, |at, name| &mut at[name])[field.field] = value;
+        field.within.iter().fold(&mut object, |node, name| &mut node[name])[field.field] = value;
         assert_eq!(admission_errors(&object), [field.sentence], "{}", field.path());
     }
 }
@@ -146,16 +146,16 @@ fn rejects_unsupported_fields_with_advice() {
 /// would cause a permanent diff.
 #[test]
 fn list_items_have_no_defaults() {
-    fn items<'a>(node: &'a Value, found: &mut Vec<&'a Value>) {
-        found.extend(node.get("items"));
-        node.as_object().into_iter().flatten().for_each(|(_, part)| items(part, found));
-        node.as_array().into_iter().flatten().for_each(|part| items(part, found));
+    fn items<'a>(node: &'a Value, item_schemas: &mut Vec<&'a Value>) {
+        item_schemas.extend(node.get("items"));
+        node.as_object().into_iter().flatten().for_each(|(_, child)| items(child, item_schemas));
+        node.as_array().into_iter().flatten().for_each(|child| items(child, item_schemas));
     }
-    let (spec, mut found) = (schema()["properties"]["spec"].clone(), Vec::new());
-    items(&spec, &mut found);
-    assert!(found.len() > 10, "found only {} lists", found.len());
+    let (spec, mut item_schemas) = (schema()["properties"]["spec"].clone(), Vec::new());
+    items(&spec, &mut item_schemas);
+    assert!(item_schemas.len() > 10, "found only {} lists", item_schemas.len());
     let with_defaults: Vec<_> =
-        found.into_iter().filter(|item| item.to_string().contains("\"default\":")).collect();
+        item_schemas.into_iter().filter(|item| item.to_string().contains("\"default\":")).collect();
     assert!(with_defaults.is_empty(), "{with_defaults:?}");
 }
 
@@ -266,31 +266,31 @@ fn has_expected_printer_columns() {
 /// camelCase names, lists that can be merged.
 #[test]
 fn schema_follows_api_conventions() {
-    let mut faults = Vec::new();
-    walk("", &schema(), &mut faults);
-    assert!(faults.is_empty(), "{faults:#?}");
+    let mut violations = Vec::new();
+    check_conventions("", &schema(), &mut violations);
+    assert!(violations.is_empty(), "{violations:#?}");
 }
 
-fn walk(path: &str, node: &Value, faults: &mut Vec<String>) {
-    let mut fault = |what: &str| faults.push(format!("{path}: {what}"));
+fn check_conventions(path: &str, node: &Value, violations: &mut Vec<String>) {
+    let mut report = |what: &str| violations.push(format!("{path}: {what}"));
     if node["type"] == "number" || matches!(node["format"].as_str(), Some("float" | "double")) {
-        fault("a float");
+        report("a float");
     }
     if node["format"].as_str().is_some_and(|f| f.starts_with('u')) {
-        fault("an unsigned number");
+        report("an unsigned number");
     }
     if node["description"].as_str().is_none_or(|d| d.trim().is_empty()) {
-        fault("no description");
+        report("no description");
     }
     let is_own_field = !path.contains("podSecurityContext");
     if is_own_field && node["type"] == "array" && node["x-kubernetes-list-type"].is_null() {
-        fault("a list without x-kubernetes-list-type");
+        report("a list without x-kubernetes-list-type");
     }
     for (name, property) in node["properties"].as_object().into_iter().flatten() {
         if !name.chars().next().is_some_and(|c| c.is_ascii_lowercase()) || name.contains(['_', '-']) {
-            faults.push(format!("{path}.{name}: not camelCase"));
+            violations.push(format!("{path}.{name}: not camelCase"));
         }
-        walk(&format!("{path}.{name}"), property, faults);
+        check_conventions(&format!("{path}.{name}"), property, violations);
     }
     for (key, name) in [("items", "[]"), ("additionalProperties", "{}")] {
         if node[key].is_object() && (is_own_field || key == "items" && node[key]["type"] == "object") {
@@ -298,7 +298,7 @@ fn walk(path: &str, node: &Value, faults: &mut Vec<String>) {
             if matches!(node[key]["type"].as_str(), Some("string" | "integer")) && key == "items" {
                 continue;
             }
-            walk(&format!("{path}{name}"), &node[key], faults);
+            check_conventions(&format!("{path}{name}"), &node[key], violations);
         }
     }
 }

@@ -17,12 +17,12 @@ const HOOK_TIMEOUT_SECONDS: i64 = 20;
 const RESPONSIVE_CLI: &str = "echo PONG";
 const HANGING_CLI: &str = "exec sleep 60";
 /// A fake coreutils `timeout`, which exits with 124 on expiry.
-const COREUTILS: &str =
+const COREUTILS_TIMEOUT: &str =
     r#"s=$1; shift; "$@" & p=$!; sleep "$s" && kill $p & wait $p; [ $? -gt 128 ] && exit 124; exit 0"#;
 /// A fake `timeout` that never expires and passes on the command's exit code.
 const NEVER_EXPIRES: &str = r#"shift; exec "$@""#;
 /// A fake `BusyBox` `timeout`, which exits with the killed command's status (143) on expiry.
-const BUSYBOX: &str = r#"s=$1; shift; "$@" & p=$!; sleep "$s" && kill $p & wait $p"#;
+const BUSYBOX_TIMEOUT: &str = r#"s=$1; shift; "$@" & p=$!; sleep "$s" && kill $p & wait $p"#;
 
 const PEER_LINE: &str = "a1 10.0.0.2:6379@16379,,shard-id=s,nodename=b master - 0 0 1 connected 0-100\n";
 
@@ -64,10 +64,10 @@ fn write_script(dir: &Path, name: &str, body: &str) {
     fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
 }
 
-/// Runs the hook with fake `valkey-cli` and `timeout` scripts, and `nodes` as `nodes.conf` (omitted if
+/// Runs the hook with fake `valkey-cli` and `timeout` scripts, and `nodes_conf` as `nodes.conf` (omitted if
 /// empty). Returns how long it ran, or `None` if it was still running after `limit`.
-fn hook_duration(name: &str, cli: &str, timeout: &str, nodes: &str, limit: Duration) -> Option<Duration> {
-    run_modified_hook(name, cli, timeout, nodes, limit, |script| script)
+fn hook_duration(name: &str, cli: &str, timeout: &str, nodes_conf: &str, limit: Duration) -> Option<Duration> {
+    run_modified_hook(name, cli, timeout, nodes_conf, limit, |script| script)
 }
 
 /// Runs the hook with a modified script.
@@ -75,7 +75,7 @@ fn run_modified_hook(
     name: &str,
     cli: &str,
     timeout: &str,
-    nodes: &str,
+    nodes_conf: &str,
     limit: Duration,
     change: impl Fn(String) -> String,
 ) -> Option<Duration> {
@@ -83,9 +83,9 @@ fn run_modified_hook(
     fs::create_dir_all(&dir).unwrap();
     write_script(&dir, "valkey-cli", cli);
     write_script(&dir, "timeout", timeout);
-    match nodes {
+    match nodes_conf {
         "" => drop(fs::remove_file(dir.join("nodes.conf"))),
-        nodes => fs::write(dir.join("nodes.conf"), nodes).unwrap(),
+        nodes_conf => fs::write(dir.join("nodes.conf"), nodes_conf).unwrap(),
     }
     let (script, seconds) = hook(&dir);
     let script = change(script);
@@ -119,25 +119,25 @@ fn wait_for_exit(child: &mut Child, began: Instant, limit: Duration) -> Option<D
 fn waits_until_released() {
     let serving = format!("{}{PEER_LINE}", myself_line("valkey-c-0-0", "101-200"));
     let limit = Duration::from_secs(5);
-    assert_eq!(hook_duration("serving", RESPONSIVE_CLI, COREUTILS, &serving, limit), None);
+    assert_eq!(hook_duration("serving", RESPONSIVE_CLI, COREUTILS_TIMEOUT, &serving, limit), None);
     let other_pod_released = format!("{}{PEER_LINE}", myself_line("released:u-2", "101-200"));
     assert_eq!(
-        hook_duration("another", RESPONSIVE_CLI, COREUTILS, &other_pod_released, limit),
+        hook_duration("another", RESPONSIVE_CLI, COREUTILS_TIMEOUT, &other_pod_released, limit),
         None,
         "the hook should ignore another Pod's release marker"
     );
     let released = format!("{}{PEER_LINE}", myself_line("released:u-1", ""));
-    assert!(hook_duration("released", RESPONSIVE_CLI, COREUTILS, &released, limit).is_some());
+    assert!(hook_duration("released", RESPONSIVE_CLI, COREUTILS_TIMEOUT, &released, limit).is_some());
 }
 
 #[test]
 fn exits_for_lone_node_without_slots() {
     let limit = Duration::from_secs(5);
     assert!(
-        hook_duration("alone", RESPONSIVE_CLI, COREUTILS, &myself_line("valkey-c-0-0", ""), limit).is_some()
+        hook_duration("alone", RESPONSIVE_CLI, COREUTILS_TIMEOUT, &myself_line("valkey-c-0-0", ""), limit).is_some()
     );
     assert_eq!(
-        hook_duration("sole", RESPONSIVE_CLI, COREUTILS, &myself_line("valkey-c-0-0", "0-16383"), limit),
+        hook_duration("sole", RESPONSIVE_CLI, COREUTILS_TIMEOUT, &myself_line("valkey-c-0-0", "0-16383"), limit),
         None,
         "the hook should wait for a lone node that owns slots"
     );
@@ -147,9 +147,9 @@ fn exits_for_lone_node_without_slots() {
 fn waits_for_starting_server() {
     let limit = Duration::from_secs(5);
     let partial_file = "vars currentEpoch 0 lastVoteEpoch 0\n";
-    for (name, nodes) in [("no-file", ""), ("partial-file", partial_file)] {
+    for (name, nodes_conf) in [("no-file", ""), ("partial-file", partial_file)] {
         assert_eq!(
-            hook_duration(name, "exit 1", COREUTILS, nodes, limit),
+            hook_duration(name, "exit 1", COREUTILS_TIMEOUT, nodes_conf, limit),
             None,
             "{name}: the hook should wait until the server can handle SIGTERM"
         );
@@ -164,9 +164,9 @@ fn startup_wait_times_out() {
         script.replace("+ 30 ))", "+ 3 ))")
     };
     let partial_file = "vars currentEpoch 0 lastVoteEpoch 0\n";
-    for (name, nodes) in [("stuck-no-file", ""), ("stuck-partial-file", partial_file)] {
+    for (name, nodes_conf) in [("stuck-no-file", ""), ("stuck-partial-file", partial_file)] {
         let took =
-            run_modified_hook(name, "exit 1", COREUTILS, nodes, Duration::from_secs(15), shorten_timeout)
+            run_modified_hook(name, "exit 1", COREUTILS_TIMEOUT, nodes_conf, Duration::from_secs(15), shorten_timeout)
                 .unwrap();
         assert!(took >= Duration::from_secs(2), "{name}: gave up too early, after {took:?}");
     }
@@ -179,7 +179,7 @@ fn keeps_waiting_after_error_replies() {
     let serving = format!("{}{PEER_LINE}", myself_line("valkey-c-0-0", "101-200"));
     // The hook sends the first `PING` after 2 s and the second 2 s later.
     let limit = Duration::from_secs(5);
-    let answers = [
+    let replies = [
         ("busy", "BUSY Valkey is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE."),
         ("loading", "LOADING Valkey is loading the dataset in memory"),
         ("noauth", "NOAUTH Authentication required."),
@@ -187,10 +187,10 @@ fn keeps_waiting_after_error_replies() {
         ("refused", "Could not connect to Valkey at /dev/shm/valkey.sock: Connection refused"),
     ];
     std::thread::scope(|threads| {
-        for (name, answer) in answers {
+        for (name, reply) in replies {
             for code in [0, 1] {
                 let (serving, name) = (&serving, format!("{name}-{code}"));
-                let fake_script = format!("echo '{answer}'; exit {code}");
+                let fake_script = format!("echo '{reply}'; exit {code}");
                 threads.spawn(move || {
                     assert_eq!(
                         hook_duration(&name, &fake_script, NEVER_EXPIRES, serving, limit),
@@ -210,7 +210,7 @@ fn keeps_waiting_after_error_replies() {
 #[test]
 fn exits_for_unresponsive_server() {
     let serving = format!("{}{PEER_LINE}", myself_line("valkey-c-0-0", "101-200"));
-    for (name, timeout) in [("hung-coreutils", COREUTILS), ("hung-busybox", BUSYBOX)] {
+    for (name, timeout) in [("hung-coreutils", COREUTILS_TIMEOUT), ("hung-busybox", BUSYBOX_TIMEOUT)] {
         let took = hook_duration(name, HANGING_CLI, timeout, &serving, Duration::from_mins(1));
         let took = took.unwrap();
         assert!(took < Duration::from_secs(18), "{name}: took {took:?}, so the hang was not detected");
@@ -221,7 +221,7 @@ fn exits_for_unresponsive_server() {
 #[test]
 fn exits_before_grace_period_expires() {
     let serving = format!("{}{PEER_LINE}", myself_line("valkey-c-0-0", "101-200"));
-    let took = hook_duration("end", RESPONSIVE_CLI, COREUTILS, &serving, Duration::from_mins(1)).unwrap();
+    let took = hook_duration("end", RESPONSIVE_CLI, COREUTILS_TIMEOUT, &serving, Duration::from_mins(1)).unwrap();
     assert!(
         (HOOK_TIMEOUT_SECONDS - 2..=HOOK_TIMEOUT_SECONDS + 3)
             .contains(&i64::try_from(took.as_secs()).unwrap()),
@@ -241,13 +241,13 @@ fn image(name: &str, programs: &[(&str, &str)]) -> PathBuf {
 }
 
 /// A fake `BusyBox` `sleep` without `FANCY_SLEEP`. It records each call.
-const WHOLE_SECONDS: &str = r#"echo >> "$0.calls"
+const INTEGER_ONLY_SLEEP: &str = r#"echo >> "$0.calls"
 case "$1" in *.*) echo "sleep: invalid number '$1'" >&2; exit 1 ;; esac
 exec /bin/sleep "$1""#;
 
 #[test]
 fn works_in_minimal_image() {
-    let dir = image("small", &[("sleep", WHOLE_SECONDS)]);
+    let dir = image("small", &[("sleep", INTEGER_ONLY_SLEEP)]);
     fs::write(dir.join("nodes.conf"), format!("{}{PEER_LINE}", myself_line("valkey-c-0-0", "101-200")))
         .unwrap();
     let (script, seconds) = hook(&dir);
@@ -277,10 +277,10 @@ fn start(image: &Path) -> (u32, Output) {
 #[test]
 fn wrapper_execs_server_with_arguments() {
     let fake_script = r#"echo "$$"; for word in "$@"; do echo "$word"; done"#;
-    let (id, output) = start(&image("whole", &[("sleep", "exit 0"), ("valkey-server", fake_script)]));
+    let (pid, output) = start(&image("whole", &[("sleep", "exit 0"), ("valkey-server", fake_script)]));
     let text = String::from_utf8(output.stdout).unwrap();
     let expected = format!(
-        "{id}\n/etc/valkey/valkey.conf\n--cluster-announce-ip\n$(POD_IP)\n--cluster-announce-human-nodename\n$(POD_NAME)\n"
+        "{pid}\n/etc/valkey/valkey.conf\n--cluster-announce-ip\n$(POD_IP)\n--cluster-announce-human-nodename\n$(POD_NAME)\n"
     );
     assert_eq!(text, expected);
 }
@@ -288,7 +288,7 @@ fn wrapper_execs_server_with_arguments() {
 #[test]
 fn startup_fails_without_required_binaries() {
     let server = ("valkey-server", "echo started");
-    for (name, programs, words) in [
+    for (name, programs, expected) in [
         ("no-sleep", vec![server], "needs sh and sleep"),
         ("no-server", vec![("sleep", "exit 0")], "valkey-server"),
     ] {
@@ -296,7 +296,7 @@ fn startup_fails_without_required_binaries() {
         let error_output = String::from_utf8(output.stderr).unwrap();
         assert!(!output.status.success() && output.stdout.is_empty(), "{name}: {error_output}");
         assert!(
-            error_output.lines().last().unwrap().contains(words),
+            error_output.lines().last().unwrap().contains(expected),
             "{name}: the last line should name the cause: {error_output}"
         );
     }

@@ -44,7 +44,7 @@ fn minimal() -> Desired {
     }
 }
 
-fn amounts(list: &[(&str, &str)]) -> BTreeMap<String, Quantity> {
+fn quantities(list: &[(&str, &str)]) -> BTreeMap<String, Quantity> {
     list.iter().map(|(k, v)| ((*k).to_owned(), Quantity((*v).to_owned()))).collect()
 }
 
@@ -56,8 +56,8 @@ fn full() -> Desired {
                 .into(),
         image_pull_secrets: vec![LocalObjectReference { name: "pull".into() }],
         resources: ResourceRequirements {
-            limits: Some(amounts(&[("memory", "1Gi")])),
-            requests: Some(amounts(&[("cpu", "250m"), ("memory", "1Gi")])),
+            limits: Some(quantities(&[("memory", "1Gi")])),
+            requests: Some(quantities(&[("cpu", "250m"), ("memory", "1Gi")])),
             claims: None,
         },
         pod_security_context: PodSecurityContext { run_as_user: Some(1001), ..PodSecurityContext::default() },
@@ -107,8 +107,8 @@ fn service() {
     golden::check("core/tests/golden/service.yaml", &yaml(&clients));
     golden::check("core/tests/golden/service-nodes.yaml", &yaml(&nodes));
     // This variant is used while no member is ready, and was also created by earlier releases.
-    let [all, _] = resources::build_services(&minimal(), true);
-    assert!(resources::has_drifted(&clients, &all) && resources::has_drifted(&all, &clients));
+    let [all_pods, _] = resources::build_services(&minimal(), true);
+    assert!(resources::has_drifted(&clients, &all_pods) && resources::has_drifted(&all_pods, &clients));
 }
 
 #[test]
@@ -215,9 +215,9 @@ fn revisions_are_pinned() {
     };
     line("minimal", &minimal());
     line("full", &full());
-    let mut at_start = minimal();
-    at_start.config.insert("io-threads".into(), "4".into());
-    line("minimal, io-threads 4", &at_start);
+    let mut with_startup_setting = minimal();
+    with_startup_setting.config.insert("io-threads".into(), "4".into());
+    line("minimal, io-threads 4", &with_startup_setting);
     line("minimal, tls", &encrypted());
     golden::check("core/tests/golden/revisions.txt", &text);
 }
@@ -236,7 +236,7 @@ fn revision_tracks_only_immutable_fields() {
     let immutable_changes: &[Change] = &[
         ("image", &|d| d.template.image = "other".into()),
         ("pull secrets", &|d| d.template.image_pull_secrets.clear()),
-        ("limits", &|d| d.template.resources.limits = Some(amounts(&[("memory", "2Gi")]))),
+        ("limits", &|d| d.template.resources.limits = Some(quantities(&[("memory", "2Gi")]))),
         ("requests", &|d| d.template.resources.requests = None),
         ("security", &|d| d.template.pod_security_context.fs_group = Some(1)),
         ("grace", &|d| d.template.termination_grace_period_seconds = 31),
@@ -261,7 +261,7 @@ fn revision_tracks_only_immutable_fields() {
         ("generation", &|d| d.generation = 99),
         ("a live setting", &|d| drop(d.config.insert("maxmemory".into(), "1gb".into()))),
         ("node timeout", &|d| drop(d.config.remove("cluster-node-timeout"))),
-        ("another spelling", &|d| d.template.resources.limits = Some(amounts(&[("memory", "1024Mi")]))),
+        ("another spelling", &|d| d.template.resources.limits = Some(quantities(&[("memory", "1024Mi")]))),
         ("another name", &|d| d.key.name = "other".into()),
     ];
     for (name, change) in live_changes {
@@ -284,16 +284,16 @@ fn tls_settings_do_not_affect_revision() {
 
 #[test]
 fn objects_have_recommended_labels() {
-    let d = full();
+    let desired = full();
     let cluster_objects = [
-        serde_json::to_value(resources::build_client_service(&d)).unwrap(),
-        serde_json::to_value(resources::build_config_map(&EffectiveSpec::unadjusted(d.clone()))).unwrap(),
+        serde_json::to_value(resources::build_client_service(&desired)).unwrap(),
+        serde_json::to_value(resources::build_config_map(&EffectiveSpec::unadjusted(desired.clone()))).unwrap(),
         serde_json::to_value(resources::build_password_secret(
-            &EffectiveSpec::unadjusted(d.clone()),
+            &EffectiveSpec::unadjusted(desired.clone()),
             &credentials(),
         ))
         .unwrap(),
-        serde_json::to_value(resources::build_pod(&d, &resources::pod_revision(&d), &plan())).unwrap(),
+        serde_json::to_value(resources::build_pod(&desired, &resources::pod_revision(&desired), &plan())).unwrap(),
     ];
     for object in cluster_objects.iter().chain(&crate::installed_objects()) {
         let labels = &object["metadata"]["labels"];
@@ -316,10 +316,10 @@ fn objects_have_recommended_labels() {
 }
 
 fn is_label_value(value: &str) -> bool {
-    let ends = |c: Option<char>| c.is_some_and(|c| c.is_ascii_alphanumeric());
+    let is_valid_end = |c: Option<char>| c.is_some_and(|c| c.is_ascii_alphanumeric());
     (1..=63).contains(&value.len())
-        && ends(value.chars().next())
-        && ends(value.chars().last())
+        && is_valid_end(value.chars().next())
+        && is_valid_end(value.chars().last())
         && value.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
 }
 
@@ -485,9 +485,9 @@ fn applies_sidecars_and_overrides() {
     assert_eq!((&server.command, &server.lifecycle), (&bare.command, &bare.lifecycle));
     assert_eq!(pod.metadata.labels.unwrap()["team"], "a");
     assert_eq!(resources::build_client_service(&desired).metadata.labels.unwrap()["shown"], "a");
-    let none = resources::build_client_service(&minimal());
+    let without_labels = resources::build_client_service(&minimal());
     assert!(
-        resources::has_drifted(&none, &resources::build_client_service(&desired)),
+        resources::has_drifted(&without_labels, &resources::build_client_service(&desired)),
         "a label removed from the spec should count as drift"
     );
 }

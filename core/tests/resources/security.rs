@@ -18,23 +18,23 @@ pub(crate) fn desired(spec: &Value) -> Desired {
     api::desired(&cr).unwrap()
 }
 
-fn of_kind<'a>(all: &'a [Value], kind: &str) -> Vec<&'a Value> {
-    all.iter().filter(|o| o["kind"] == kind).collect()
+fn of_kind<'a>(objects: &'a [Value], kind: &str) -> Vec<&'a Value> {
+    objects.iter().filter(|o| o["kind"] == kind).collect()
 }
 
-fn assert_restricted(spec: &PodSpec, what: &str) {
+fn assert_restricted(spec: &PodSpec, subject: &str) {
     let pod = spec.security_context.clone().unwrap_or_default();
-    assert_eq!(pod.run_as_non_root, Some(true), "{what}");
-    assert!(pod.run_as_user.is_none_or(|u| u > 0), "{what}");
-    assert_eq!(pod.seccomp_profile.map(|s| s.type_).as_deref(), Some("RuntimeDefault"), "{what}");
-    assert!(spec.host_network.is_none() && spec.host_pid.is_none() && spec.host_ipc.is_none(), "{what}");
+    assert_eq!(pod.run_as_non_root, Some(true), "{subject}");
+    assert!(pod.run_as_user.is_none_or(|u| u > 0), "{subject}");
+    assert_eq!(pod.seccomp_profile.map(|s| s.type_).as_deref(), Some("RuntimeDefault"), "{subject}");
+    assert!(spec.host_network.is_none() && spec.host_pid.is_none() && spec.host_ipc.is_none(), "{subject}");
     for container in spec.containers.iter().chain(spec.init_containers.iter().flatten()) {
-        let name = format!("{what}, container {}", container.name);
-        let own = container.security_context.clone().unwrap_or_default();
-        assert_eq!(own.allow_privilege_escalation, Some(false), "{name}");
-        assert_eq!(own.read_only_root_filesystem, Some(true), "{name}");
-        assert_ne!(own.privileged, Some(true), "{name}");
-        let capabilities = own.capabilities.unwrap_or_default();
+        let name = format!("{subject}, container {}", container.name);
+        let context = container.security_context.clone().unwrap_or_default();
+        assert_eq!(context.allow_privilege_escalation, Some(false), "{name}");
+        assert_eq!(context.read_only_root_filesystem, Some(true), "{name}");
+        assert_ne!(context.privileged, Some(true), "{name}");
+        let capabilities = context.capabilities.unwrap_or_default();
         assert_eq!(capabilities.drop.as_deref(), Some(&["ALL".to_owned()][..]), "{name}");
         assert!(capabilities.add.is_none(), "{name}");
         assert!(container.ports.iter().flatten().all(|p| p.host_port.is_none()), "{name}");
@@ -53,8 +53,8 @@ fn pods_meet_restricted_security_level() {
     assert_restricted(&member, "a member");
     assert_eq!(member.automount_service_account_token, Some(false));
     assert!(member.service_account_name.is_none());
-    let all = crate::installed_objects();
-    let operator = of_kind(&all, "Deployment")[0]["spec"]["template"]["spec"].clone();
+    let objects = crate::installed_objects();
+    let operator = of_kind(&objects, "Deployment")[0]["spec"]["template"]["spec"].clone();
     assert_restricted(&serde_json::from_value(operator).unwrap(), "the operator");
 }
 
@@ -87,10 +87,10 @@ fn is_peer(peer: &NetworkPolicyPeer, own_namespace: &str, from: &Peer<'_>) -> bo
 fn allows_ingress(policy: &NetworkPolicy, from: &Peer<'_>, port: i32) -> bool {
     let spec = policy.spec.as_ref().unwrap();
     assert!(spec.policy_types.iter().flatten().any(|kind| kind == "Ingress"));
-    let own = policy.metadata.namespace.as_deref().unwrap();
+    let own_namespace = policy.metadata.namespace.as_deref().unwrap();
     spec.ingress.iter().flatten().any(|rule| {
-        let named = rule.ports.iter().flatten().any(|p| p.port == Some(IntOrString::Int(port)));
-        named && rule.from.as_ref().is_none_or(|peers| peers.iter().any(|p| is_peer(p, own, from)))
+        let has_port = rule.ports.iter().flatten().any(|p| p.port == Some(IntOrString::Int(port)));
+        has_port && rule.from.as_ref().is_none_or(|peers| peers.iter().any(|p| is_peer(p, own_namespace, from)))
     })
 }
 
@@ -138,10 +138,10 @@ const APPLICATION: Peer<'_> = Peer {
 #[test]
 fn restricts_bus_and_client_ports() {
     let open = resources::build_network_policy(&desired(&json!({ "shards": 3 })));
-    let named = json!([{ "namespaceSelector": { "matchLabels": { "team": "shop" } },
+    let allowed_clients = json!([{ "namespaceSelector": { "matchLabels": { "team": "shop" } },
         "podSelector": { "matchLabels": { "app": "cart" } } }]);
     let closed = resources::build_network_policy(&desired(
-        &json!({ "shards": 3, "networking": { "allowedClients": named } }),
+        &json!({ "shards": 3, "networking": { "allowedClients": allowed_clients } }),
     ));
     let cases = [
         // source, port, allowed without and with spec.networking.allowedClients
@@ -167,8 +167,8 @@ fn restricts_bus_and_client_ports() {
         assert_eq!(allows_ingress(&closed, from, port), restricted, "{source} {port}, with allowedClients");
     }
     let member = resources::build_pod(&desired(&json!({ "shards": 3 })), &"r".into(), &first_member());
-    let selects = open.spec.unwrap().pod_selector.unwrap();
-    assert!(matches(&selects, &member.metadata.labels.unwrap()), "the policy should select the members");
+    let selector = open.spec.unwrap().pod_selector.unwrap();
+    assert!(matches(&selector, &member.metadata.labels.unwrap()), "the policy should select the members");
 }
 
 #[test]
@@ -244,11 +244,11 @@ fn egress_allows_members_dns_and_custom_rules() {
 
 #[test]
 fn operator_exposes_only_health_and_metrics() {
-    let all = crate::installed_objects();
-    let policy: NetworkPolicy = serde_json::from_value(of_kind(&all, "NetworkPolicy")[0].clone()).unwrap();
+    let objects = crate::installed_objects();
+    let policy: NetworkPolicy = serde_json::from_value(of_kind(&objects, "NetworkPolicy")[0].clone()).unwrap();
     assert!(allows_ingress(&policy, &APPLICATION, 8080));
     assert!(!allows_ingress(&policy, &APPLICATION, 443) && !allows_ingress(&policy, &MEMBER, 6379));
-    let template = of_kind(&all, "Deployment")[0]["spec"]["template"]["metadata"]["labels"].clone();
+    let template = of_kind(&objects, "Deployment")[0]["spec"]["template"]["metadata"]["labels"].clone();
     let labels: BTreeMap<String, String> = serde_json::from_value(template).unwrap();
     assert!(matches(&policy.spec.unwrap().pod_selector.unwrap(), &labels));
 }

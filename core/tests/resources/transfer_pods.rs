@@ -21,17 +21,17 @@ fn desired(mut spec: Value) -> Desired {
 
 /// Returns the first Pod that the plan starts for this spec, and its task.
 fn first_pod(desired: &Desired) -> (Pod, Task) {
-    let mut s = plan_world::parse_world(&["cluster 2x0 healthy", "all nodes keys=0"]).unwrap();
-    s.desired.spec = desired.clone();
+    let mut snapshot = plan_world::parse_world(&["cluster 2x0 healthy", "all nodes keys=0"]).unwrap();
+    snapshot.desired.spec = desired.clone();
     if desired.restore.is_some() {
         // In a new cluster, no Pod has been Ready yet.
-        for pod in s.kubernetes.pods.values_mut() {
+        for pod in snapshot.kubernetes.pods.values_mut() {
             pod.gate = None;
         }
-        plan_world::change_world(&mut s, &["closed new"]).unwrap();
+        plan_world::change_world(&mut snapshot, &["closed new"]).unwrap();
     }
-    plan_world::change_world(&mut s, &["done users", "done transfers"]).unwrap();
-    let Transfers { backup, restore, .. } = s.kubernetes.transfers;
+    plan_world::change_world(&mut snapshot, &["done users", "done transfers"]).unwrap();
+    let Transfers { backup, restore, .. } = snapshot.kubernetes.transfers;
     let task = backup.or(restore).unwrap().task.unwrap();
     let settings = desired.restore.as_ref().map_or_else(|| &desired.backup.as_ref().unwrap().pod, |r| &r.pod);
     let image = "registry.example/operator:1.0".to_owned();
@@ -72,8 +72,8 @@ fn mounts_secrets_without_operator_password() {
         let variables: Vec<&str> = container.env.iter().flatten().map(|env| env.name.as_str()).collect();
         assert!(variables == ["MALLOC_MMAP_THRESHOLD_"] && container.env_from.is_none(), "{name}");
         let mut secrets = spec.volumes.iter().flatten().filter_map(|volume| volume.secret.as_ref());
-        let own = secrets.find(|secret| secret.secret_name == Some(labels::secret_name("c"))).unwrap();
-        let keys: Vec<&str> = own.items.iter().flatten().map(|item| item.key.as_str()).collect();
+        let system_secret = secrets.find(|secret| secret.secret_name == Some(labels::secret_name("c"))).unwrap();
+        let keys: Vec<&str> = system_secret.items.iter().flatten().map(|item| item.key.as_str()).collect();
         assert_eq!(keys, ["_replication", "_exporter"], "{name}");
     }
 }
@@ -87,11 +87,11 @@ fn transfer_pods_are_clients_not_members() {
     };
     for (name, desired) in specs() {
         let metadata = first_pod(&desired).0.metadata;
-        let own = metadata.labels.unwrap();
+        let pod_labels = metadata.labels.unwrap();
         let selector = resources::build_client_service(&desired).spec.unwrap().selector.unwrap();
-        assert!(selector.iter().any(|(key, value)| own.get(key) != Some(value)), "{name}");
+        assert!(selector.iter().any(|(key, value)| pod_labels.get(key) != Some(value)), "{name}");
         assert_eq!(labels::shard_and_index(&metadata.name.unwrap()), None, "{name}");
-        assert!(own[labels::TRANSFER_OF] == desired.key.uid && admits(&desired), "{name}");
+        assert!(pod_labels[labels::TRANSFER_OF] == desired.key.uid && admits(&desired), "{name}");
     }
     assert!(!admits(&desired(json!({}))));
 }
@@ -121,14 +121,14 @@ fn azure_label_requires_workload_identity() {
 fn latest_accepts_foreign_backup_only_with_explicit_path() {
     let storage =
         |path: Option<&str>| json!({"persistentVolumeClaim": {"claimName": "backups"}, "path": path});
-    for (own, restore_storage, expected) in [
+    for (backup_storage, restore_storage, expected) in [
         (Some(storage(Some("shop"))), None, BackupChoice::Latest),
         (Some(storage(Some("shop"))), Some(storage(Some("shop"))), BackupChoice::Latest),
         (None, Some(storage(None)), BackupChoice::Latest),
         (None, Some(storage(Some("shop"))), BackupChoice::LatestOfAny),
         (Some(storage(None)), Some(storage(Some("shop"))), BackupChoice::LatestOfAny),
     ] {
-        let spec = json!({"backup": own.map(|own| json!({"storage": own})), "restore": {"backup": {"storage": restore_storage}}});
+        let spec = json!({"backup": backup_storage.map(|backup_storage| json!({"storage": backup_storage})), "restore": {"backup": {"storage": restore_storage}}});
         let work = desired(spec.clone()).restore.unwrap().work;
         assert!(matches!(work, Work::Restore { choice, .. } if choice == expected), "{spec}");
     }
