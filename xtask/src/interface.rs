@@ -109,12 +109,12 @@ pub fn current_names() -> Result<Names> {
 
 /// Returns [`FILE`] with the current names added.
 pub(crate) fn updated_file() -> Result<File> {
-    let mut all = recorded_names()?;
+    let mut merged = recorded_names()?;
     for (section, names) in current_names()? {
-        all.entry(section).or_default().extend(names);
+        merged.entry(section).or_default().extend(names);
     }
     let mut lines = Vec::new();
-    for (section, names) in all {
+    for (section, names) in merged {
         lines.push(format!("[{section}]"));
         lines.extend(names);
     }

@@ -32,7 +32,7 @@ const PROTECTION_HEADER: &str = "\
 ";
 
 /// The order in which kubectl applies the templates. Unlisted templates come last.
-const ORDER: [&str; 15] = [
+const APPLY_ORDER: [&str; 15] = [
     "crd",
     "serviceaccount",
     "clusterrole",
@@ -50,12 +50,12 @@ const ORDER: [&str; 15] = [
     "poddisruptionbudget",
 ];
 /// Selects the deletion policy, which is a separate manifest because Kubernetes 1.29 rejects it.
-const PROTECTION_ONLY: [&str; 2] = [
+const PROTECTION_ARGS: [&str; 2] = [
     "--api-versions=admissionregistration.k8s.io/v1/ValidatingAdmissionPolicy",
     "--show-only=templates/deletion-protection.yaml",
 ];
 /// Timeout for `helm template`, which takes under a second on an idle machine.
-const TIMEOUT: Duration = Duration::from_mins(2);
+const HELM_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Renders the chart as it is on disk. Paths are relative to the repository root.
 pub fn plain_manifests() -> Result<Vec<File>> {
@@ -65,7 +65,7 @@ pub fn plain_manifests() -> Result<Vec<File>> {
         install.iter().filter(|object| !survives_uninstall(object)).map(reference_to).collect();
     let namespaced =
         render_chart(PLACEHOLDER, &[&format!("--set=crds.install=false,namespaces={{{PLACEHOLDER}}}")])?;
-    let protection = render_chart(NAMESPACE, &PROTECTION_ONLY)?;
+    let protection = render_chart(NAMESPACE, &PROTECTION_ARGS)?;
     Ok(vec![
         manifest("install", "", &install)?,
         manifest("uninstall", UNINSTALL_HEADER, &uninstall)?,
@@ -80,7 +80,7 @@ pub fn render_chart(namespace: &str, options: &[&str]) -> Result<Vec<Value>> {
     helm.arg("template").arg(crate::root().join(super::FOLDER).join(OPERATOR));
     helm.args(["--namespace", namespace, "--kube-version=1.30.0", "--set=crds.keep=false"]);
     helm.arg(format!("--set-json=labels={}", json!({ MANAGED_BY: "kubectl" })));
-    let output = run_for_stdout(helm.args(options), TIMEOUT)?;
+    let output = run_for_stdout(helm.args(options), HELM_TIMEOUT)?;
     let mut documents: Vec<&str> = output.split("\n---\n").collect();
     documents.sort_by_cached_key(|document| apply_position(document));
     Ok(documents.into_iter().map(serde_saphyr::from_str).collect::<Result<_, _>>()?)
@@ -88,8 +88,8 @@ pub fn render_chart(namespace: &str, options: &[&str]) -> Result<Vec<Value>> {
 
 /// Looks up the template that Helm names in the document's `# Source:` comment.
 fn apply_position(document: &str) -> usize {
-    let position = ORDER.iter().position(|name| document.contains(&format!("/templates/{name}.yaml\n")));
-    position.unwrap_or(ORDER.len())
+    let position = APPLY_ORDER.iter().position(|name| document.contains(&format!("/templates/{name}.yaml\n")));
+    position.unwrap_or(APPLY_ORDER.len())
 }
 
 /// Returns the Namespace, which is not in the chart because Helm creates it.

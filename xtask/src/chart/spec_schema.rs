@@ -4,7 +4,7 @@ use serde_json::{Map, Value, json};
 use valkey_cluster_core::api;
 
 /// Keywords that mean the same in a CRD schema and in JSON Schema.
-const SHARED: [&str; 13] = [
+const SHARED_KEYWORDS: [&str; 13] = [
     "enum",
     "items",
     "maxItems",
@@ -26,14 +26,14 @@ pub(super) fn spec_json_schema(field: Option<&str>) -> Value {
     let schema = crd.spec.versions.first().and_then(|version| version.schema.as_ref());
     let root = schema.and_then(|schema| schema.open_api_v3_schema.as_ref());
     let spec = root.and_then(|root| root.properties.as_ref()?.get("spec"));
-    let found = field.map_or(spec, |field| spec.and_then(|spec| spec.properties.as_ref()?.get(field)));
-    json_schema(&json!(found))
+    let selected = field.map_or(spec, |field| spec.and_then(|spec| spec.properties.as_ref()?.get(field)));
+    json_schema(&json!(selected))
 }
 
 /// Converts a schema. Unknown fields are rejected unless the API server preserves them.
 fn json_schema(schema: &Value) -> Value {
     let mut out = Map::new();
-    for key in SHARED {
+    for key in SHARED_KEYWORDS {
         let converted = match (key, schema.get(key)) {
             (_, None) => continue,
             ("properties", Some(Value::Object(fields))) => {

@@ -90,7 +90,7 @@ fn labels_schema() -> Value {
 /// Returns the schema for per-alert overrides.
 fn alerts_schema() -> Value {
     let names: Vec<&str> = GROUPS.iter().flat_map(|(_, alerts)| *alerts).map(|alert| alert.name).collect();
-    let change = json!({
+    let overrides = json!({
         "enabled": { "type": "boolean" },
         "for": { "type": "string", "pattern": "^([0-9]+(ms|[smhdwy]))+$" },
         "severity": { "type": "string", "minLength": 1 },
@@ -100,9 +100,9 @@ fn alerts_schema() -> Value {
         "threshold": { "type": ["number", "string"], "minimum": 0, "pattern": "^[0-9]+([.][0-9]+)?$" },
         "expr": { "type": "string", "minLength": 1 },
     });
-    let change = json!({ "type": "object", "additionalProperties": false, "properties": change });
-    let any_name = format!("^({})$", names.join("|"));
-    json!({ "type": "object", "additionalProperties": false, "patternProperties": { any_name: change } })
+    let overrides = json!({ "type": "object", "additionalProperties": false, "properties": overrides });
+    let name_pattern = format!("^({})$", names.join("|"));
+    json!({ "type": "object", "additionalProperties": false, "patternProperties": { name_pattern: overrides } })
 }
 
 /// Returns the root schema: these fields, plus the fields that Helm passes to a subchart.

@@ -20,26 +20,26 @@ use crate::ci::libtest::{count_results, failed_programs};
 /// with the Rust types.
 pub const CRD: &str = "crds/valkeyclusters.valkey.io.yaml";
 /// Number of random simulation runs in `cargo ci`.
-const RUNS: &str = "150";
+const RANDOM_RUN_COUNT: &str = "150";
 /// Number of fault pairs in `cargo ci`. The nightly workflow tries more.
-const PAIRS: &str = "50";
+const FAULT_PAIR_COUNT: &str = "50";
 /// Number of random runs in `cargo ci --quick`.
-const QUICK_RUNS: &str = "60";
+const QUICK_RUN_COUNT: &str = "60";
 /// The name filter for tests that need Redis 8.
 const REDIS_8: &str = "redis_8";
 /// The test binary that contains the simulation searches.
-const SEARCH: &str = "simulation";
+const SIMULATION_BINARY: &str = "simulation";
 /// The test that performs the random simulation runs.
-const RANDOM_RUNS: &str = "random_runs::all_runs_converge";
+const RANDOM_RUNS_TEST: &str = "random_runs::all_runs_converge";
 /// The planner's CPU time test. Its limits assume the full suite's optimised build.
-const PLANNER_COST: &str = "planner_cost::planning_time";
+const PLANNER_COST_TEST: &str = "planner_cost::planning_time";
 /// The tests that disable each protection and search random runs for the resulting damage. They take
 /// minutes without the optimised build.
-const PROTECTIONS: &str = "full_nodes::";
+const PROTECTION_TESTS: &str = "full_nodes::";
 /// Name prefixes of the simulation searches: slow tests that simulate thousands of clusters.
-const SEARCHES: [&str; 8] = [
+const SEARCH_TESTS: [&str; 8] = [
     "scripts::summaries_match",
-    RANDOM_RUNS,
+    RANDOM_RUNS_TEST,
     "fault_search::",
     "spec_changes::changed_cluster_matches",
     "spec_changes::scaling_balances",
@@ -78,15 +78,15 @@ pub(crate) fn prepare_background_target() -> Result<PathBuf> {
     Ok(target)
 }
 
-fn run_check(what: &str, mut command: Command, progress: &Progress) -> Result<Count> {
-    let step = progress.step(what);
+fn run_check(label: &str, mut command: Command, progress: &Progress) -> Result<Count> {
+    let step = progress.step(label);
     let output = run_for_output(&mut command, CARGO_TIMEOUT, Some(&step))?;
     if output.status.success() {
         step.done("");
         return Ok(Count::passed());
     }
-    show_failure(what, &[String::from_utf8_lossy(&output.stdout).into_owned()], &output.stderr);
-    Ok(Count::failed(what.to_owned()))
+    show_failure(label, &[String::from_utf8_lossy(&output.stdout).into_owned()], &output.stderr);
+    Ok(Count::failed(label.to_owned()))
 }
 
 /// Checks that the API servers of these Kubernetes versions accept this
@@ -119,7 +119,7 @@ pub(crate) fn compile_tests(progress: &Progress) -> Result<Count> {
 /// Runs the tests that need no Kubernetes, except for the searches.
 pub(crate) fn run_tests(progress: &Progress) -> Result<Count> {
     let mut arguments = vec!["test", "--workspace", "--locked", "--no-fail-fast", "--", "--include-ignored"];
-    for name in SEARCHES.iter().chain(&MANUAL_TESTS) {
+    for name in SEARCH_TESTS.iter().chain(&MANUAL_TESTS) {
         arguments.extend(["--skip", name]);
     }
     let cache = Cache::open()?;
@@ -144,7 +144,7 @@ pub(crate) fn run_tests(progress: &Progress) -> Result<Count> {
 /// Runs the tests that need neither Kubernetes nor a server, except for the searches.
 pub(crate) fn run_quick_tests(progress: &Progress) -> Result<Count> {
     let mut arguments = vec!["test", "--workspace", "--locked", "--no-fail-fast", "--tests", "--"];
-    for name in SEARCHES.into_iter().chain([PLANNER_COST, PROTECTIONS]) {
+    for name in SEARCH_TESTS.into_iter().chain([PLANNER_COST_TEST, PROTECTION_TESTS]) {
         arguments.extend(["--skip", name]);
     }
     run_test_programs("tests", cargo_command(&arguments), progress)
@@ -152,21 +152,21 @@ pub(crate) fn run_quick_tests(progress: &Progress) -> Result<Count> {
 
 /// Runs the first few random runs of the simulation.
 pub(crate) fn run_short_simulation(progress: &Progress) -> Result<Count> {
-    let mut command = cargo_command(["test", "--workspace", "--locked", "--test", SEARCH, RANDOM_RUNS]);
-    command.env("RUNS", QUICK_RUNS);
+    let mut command = cargo_command(["test", "--workspace", "--locked", "--test", SIMULATION_BINARY, RANDOM_RUNS_TEST]);
+    command.env("RUNS", QUICK_RUN_COUNT);
     run_test_programs("simulated runs", command, progress)
 }
 
 /// Runs the simulation searches.
 pub(crate) fn run_searches(background: &Background, progress: &Progress) -> Result<Count> {
-    let arguments = ["test", "--workspace", "--locked", "--no-fail-fast", "--test", SEARCH, "--"];
-    let mut command = cargo_command(arguments.iter().chain(&SEARCHES));
-    command.env("RUNS", RUNS).env("PAIRS", PAIRS);
+    let arguments = ["test", "--workspace", "--locked", "--no-fail-fast", "--test", SIMULATION_BINARY, "--"];
+    let mut command = cargo_command(arguments.iter().chain(&SEARCH_TESTS));
+    command.env("RUNS", RANDOM_RUN_COUNT).env("PAIRS", FAULT_PAIR_COUNT);
     run_test_programs("simulated runs and searches", background.command(command), progress)
 }
 
-fn run_test_programs(what: &str, mut command: Command, progress: &Progress) -> Result<Count> {
-    let step = progress.step(what);
+fn run_test_programs(label: &str, mut command: Command, progress: &Progress) -> Result<Count> {
+    let step = progress.step(label);
     let output = run_for_output(&mut command, CARGO_TIMEOUT, Some(&step)).context("cargo test")?;
     let text = String::from_utf8_lossy(&output.stdout);
     let mut count = count_results(&text);
@@ -176,18 +176,18 @@ fn run_test_programs(what: &str, mut command: Command, progress: &Progress) -> R
     if output.status.success() {
         step.done(&count);
     } else {
-        show_failure(what, &failed_programs(&text), &output.stderr);
+        show_failure(label, &failed_programs(&text), &output.stderr);
         // A compile error produces no test results, so count it as a failure here.
         if count.is_good() {
-            count.add(Count::failed(what.to_owned()));
+            count.add(Count::failed(label.to_owned()));
         }
     }
     Ok(count)
 }
 
 /// Prints the tail of each report and of stderr.
-fn show_failure(what: &str, reports: &[String], stderr: &[u8]) {
-    println!("FAILED {what}");
+fn show_failure(label: &str, reports: &[String], stderr: &[u8]) {
+    println!("FAILED {label}");
     let stderr = String::from_utf8_lossy(stderr);
     for text in reports.iter().map(String::as_str).chain([stderr.as_ref()]) {
         for line in last_lines(text, TAIL_LINES) {
@@ -203,8 +203,8 @@ fn write_server_scripts(progress: &Progress) -> Result<String> {
     let mut programs = Vec::new();
     for root in valkey_releases::valkey_roots(&cache, progress)? {
         let command = root.command("valkey-server")?;
-        let words = [command.get_program()].into_iter().chain(command.get_args());
-        let quoted: Vec<String> = words.map(|w| format!("'{}'", w.to_string_lossy())).collect();
+        let args = [command.get_program()].into_iter().chain(command.get_args());
+        let quoted: Vec<String> = args.map(|w| format!("'{}'", w.to_string_lossy())).collect();
         let path = write_script(&format!("valkey-server-{}", root.version), &quoted.join(" "))?;
         programs.push(path.to_string_lossy().into_owned());
     }

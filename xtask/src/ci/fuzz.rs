@@ -17,7 +17,7 @@ use testkit::targets::{TARGETS, Target};
 use crate::ci::checks::prepare_background_target;
 
 /// How long each fuzzer runs, in seconds.
-const SECONDS: u64 = 15;
+const FUZZ_SECONDS: u64 = 15;
 /// Overall timeout per fuzzer, allowing for CPU contention.
 const RUN_TIMEOUT: Duration = Duration::from_mins(10);
 /// Timeout per input, in seconds. An input takes milliseconds, but the fuzzer runs at low CPU priority.
@@ -47,13 +47,13 @@ pub(crate) fn run_fuzzers(background: &Background, progress: &Progress) -> Resul
         return Ok(count);
     }
     let program = build_fuzzer(background, progress)?;
-    let home = Cache::open()?.dir().join("fuzz");
+    let corpus_root = Cache::open()?.dir().join("fuzz");
     for batch in TARGETS.chunks(CONCURRENCY) {
         let step = progress
             .step(&format!("fuzzers {}", batch.iter().map(|t| t.name).collect::<Vec<_>>().join(" and ")));
         let report: Vec<Result<String>> = std::thread::scope(|scope| {
             let running: Vec<_> =
-                batch.iter().map(|t| scope.spawn(|| run_fuzzer(background, &program, t, &home))).collect();
+                batch.iter().map(|t| scope.spawn(|| run_fuzzer(background, &program, t, &corpus_root))).collect();
             let joined = running
                 .into_iter()
                 .map(|r| r.join().unwrap_or_else(|_| anyhow::bail!("the thread panicked")));
@@ -89,15 +89,15 @@ fn build_fuzzer(background: &Background, progress: &Progress) -> Result<PathBuf>
 }
 
 /// Runs a target on its seeds and the corpus from earlier runs, and returns its final statistics.
-fn run_fuzzer(background: &Background, program: &Path, target: &Target, home: &Path) -> Result<String> {
-    let corpus = home.join(target.name);
+fn run_fuzzer(background: &Background, program: &Path, target: &Target, corpus_root: &Path) -> Result<String> {
+    let corpus = corpus_root.join(target.name);
     fs::create_dir_all(&corpus)?;
     let seeds: Vec<String> =
         target.seeds(&crate::root())?.iter().map(|path| path.display().to_string()).collect();
     let mut command = Command::new(program);
     command
         .env("FUZZ", target.name)
-        .arg(format!("-max_total_time={SECONDS}"))
+        .arg(format!("-max_total_time={FUZZ_SECONDS}"))
         .args([
             format!("-timeout={INPUT_TIMEOUT_SECONDS}"),
             format!("-rss_limit_mb={MEMORY_LIMIT_MIB}"),
@@ -132,8 +132,8 @@ fn final_stats(report: &str) -> Result<String> {
         .lines()
         .rfind(|l| l.starts_with('#') && l.contains(" cov: "))
         .context("no coverage: is the code instrumented?")?;
-    let reached = last.split_whitespace().skip_while(|w| *w != "cov:").nth(1).context("no coverage")?;
-    Ok(format!("{} runs, {reached} edges covered", runs.trim()))
+    let edges = last.split_whitespace().skip_while(|w| *w != "cov:").nth(1).context("no coverage")?;
+    Ok(format!("{} runs, {edges} edges covered", runs.trim()))
 }
 
 #[cfg(test)]

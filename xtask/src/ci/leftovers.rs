@@ -13,7 +13,7 @@ const SECOND_UP_LIMIT: Duration = Duration::from_secs(15);
 /// Multiplier for time limits, in case the host is busy.
 const BUSY_HOST_FACTOR: u32 = 10;
 /// Name of the sandbox whose `up` is killed.
-const CRASHED: &str = "killed-at-startup";
+const KILLED_SANDBOX: &str = "killed-at-startup";
 /// Timeout for that sandbox's two machines to start. Its binaries and images are already cached.
 const MACHINE_START_TIMEOUT: Duration = Duration::from_mins(2);
 const MACHINES: usize = 2;
@@ -28,10 +28,10 @@ pub(crate) fn check_up_and_down(name: &str, progress: &Progress) -> Count {
         ("down", check_down(name, progress)),
         ("`down` after a killed `up`", check_down_after_killed_up(progress)),
     ];
-    for (what, result) in results {
+    for (label, result) in results {
         match result {
             Ok(()) => count.add(Count::passed()),
-            Err(error) => count.add(Count::failed(format!("{what}: {error:#}"))),
+            Err(error) => count.add(Count::failed(format!("{label}: {error:#}"))),
         }
     }
     count
@@ -48,27 +48,27 @@ fn check_second_up(name: &str, progress: &Progress) -> Result<()> {
 
 fn check_down(name: &str, progress: &Progress) -> Result<()> {
     Sandbox::down(name, progress)?;
-    let left = Sandbox::leftovers(name)?;
-    ensure!(left.is_empty(), "left behind: {}", left.join(", "));
+    let leftovers = Sandbox::leftovers(name)?;
+    ensure!(leftovers.is_empty(), "left behind: {}", leftovers.join(", "));
     Ok(())
 }
 
 /// Kills `up` while its machines start, and checks that `down` leaves nothing behind.
 fn check_down_after_killed_up(progress: &Progress) -> Result<()> {
     // Clean up after any earlier run that was interrupted during this check.
-    Sandbox::down(CRASHED, progress)?;
+    Sandbox::down(KILLED_SANDBOX, progress)?;
     let rules = packet_filter_rules();
     let mut up = spawn_up()?;
     let started = wait_for("`up` to start its machines", MACHINE_START_TIMEOUT, || {
         let machines =
-            Sandbox::leftovers(CRASHED)?.iter().filter(|trace| trace.starts_with("process")).count();
+            Sandbox::leftovers(KILLED_SANDBOX)?.iter().filter(|trace| trace.starts_with("process")).count();
         ensure!(machines >= MACHINES, "only {machines} machines are running");
         Ok(())
     });
     let has_finished = up.try_wait()?.is_some();
     up.kill()?;
     up.wait()?;
-    let teardown = check_down(CRASHED, progress);
+    let teardown = check_down(KILLED_SANDBOX, progress);
     started?;
     ensure!(!has_finished, "`up` finished before it could be killed");
     teardown?;
@@ -79,7 +79,7 @@ fn check_down_after_killed_up(progress: &Progress) -> Result<()> {
 /// Starts `sandbox up` as a child process.
 fn spawn_up() -> Result<Child> {
     let mut command = Command::new(std::env::current_exe()?.with_file_name("sandbox"));
-    command.args(["--name", CRASHED, "up", "--workers", "1"]);
+    command.args(["--name", KILLED_SANDBOX, "up", "--workers", "1"]);
     Ok(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?)
 }
 
@@ -87,7 +87,7 @@ fn spawn_up() -> Result<Child> {
 fn packet_filter_rules() -> Vec<String> {
     let text = sandbox::command::run_for_stdout(&mut Command::new("iptables-save"), IPTABLES_TIMEOUT)
         .unwrap_or_default();
-    let rule = |line: &&str| line.starts_with("-A") || line.starts_with(':');
+    let is_rule = |line: &&str| line.starts_with("-A") || line.starts_with(':');
     let without_counters = |line: &str| line.split(" [").next().unwrap_or(line).to_owned();
-    text.lines().filter(rule).map(without_counters).collect()
+    text.lines().filter(is_rule).map(without_counters).collect()
 }

@@ -9,8 +9,8 @@ const SUMMARY_LINES: usize = 8;
 pub(crate) fn count_results(text: &str) -> Count {
     let mut sum = Count { failures: panic_reports(text), ..Count::default() };
     for line in text.lines().filter(|line| line.starts_with("test result:")) {
-        let number = |what: &str| {
-            let part = line.split([';', '.']).find(|part| part.trim_end().ends_with(what));
+        let number = |outcome: &str| {
+            let part = line.split([';', '.']).find(|part| part.trim_end().ends_with(outcome));
             part.and_then(|p| p.split_whitespace().next()?.parse().ok()).unwrap_or(0)
         };
         let (passed, failed, skipped) = (number("passed"), number("failed"), number("ignored"));
@@ -38,15 +38,15 @@ pub(crate) fn failed_programs(text: &str) -> Vec<String> {
 
 /// Returns each failed test's name and the start of its panic message.
 fn panic_reports(text: &str) -> Vec<String> {
-    let mut out: Vec<(String, Vec<&str>)> = Vec::new();
-    let mut inside = false;
+    let mut reports: Vec<(String, Vec<&str>)> = Vec::new();
+    let mut in_test_output = false;
     for line in text.lines() {
         if let Some(name) = line.strip_prefix("---- ").and_then(|l| l.strip_suffix(" stdout ----")) {
-            out.push((format!("test {name}"), Vec::new()));
-            inside = true;
+            reports.push((format!("test {name}"), Vec::new()));
+            in_test_output = true;
         } else if line == "failures:" {
-            inside = false;
-        } else if let Some((_, lines)) = out.last_mut().filter(|_| inside) {
+            in_test_output = false;
+        } else if let Some((_, lines)) = reports.last_mut().filter(|_| in_test_output) {
             // Skip any tables and logs printed before the panic.
             if line.contains(" panicked at ") || !lines.is_empty() {
                 lines.push(line);
@@ -54,7 +54,7 @@ fn panic_reports(text: &str) -> Vec<String> {
         }
     }
     let excerpt = |lines: Vec<&str>| lines.into_iter().take(SUMMARY_LINES).collect::<Vec<_>>().join("\n  ");
-    out.into_iter().map(|(name, lines)| format!("{name}: {}", excerpt(lines).trim_end())).collect()
+    reports.into_iter().map(|(name, lines)| format!("{name}: {}", excerpt(lines).trim_end())).collect()
 }
 
 #[cfg(test)]

@@ -152,9 +152,9 @@ pub async fn run_everything(name: &str, progress: &Progress) -> Count {
     phases.run("sandbox teardown", || remove_sandboxes(names().skip(1), progress));
     phases.run("sandbox teardown", || Ok(block_in_place(|| leftovers::check_up_and_down(name, progress))));
     let began = Instant::now();
-    let checked = block_in_place(|| background_checks.join())
+    let background_count = block_in_place(|| background_checks.join())
         .unwrap_or_else(|_| Count::failed("the background checks panicked".to_owned()));
-    phases.add("scenarios and background checks", scenario_time + began.elapsed(), checked);
+    phases.add("scenarios and background checks", scenario_time + began.elapsed(), background_count);
     phases.print_times()
 }
 

@@ -32,7 +32,7 @@ impl Phases {
     /// Records a completed phase. Durations with the same name are summed.
     pub(crate) fn add(&mut self, name: &str, took: Duration, count: Count) {
         self.count(count);
-        match self.times.iter_mut().find(|(known, _)| known == name) {
+        match self.times.iter_mut().find(|(recorded, _)| recorded == name) {
             Some((_, time)) => *time += took,
             None => self.times.push((name.to_owned(), took)),
         }

@@ -24,8 +24,8 @@ pub fn monitoring_files() -> Result<Vec<File>> {
         ("prometheus-rule.yaml", prometheus_rule()),
         ("scrape-config.yaml", scrape::scrape_config()),
     ];
-    let all = manifests.into_iter().chain(dashboards::all_dashboards());
-    all.map(|(name, data)| File::with_data(name, &data)).collect()
+    let documents = manifests.into_iter().chain(dashboards::all_dashboards());
+    documents.map(|(name, data)| File::with_data(name, &data)).collect()
 }
 
 /// Returns the alert groups in Prometheus rule file format.

@@ -11,7 +11,7 @@ use e2e::harness::capture::{COLUMNS, Frame};
 /// Minimum frame duration, long enough for a reader to spot what changed.
 const MIN_FRAME_TIME: Duration = Duration::from_secs(1);
 /// How long the last frame is shown.
-const PAUSE: Duration = Duration::from_secs(4);
+const LAST_FRAME_TIME: Duration = Duration::from_secs(4);
 /// The margin and line height, in pixels.
 const MARGIN: usize = 12;
 const LINE_HEIGHT: usize = 18;
@@ -31,23 +31,23 @@ pub(super) fn draw_terminal(command: &str, frames: &[Frame]) -> String {
     let lines = 1 + frames.iter().map(|frame| frame.text.lines().count()).max().unwrap_or(0);
     let height = lines * LINE_HEIGHT + 2 * MARGIN;
     let begin = frames.first().map_or(Duration::ZERO, |frame| frame.at);
-    let length = frames.last().map_or(begin, |frame| frame.at).saturating_sub(begin) + PAUSE;
-    let (mut moves, mut film) = (String::new(), String::new());
+    let duration = frames.last().map_or(begin, |frame| frame.at).saturating_sub(begin) + LAST_FRAME_TIME;
+    let (mut keyframes, mut stacked_frames) = (String::new(), String::new());
     for (index, frame) in frames.iter().enumerate() {
         let top = index * height;
-        let part = frame.at.saturating_sub(begin).div_duration_f64(length) * 100.0;
-        let _ = write!(moves, "{part:.1}%{{transform:translateY(-{top}px)}}");
+        let percent = frame.at.saturating_sub(begin).div_duration_f64(duration) * 100.0;
+        let _ = write!(keyframes, "{percent:.1}%{{transform:translateY(-{top}px)}}");
         for (row, line) in frame.text.lines().enumerate().filter(|(_, line)| !line.is_empty()) {
-            write_line(&mut film, top, row + 1, &coloured_line(line));
+            write_line(&mut stacked_frames, top, row + 1, &coloured_line(line));
         }
     }
     let mut content = format!(
-        "<style>{STYLES}\n@keyframes film{{{moves}}}\n@media(prefers-reduced-motion:no-preference)\
+        "<style>{STYLES}\n@keyframes film{{{keyframes}}}\n@media(prefers-reduced-motion:no-preference)\
          {{#film{{animation:film {:.1}s step-end infinite}}}}</style>\n",
-        length.as_secs_f64()
+        duration.as_secs_f64()
     );
     write_line(&mut content, 0, 0, &escape_text(&format!("$ {command}")));
-    let _ = writeln!(content, "<g id=\"film\">\n{film}</g>");
+    let _ = writeln!(content, "<g id=\"film\">\n{stacked_frames}</g>");
     let width = f64::from(COLUMNS) * CHAR_WIDTH + 2.0 * as_pixels(MARGIN);
     format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {width} {height}\" {TEXT}>\n\

@@ -10,11 +10,11 @@ use valkey_cluster_operator::cli::Flags;
 
 use super::page::{Page, code, join_names};
 
-const FLAGS: &str = "\
+const FLAGS_INTRO: &str = "\
 `valkey-cluster-operator` reads each setting from a flag, falling back to an environment variable. The Helm chart has
 [values](chart-values.md) for the common settings. For the others, add the variable to `extraEnv`.";
 
-const PLUGIN: &str = "\
+const PLUGIN_INTRO: &str = "\
 This kubectl plugin shows what a Valkey cluster is doing, what it is waiting for and what impact a change would have.
 Install it from source with `cargo install --path cli`. Commands that request a change wait for it to complete unless you
 pass `--no-wait`.
@@ -25,7 +25,7 @@ which `kubectl valkey rights` includes as comments in the Role it prints.";
 pub(super) fn flags_page() -> Page {
     let program = finalize(Flags::command());
     let mut page = Page::new("flags.md", "Operator flags", "src/cli.rs");
-    page.text(FLAGS);
+    page.text(FLAGS_INTRO);
     page.heading(2, "Flags");
     add_flags(&mut page, &program);
     for command in subcommands(&program) {
@@ -40,7 +40,7 @@ pub(super) fn flags_page() -> Page {
 pub(super) fn plugin_page() -> Result<Page> {
     let program = finalize(Arguments::command());
     let mut page = Page::new("kubectl-valkey.md", "kubectl valkey", "cli/src/args.rs");
-    page.text(PLUGIN);
+    page.text(PLUGIN_INTRO);
     let commands = runnable_commands(&program);
     page.table(
         ["Command", "Description"],
@@ -74,13 +74,13 @@ fn subcommands(program: &Command) -> impl Iterator<Item = &Command> {
 /// Returns each leaf command's full name (such as `kubectl valkey backup now`), its top-level
 /// subcommand (`backup`) and its definition.
 fn runnable_commands(program: &Command) -> Vec<(String, &str, &Command)> {
-    let mut all = Vec::new();
+    let mut commands = Vec::new();
     for group in subcommands(program) {
-        let (word, name) = (group.get_name(), format!("{} {}", program.get_name(), group.get_name()));
-        all.extend(subcommands(group).map(|inner| (format!("{name} {}", inner.get_name()), word, inner)));
-        all.extend((!group.has_subcommands()).then_some((name, word, group)));
+        let (group_name, name) = (group.get_name(), format!("{} {}", program.get_name(), group.get_name()));
+        commands.extend(subcommands(group).map(|inner| (format!("{name} {}", inner.get_name()), group_name, inner)));
+        commands.extend((!group.has_subcommands()).then_some((name, group_name, group)));
     }
-    all
+    commands
 }
 
 fn arguments(command: &Command) -> impl Iterator<Item = &Arg> {

@@ -11,7 +11,7 @@ use valkey_cluster_operator::telemetry::Metrics;
 const PRIMARY: &str = include_str!("../../../core/src/protocol/testdata/9.1-everything-primary.txt");
 const REPLICA: &str = include_str!("../../../core/src/protocol/testdata/9.1-everything-replica.txt");
 /// Extra `INFO` lines for I/O threads and the availability zone, which the recordings lack.
-const MORE_LINES: &str = "used_active_time_io_thread_1:0\navailability_zone:any\n";
+const EXTRA_INFO_LINES: &str = "used_active_time_io_thread_1:0\navailability_zone:any\n";
 
 /// A metric family: all series with the same name.
 pub(super) struct Family {
@@ -49,7 +49,7 @@ pub(super) fn node_families(detail: Detail) -> BTreeMap<String, Family> {
     // No single node has all fields: some belong to modules, or to other versions.
     let all_fields: String = field_names().flat_map(|name| [name, ":0\n"]).collect();
     let mut metrics = NodeMetrics::new(detail);
-    metrics.add_node(None, PRIMARY, MORE_LINES);
+    metrics.add_node(None, PRIMARY, EXTRA_INFO_LINES);
     metrics.add_node(None, REPLICA, &all_fields);
     parse_families(&metrics.text())
 }

@@ -26,12 +26,12 @@ const PATHS: [&str; 5] = [
 /// The labels that identify a ValkeyCluster.
 const CLUSTER_LABELS: [&str; 4] = ["valkey_namespace", "valkey_cluster", "namespace", "cluster"];
 
-const CLUSTERS: &str = "\
+const CLUSTER_INTRO: &str = "\
 The leader reports these metrics for each ValkeyCluster. In addition to the labels shown, they have `valkey_namespace` and
 `valkey_cluster`. The `namespace` and `cluster` labels carry the same values, but
 [some installations overwrite them](../production/monitoring.md#thanos-and-openshift).";
 
-const NODES: &str = "\
+const NODE_INTRO: &str = "\
 The operator queries the nodes at scrape time. `redis_up` is 0 for a node that does not reply within 1 s. A scrape takes
 at most 2 s and omits any nodes it had no time to query, so scrape each cluster separately if you have many nodes.
 
@@ -39,11 +39,11 @@ Names and types match redis_exporter, so its dashboards work without a sidecar. 
 metric has `valkey_namespace`, `valkey_cluster`, `valkey_pod`, `shard`, `worker` and `role`. The `namespace`, `cluster`
 and `pod` labels duplicate the first three. The role is `master` or `slave`, as reported by the node.";
 
-const ADDITIONAL: &str = "\
+const ADDITIONAL_INTRO: &str = "\
 The operator adds these metrics if `--node-metrics` is `all`, and the `spec.exporter` sidecar always serves them. Which
 ones a node reports depends on its version and modules.";
 
-const INFO_FIELDS: &str = "\
+const INFO_FIELDS_INTRO: &str = "\
 Each remaining metric exposes one field of [`INFO`](https://valkey.io/commands/info/) or `CLUSTER INFO`. The field is
 shown in parentheses unless it is part of the metric name.";
 
@@ -67,7 +67,7 @@ fn add_operator_metrics(page: &mut Page) -> Result<()> {
     page.heading(2, "Operator metrics");
     add_table(page, global);
     page.heading(2, "Cluster metrics");
-    page.text(CLUSTERS);
+    page.text(CLUSTER_INTRO);
     add_table(page, per_cluster);
     Ok(())
 }
@@ -89,10 +89,10 @@ fn add_node_metrics(page: &mut Page) {
     let (plain, described): (Vec<_>, Vec<_>) =
         additional.partition(|(_, family)| family.labels.is_empty() && family.info_field().is_some());
     page.heading(2, "Node metrics");
-    page.text(NODES);
+    page.text(NODE_INTRO);
     add_table(page, basic);
     page.heading(2, "Additional node metrics");
-    page.text(ADDITIONAL);
+    page.text(ADDITIONAL_INTRO);
     add_table(page, described);
     add_info_fields(page, &plain);
     page.text("Only the `spec.exporter` sidecar serves this metric:");
@@ -116,6 +116,6 @@ fn add_info_fields(page: &mut Page, families: &[(String, Family)]) {
         let entry = field.map_or_else(|| code(name), |field| format!("`{name}` (`{field}`)"));
         by_kind.entry(&family.kind).or_default().push(entry);
     }
-    page.text(INFO_FIELDS);
+    page.text(INFO_FIELDS_INTRO);
     page.list(by_kind.iter().map(|(kind, entries)| format!("**{kind}:** {}.", entries.join(", "))));
 }

@@ -43,8 +43,8 @@ pub(crate) fn field_paths() -> Result<BTreeSet<String>> {
 
 /// Returns the name of every metric of the operator, the nodes and the exporter.
 pub(crate) fn metric_names() -> Result<BTreeSet<String>> {
-    let mut all = families::operator_families()?;
-    all.extend(families::node_families(Detail::All));
-    all.extend(families::exporter_families());
-    Ok(all.into_keys().collect())
+    let mut metrics = families::operator_families()?;
+    metrics.extend(families::node_families(Detail::All));
+    metrics.extend(families::exporter_families());
+    Ok(metrics.into_keys().collect())
 }

@@ -138,8 +138,8 @@ impl<'a> Links<'a> {
 
     /// Turns the names in backticks into links, unless they are described in this section.
     fn insert_into(&self, text: &str, file: &str, section: &str) -> String {
-        let parts = text.split('`').enumerate().map(|(at, part)| match self.0.get(part) {
-            _ if at % 2 == 0 => part.to_owned(),
+        let parts = text.split('`').enumerate().map(|(index, part)| match self.0.get(part) {
+            _ if index % 2 == 0 => part.to_owned(),
             Some(&(target, heading)) if target != file => link(&code(part), target, heading),
             Some(&(_, heading)) if heading != section => link(&code(part), "", heading),
             _ => code(part),

@@ -11,7 +11,7 @@ use super::schema::{Field, crd_version};
 
 const SOURCE: &str = "the descriptions in core/src/api/";
 
-const SPEC: &str = "\
+const SPEC_INTRO: &str = "\
 This page lists every field you can set, as does `kubectl explain vkc.spec`. Linked fields have nested fields or more
 details. Parentheses give a number's range, or the size of a string, list or map. Capitalised types are Kubernetes types.
 Secrets and other referenced objects must be in the cluster's namespace. The CRD also limits the length of list and map
@@ -21,7 +21,7 @@ annotation values.
 A change is either *applied live*, without replacing any Pod, or triggers a *rolling update*, which replaces the Pods
 shard by shard without data loss. `kubectl valkey plan` tells you which to expect.";
 
-const STATUS: &str = "\
+const STATUS_INTRO: &str = "\
 The status shows what the operator last observed, and `kubectl valkey status` summarises it. Fields that do not apply are
 omitted. Linked fields have nested fields or more details. See also [Reasons](reasons.md) and
 [Conditions and events](conditions-and-events.md).";
@@ -33,7 +33,7 @@ The error message explains what to use instead. Placement belongs in `spec.sched
 pub(super) fn spec_page(root: &Field) -> Result<Page> {
     let spec = root.child("spec")?;
     let mut page = Page::new("spec.md", "ValkeyCluster spec", SOURCE);
-    page.text(SPEC);
+    page.text(SPEC_INTRO);
     page.text(&format!("`metadata.name` is limited to {MAX_NAME} lower-case letters, digits and hyphens."));
     page.heading(2, "Top-level fields");
     let fields = spec.documented_children().filter(|field| !field.is_alias());
@@ -46,7 +46,7 @@ pub(super) fn spec_page(root: &Field) -> Result<Page> {
 pub(super) fn status_page(root: &Field) -> Result<Page> {
     let status = root.child("status")?;
     let mut page = Page::new("status.md", "ValkeyCluster status", SOURCE);
-    page.text(STATUS);
+    page.text(STATUS_INTRO);
     add_columns(&mut page)?;
     page.heading(2, "Top-level fields");
     FieldTables::new(Columns::Plain).add(&mut page, status, status.documented_children().collect());

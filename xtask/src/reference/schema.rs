@@ -26,7 +26,7 @@ const KUBERNETES_TYPES: [(&str, &str); 11] = [
 
 /// The most commonly used fields, which are listed first. The rest are sorted alphabetically, required
 /// fields first.
-const FIRST: [&str; 10] = [
+const LISTED_FIRST: [&str; 10] = [
     "spec.shards",
     "spec.replicas",
     "spec.image",
@@ -86,8 +86,8 @@ impl Field {
     }
 
     fn reading_order(&self) -> (usize, bool) {
-        let place = FIRST.iter().position(|path| *path == self.path).unwrap_or(FIRST.len());
-        (place, !self.is_required)
+        let rank = LISTED_FIRST.iter().position(|path| *path == self.path).unwrap_or(LISTED_FIRST.len());
+        (rank, !self.is_required)
     }
 
     pub(super) fn child(&self, path: &str) -> Result<&Self> {

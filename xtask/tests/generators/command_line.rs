@@ -98,9 +98,9 @@ fn released_alerts_link_to_their_runbooks() {
 
 #[test]
 fn rejects_invalid_repository_url() {
-    for wrong in ["me/operator", "git@example.org:me/operator", "https://", "https://example.org/a b"] {
-        let output = run_crdgen(&["chart", env!("CARGO_TARGET_TMPDIR"), "--repository", wrong]);
-        assert!(String::from_utf8_lossy(&output.stderr).contains("write the web address"), "{wrong}");
+    for invalid_url in ["me/operator", "git@example.org:me/operator", "https://", "https://example.org/a b"] {
+        let output = run_crdgen(&["chart", env!("CARGO_TARGET_TMPDIR"), "--repository", invalid_url]);
+        assert!(String::from_utf8_lossy(&output.stderr).contains("write the web address"), "{invalid_url}");
     }
     assert!(!run_crdgen(&["install", "--repository", REPOSITORY]).status.success());
 }

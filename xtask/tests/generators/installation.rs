@@ -30,28 +30,28 @@ fn identities(objects: &[Value]) -> BTreeSet<[String; 3]> {
 fn role_permissions(role: &Value) -> BTreeSet<String> {
     let list =
         |v: &Value| v.as_array().unwrap().iter().map(|x| x.as_str().unwrap().to_owned()).collect::<Vec<_>>();
-    let mut all = BTreeSet::new();
+    let mut permissions = BTreeSet::new();
     for rule in role["rules"].as_array().unwrap() {
         for group in list(&rule["apiGroups"]) {
             for resource in list(&rule["resources"]) {
-                all.extend(list(&rule["verbs"]).iter().map(|verb| format!("{verb} {group}/{resource}")));
+                permissions.extend(list(&rule["verbs"]).iter().map(|verb| format!("{verb} {group}/{resource}")));
             }
         }
     }
-    all
+    permissions
 }
 
-fn filter_by_kind<'a>(all: &'a [Value], kind: &str) -> Vec<&'a Value> {
-    all.iter().filter(|o| o["kind"] == kind).collect()
+fn filter_by_kind<'a>(objects: &'a [Value], kind: &str) -> Vec<&'a Value> {
+    objects.iter().filter(|o| o["kind"] == kind).collect()
 }
 
 #[test]
 fn limits_permissions_to_watched_namespaces() {
     let cluster_wide = installed_objects(&[]);
     let restricted = installed_objects(&["a".into(), "b".into()]);
-    let mut all = role_permissions(filter_by_kind(&cluster_wide, "ClusterRole")[0]);
+    let mut expected = role_permissions(filter_by_kind(&cluster_wide, "ClusterRole")[0]);
     // Only a cluster-wide installation watches Namespaces.
-    all.retain(|permission| !permission.ends_with("/namespaces"));
+    expected.retain(|permission| !permission.ends_with("/namespaces"));
     let global = role_permissions(filter_by_kind(&restricted, "ClusterRole")[0]);
     let workers: BTreeSet<String> = ["list", "watch"].map(|v| format!("{v} /nodes")).into();
     assert_eq!(global, workers, "cluster-wide permissions should only cover Nodes");
@@ -59,7 +59,7 @@ fn limits_permissions_to_watched_namespaces() {
     for namespace in ["a", "b"] {
         let role = roles.iter().find(|r| r["metadata"]["namespace"] == namespace).unwrap();
         let together: BTreeSet<String> = role_permissions(role).union(&global).cloned().collect();
-        assert_eq!(together, all, "permissions in {namespace} should match a cluster-wide installation");
+        assert_eq!(together, expected, "permissions in {namespace} should match a cluster-wide installation");
     }
     let bindings = filter_by_kind(&restricted, "RoleBinding");
     assert_eq!((roles.len(), bindings.len()), (3, 3), "expected one per namespace, plus one for the Lease");
@@ -73,8 +73,8 @@ fn limits_permissions_to_watched_namespaces() {
 
 #[test]
 fn grants_no_wildcard_or_escalating_permissions() {
-    for all in [installed_objects(&[]), installed_objects(&["a".into()])] {
-        for role in filter_by_kind(&all, "ClusterRole").into_iter().chain(filter_by_kind(&all, "Role")) {
+    for objects in [installed_objects(&[]), installed_objects(&["a".into()])] {
+        for role in filter_by_kind(&objects, "ClusterRole").into_iter().chain(filter_by_kind(&objects, "Role")) {
             for permission in role_permissions(role) {
                 for forbidden in
                     ["*", "escalate", "bind", "impersonate", "pods/exec", "deletecollection", "roles"]
@@ -150,10 +150,10 @@ fn namespaces_option_matches_chart() {
 
 #[test]
 fn uninstall_keeps_crd_and_namespace() {
-    let (all, deleted) = (identities(&installed_objects(&[])), identities(&parse(UNINSTALL)));
-    let kept: Vec<&String> = all.difference(&deleted).map(|[kind, ..]| kind).collect();
+    let (installed, deleted) = (identities(&installed_objects(&[])), identities(&parse(UNINSTALL)));
+    let kept: Vec<&String> = installed.difference(&deleted).map(|[kind, ..]| kind).collect();
     assert_eq!(kept, ["CustomResourceDefinition", "Namespace"]);
-    assert!(deleted.is_subset(&all));
+    assert!(deleted.is_subset(&installed));
 }
 
 #[test]

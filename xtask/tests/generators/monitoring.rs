@@ -29,7 +29,7 @@ const NODE_FAMILIES: &str = "
 /// `PromQL` keywords that need not be followed by parentheses.
 const KEYWORDS: [&str; 9] = ["and", "or", "unless", "by", "on", "offset", "sum", "max", "min"];
 /// Keywords that are followed by a parenthesized label list.
-const BEFORE_LABELS: [&str; 3] = ["by", "on", "group_right"];
+const LABEL_LIST_KEYWORDS: [&str; 3] = ["by", "on", "group_right"];
 
 fn all_alerts() -> impl Iterator<Item = &'static Alert> {
     GROUPS.into_iter().flat_map(|(_, alerts)| alerts)
@@ -42,7 +42,7 @@ fn interface_section(name: &str) -> BTreeSet<String> {
 
 /// Returns the metric names used in an expression.
 fn metrics_in(expression: &str) -> BTreeSet<String> {
-    let (mut found, mut rest) = (BTreeSet::new(), expression);
+    let (mut metrics, mut rest) = (BTreeSet::new(), expression);
     while let Some(first) = rest.chars().next() {
         let is_word = |c: char| c.is_ascii_alphanumeric() || c == '_';
         let end = rest.find(|c| !is_word(c)).unwrap_or(rest.len()).max(1);
@@ -53,25 +53,25 @@ fn metrics_in(expression: &str) -> BTreeSet<String> {
             '[' => after.split_once(']').unwrap().1,
             '$' => after.trim_start_matches(is_word),
             '"' => after.split_once('"').unwrap().1,
-            _ if BEFORE_LABELS.contains(&word) => next.split_once(')').unwrap().1,
+            _ if LABEL_LIST_KEYWORDS.contains(&word) => next.split_once(')').unwrap().1,
             _ => after,
         };
         let is_name = first.is_ascii_alphabetic() && !next.starts_with('(') && !KEYWORDS.contains(&word);
         if is_name && word != "Inf" {
-            found.insert(word.to_owned());
+            metrics.insert(word.to_owned());
         }
     }
-    found
+    metrics
 }
 
 /// Recursively collects every string stored under `key`.
-fn collect_texts<'a>(value: &'a Value, key: &str, found: &mut Vec<&'a str>) {
+fn collect_texts<'a>(value: &'a Value, key: &str, texts: &mut Vec<&'a str>) {
     match value {
         Value::Object(fields) => {
-            found.extend(fields.get(key).and_then(Value::as_str));
-            fields.values().for_each(|field| collect_texts(field, key, found));
+            texts.extend(fields.get(key).and_then(Value::as_str));
+            fields.values().for_each(|field| collect_texts(field, key, texts));
         }
-        Value::Array(items) => items.iter().for_each(|item| collect_texts(item, key, found)),
+        Value::Array(items) => items.iter().for_each(|item| collect_texts(item, key, texts)),
         _ => {}
     }
 }
@@ -133,8 +133,8 @@ fn alerts_match_runbooks() {
             assert!(text.contains(part), "{page} has no {part} section");
         }
         let severity = format!("{:?}", alert.severity).to_lowercase();
-        let after = if alert.minutes == 0 { "0".to_owned() } else { format!("{} min", alert.minutes) };
-        let row = format!("| [{}]({page}) | {severity} | {after} |", alert.name);
+        let pending_time = if alert.minutes == 0 { "0".to_owned() } else { format!("{} min", alert.minutes) };
+        let row = format!("| [{}]({page}) | {severity} | {pending_time} |", alert.name);
         assert!(index.contains(&row), "docs/runbooks/README.md has no row {row}");
     }
     assert!(pages.is_empty(), "runbooks without an alert: {pages:?}");
@@ -214,17 +214,17 @@ fn runbook_commands_authenticate() {
 #[test]
 fn referenced_reason_codes_exist() {
     let reasons = interface_section("status reasons");
-    let mut seen = 0;
+    let mut code_count = 0;
     for alert in all_alerts() {
         for codes in alert.expression.split("code=").skip(1) {
             for code in codes.split('"').nth(1).unwrap().split('|') {
-                seen += 1;
+                code_count += 1;
                 let known = reasons.contains(code);
                 assert!(known, "{}: the operator has no reason {code}", alert.name);
             }
         }
     }
-    assert!(seen > 10, "found only {seen} reason codes");
+    assert!(code_count > 10, "found only {code_count} reason codes");
 }
 
 /// The sandbox's `alerts` scenario also runs these cases, and always has `promtool` available.

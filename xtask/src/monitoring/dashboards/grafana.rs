@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 /// Grafana 10.1's dashboard schema version. Later versions migrate it on load.
-const SCHEMA: u32 = 38;
+const SCHEMA_VERSION: u32 = 38;
 /// Number of columns in Grafana's grid.
 const COLUMNS: u32 = 24;
 /// The label matchers for the dashboard variables, substituted for `@` in queries. The last matcher
@@ -93,7 +93,7 @@ impl Dashboard {
             "title": self.title,
             "description": self.description,
             "tags": ["valkey"],
-            "schemaVersion": SCHEMA,
+            "schemaVersion": SCHEMA_VERSION,
             "editable": true,
             "graphTooltip": 1,
             "refresh": "30s",
@@ -105,7 +105,7 @@ impl Dashboard {
 
     fn template_variables(&self) -> Value {
         let query = |name: &str, text: &str| {
-            let all = if self.multi_select { json!({ "text": "All", "value": "$__all" }) } else { json!({}) };
+            let initial_value = if self.multi_select { json!({ "text": "All", "value": "$__all" }) } else { json!({}) };
             json!({
                 "type": "query",
                 "name": name,
@@ -117,7 +117,7 @@ impl Dashboard {
                 "sort": 1,
                 "includeAll": self.multi_select,
                 "multi": self.multi_select,
-                "current": all,
+                "current": initial_value,
             })
         };
         json!([
@@ -135,11 +135,11 @@ impl Dashboard {
 
     /// Lays out the panels from left to right, wrapping when a line is full.
     fn placed_panels(&self) -> Vec<Value> {
-        let (mut all, mut top) = (Vec::new(), 0);
+        let (mut placed, mut top) = (Vec::new(), 0);
         for row in self.rows {
-            let place = json!({ "x": 0, "y": top, "w": COLUMNS, "h": 1 });
-            all.push(json!({
-                "type": "row", "id": all.len() + 1, "title": row.title, "gridPos": place,
+            let grid_pos = json!({ "x": 0, "y": top, "w": COLUMNS, "h": 1 });
+            placed.push(json!({
+                "type": "row", "id": placed.len() + 1, "title": row.title, "gridPos": grid_pos,
                 "collapsed": false, "panels": [],
             }));
             top += 1;
@@ -148,13 +148,13 @@ impl Dashboard {
                 if left + panel.columns > COLUMNS {
                     (top, left, height) = (top + height, 0, 0);
                 }
-                all.push(panel.to_json(all.len() + 1, (left, top)));
+                placed.push(panel.to_json(placed.len() + 1, (left, top)));
                 left += panel.columns;
                 height = height.max(panel.view.height());
             }
             top += height;
         }
-        all
+        placed
     }
 }
 
@@ -220,11 +220,11 @@ impl Panel {
                 }
             }
             View::States([no, yes]) => {
-                let name = |(text, color): (&str, &str)| json!({ "text": text, "color": color });
+                let value_mapping = |(text, color): (&str, &str)| json!({ "text": text, "color": color });
                 Visualization {
                     kind: "state-timeline",
                     custom: json!({ "fillOpacity": 80 }),
-                    mappings: json!([{ "type": "value", "options": { "0": name(no), "1": name(yes) } }]),
+                    mappings: json!([{ "type": "value", "options": { "0": value_mapping(no), "1": value_mapping(yes) } }]),
                     overrides: Vec::new(),
                     options: json!({ "legend": legend, "showValue": "never", "mergeValues": true }),
                 }
@@ -241,11 +241,11 @@ fn number_colours(colours: &[(&str, &str)]) -> Vec<Value> {
         let thresholds = json!({ "id": "thresholds", "value": { "mode": "absolute", "steps": steps } });
         json!({ "matcher": matcher, "properties": [thresholds] })
     };
-    let all = setting(json!({ "id": "byType", "options": "number" }), json!([plain]));
+    let fallback = setting(json!({ "id": "byType", "options": "number" }), json!([plain]));
     let named = colours.iter().map(|(name, colour)| {
         setting(json!({ "id": "byName", "options": name }), json!([plain, { "value": 1, "color": colour }]))
     });
-    std::iter::once(all).chain(named).collect()
+    std::iter::once(fallback).chain(named).collect()
 }
 
 fn prometheus_datasource() -> Value {
