@@ -91,7 +91,7 @@ pub type AclList = BTreeMap<String, String>;
 
 /// Marks a stored reply as an `ACL SETUSER` or `CONFIG SET` error rather than a value that was read
 /// back.
-const REFUSED: &str = "refused: ";
+const REFUSAL_PREFIX: &str = "refused: ";
 
 /// Returns the key for this user's rules in [`AppliedValues`], which also holds settings.
 pub fn applied_key(user: &str) -> String {
@@ -119,8 +119,8 @@ pub fn rules_text(rules: &[String]) -> String {
 }
 
 /// Encodes the error for rejected rules or a rejected setting, for storage in [`AppliedValues`].
-pub fn encode_refusal(why: &str) -> String {
-    format!("{REFUSED}{why}")
+pub fn encode_refusal(error: &str) -> String {
+    format!("{REFUSAL_PREFIX}{error}")
 }
 
 /// Settings and users that were set and read back: `(node, key) → (value set, value read back)`.
@@ -139,7 +139,7 @@ pub fn stored_refusal<'a>(
 
 /// Returns the node's error message if the stored reply is an error.
 pub fn decode_refusal(reply: &str) -> Option<&str> {
-    reply.strip_prefix(REFUSED)
+    reply.strip_prefix(REFUSAL_PREFIX)
 }
 
 /// Whether the user's `ACL LIST` line on this node matches the rules.
@@ -158,8 +158,8 @@ pub fn is_in_effect(
     {
         return true;
     }
-    let last = applied.get(&(node.clone(), applied_key(user)));
-    last.is_some_and(|(set, read_back)| *set == rules_text(&rules.words) && read_back == acl_line)
+    let last_applied = applied.get(&(node.clone(), applied_key(user)));
+    last_applied.is_some_and(|(set, read_back)| *set == rules_text(&rules.words) && read_back == acl_line)
 }
 
 /// Returns the password hashes in a user's line, in the node's order.
@@ -232,7 +232,7 @@ impl Patterns {
     /// Adds a pattern. Returns `None` if it follows `*`, which Valkey rejects, or is a duplicate, which
     /// Valkey merges in ways that are not modeled here.
     fn add(&mut self, prefix: &str, pattern: &str) -> Option<()> {
-        let is_repeated = |known: &String| known.ends_with(pattern);
+        let is_repeated = |existing: &String| existing.ends_with(pattern);
         if self.all || self.list.iter().any(is_repeated) {
             return None;
         }
@@ -279,7 +279,7 @@ impl ParsedUser {
             return Some(());
         }
         let name = lower.strip_prefix(['+', '-'])?;
-        if self.commands.iter().any(|known| overlaps_command(known, name)) {
+        if self.commands.iter().any(|existing| overlaps_command(existing, name)) {
             return None;
         }
         self.commands.push(lower.to_owned());
@@ -304,9 +304,9 @@ impl ParsedUser {
 /// Whether an earlier rule, such as `+config|get`, overlaps with the command or subcommand `name`.
 /// Different subcommands of the same command are independent.
 fn overlaps_command(rule: &str, name: &str) -> bool {
-    let Some(known) = rule.get(1..) else { return false };
-    let are_distinct_subcommands = known.contains('|') && name.contains('|') && known != name;
-    known.split('|').next() == name.split('|').next() && !are_distinct_subcommands
+    let Some(earlier) = rule.get(1..) else { return false };
+    let are_distinct_subcommands = earlier.contains('|') && name.contains('|') && earlier != name;
+    earlier.split('|').next() == name.split('|').next() && !are_distinct_subcommands
 }
 
 #[cfg(test)]
@@ -322,14 +322,14 @@ mod tests {
     #[test]
     fn predicts_line_for_simple_rules() {
         let (a, b) = ("a".repeat(64), "b".repeat(64));
-        let keyed = format!(
+        let rules_with_patterns = format!(
             "reset on #{a} #{b} ~k:* %R~r:* %W~w:* resetchannels &c:* +@read +set -get +CLIENT|setname -@dangerous"
         );
         let acl_line = format!(
             "on sanitize-payload #{a} #{b} ~k:* %R~r:* %W~w:* resetchannels &c:* -@all +@read +set -get +client|setname -@dangerous"
         );
         for (input, acl_line) in [
-            (keyed.as_str(), acl_line.as_str()),
+            (rules_with_patterns.as_str(), acl_line.as_str()),
             ("reset off nopass allkeys allchannels allcommands", "off nopass sanitize-payload ~* &* +@all"),
             ("reset on nopass +@all resetchannels", "on nopass sanitize-payload resetchannels +@all"),
             ("reset on nopass ~* +@all -debug", "on nopass sanitize-payload ~* resetchannels +@all -debug"),
@@ -387,10 +387,10 @@ mod tests {
 
     #[test]
     fn parses_acl_list() {
-        let acl_line =
+        let users =
             parse_user_lines(["user default on nopass ~* &* +@all", "user a off #1 #2 -@all", "nonsense"]);
-        assert_eq!(acl_line.keys().collect::<Vec<_>>(), ["a", "default"]);
-        assert_eq!(password_digests(&acl_line["a"]).collect::<Vec<_>>(), ["1", "2"]);
-        assert!(is_on(&acl_line["default"]) && !is_on(&acl_line["a"]));
+        assert_eq!(users.keys().collect::<Vec<_>>(), ["a", "default"]);
+        assert_eq!(password_digests(&users["a"]).collect::<Vec<_>>(), ["1", "2"]);
+        assert!(is_on(&users["default"]) && !is_on(&users["a"]));
     }
 }

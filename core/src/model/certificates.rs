@@ -97,32 +97,32 @@ impl PublishedCertificates {
     /// Publish it only once every node uses the current state. Any two consecutive states trust each
     /// other, so nodes can reconnect in any order during the rotation.
     pub fn next_state(&self, wanted: &CertificateSet) -> Option<(PublishedCertificates, &'static str)> {
-        let now = &self.current;
-        let step = |authorities: &BTreeSet<Fingerprint>, leaf: &Fingerprint| PublishedCertificates {
+        let current = &self.current;
+        let state_with = |authorities: &BTreeSet<Fingerprint>, leaf: &Fingerprint| PublishedCertificates {
             current: CertificateSet { authorities: authorities.clone(), leaf: leaf.clone() },
-            previous: Some(now.clone()),
+            previous: Some(current.clone()),
         };
-        if !now.authorities.is_superset(&wanted.authorities) {
-            let both: BTreeSet<Fingerprint> = now.authorities.union(&wanted.authorities).cloned().collect();
+        if !current.authorities.is_superset(&wanted.authorities) {
+            let both: BTreeSet<Fingerprint> = current.authorities.union(&wanted.authorities).cloned().collect();
             return Some((
-                step(&both, &now.leaf),
+                state_with(&both, &current.leaf),
                 "nodes must trust the new CA before its certificate is used",
             ));
         }
-        if now.leaf != wanted.leaf {
+        if current.leaf != wanted.leaf {
             return Some((
-                step(&now.authorities, &wanted.leaf),
+                state_with(&current.authorities, &wanted.leaf),
                 "every node trusts the CA of the new certificate",
             ));
         }
-        if now.authorities != wanted.authorities {
+        if current.authorities != wanted.authorities {
             return Some((
-                step(&wanted.authorities, &now.leaf),
+                state_with(&wanted.authorities, &current.leaf),
                 "the old CA is no longer needed by any node",
             ));
         }
-        let done = PublishedCertificates { current: now.clone(), previous: None };
-        self.previous.is_some().then_some((done, "the previous files are no longer used by any node"))
+        let final_state = PublishedCertificates { current: current.clone(), previous: None };
+        self.previous.is_some().then_some((final_state, "the previous files are no longer used by any node"))
     }
 }
 

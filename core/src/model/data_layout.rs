@@ -42,9 +42,9 @@ mod tests {
 
     #[test]
     fn round_trips_through_string() {
-        let shape = DataLayout { shards: 4, revision: Revision::new("0f3a") };
-        assert_eq!(shape.to_string(), "4/0f3a");
-        assert_eq!(shape.to_string().parse(), Ok(shape));
+        let layout = DataLayout { shards: 4, revision: Revision::new("0f3a") };
+        assert_eq!(layout.to_string(), "4/0f3a");
+        assert_eq!(layout.to_string().parse(), Ok(layout));
         assert!(["", "4", "4/", "x/0f3a"].iter().all(|t| t.parse::<DataLayout>().is_err()));
     }
 }

@@ -80,8 +80,8 @@ impl Functions {
     }
 
     fn names(&self) -> BTreeSet<&str> {
-        let node = self.by_node.values().map(|node| &node.libraries);
-        node.chain([&self.agreed]).flat_map(|l| l.keys().map(String::as_str)).collect()
+        let per_node = self.by_node.values().map(|per_node| &per_node.libraries);
+        per_node.chain([&self.agreed]).flat_map(|l| l.keys().map(String::as_str)).collect()
     }
 
     /// Whether all slot owners have the library in the same state, or none has it.
@@ -114,14 +114,14 @@ mod tests {
     /// Builds the common state and each slot owner's libraries from `name=state` pairs. A `-` marks a
     /// node on which a deletion was observed.
     fn functions(agreed: &str, nodes: &[&str]) -> Functions {
-        let read = |text: &str| -> Libraries {
+        let parse = |text: &str| -> Libraries {
             let pairs = text.split_whitespace().filter_map(|pair| pair.split_once('='));
             pairs.map(|(name, state)| (name.to_owned(), state.to_owned())).collect()
         };
-        let node = |text: &str| NodeLibraries { libraries: read(text), deleted: text.contains('-') };
+        let node = |text: &str| NodeLibraries { libraries: parse(text), deleted: text.contains('-') };
         let nodes =
             nodes.iter().enumerate().map(|(i, text)| (NodeId::new(i.to_string()), node(text))).collect();
-        Functions { agreed: read(agreed), by_node: nodes, settled: true }
+        Functions { agreed: parse(agreed), by_node: nodes, settled: true }
     }
 
     fn summary(f: &Functions) -> String {
@@ -157,15 +157,15 @@ mod tests {
 
     #[test]
     fn keeps_common_state_until_nodes_converge() {
-        let after = |agreed, nodes: &[&str]| {
+        let common_state_after = |agreed, nodes: &[&str]| {
             let pairs = functions(agreed, nodes).agreement().into_iter().map(|(n, d)| format!("{n}={d}"));
             pairs.collect::<Vec<_>>().join(" ")
         };
-        assert_eq!(after("a=1", &["a=2 b=1", "a=1 b=1"]), "a=1 b=1");
-        assert_eq!(after("a=1", &["a=2", "a=2"]), "a=2");
-        assert_eq!(after("a=1", &["", ""]), "");
-        assert_eq!(after("a=1", &["a=1", ""]), "a=1");
-        assert_eq!(after("a=1", &[]), "a=1", "the state should be kept if no node was queried");
+        assert_eq!(common_state_after("a=1", &["a=2 b=1", "a=1 b=1"]), "a=1 b=1");
+        assert_eq!(common_state_after("a=1", &["a=2", "a=2"]), "a=2");
+        assert_eq!(common_state_after("a=1", &["", ""]), "");
+        assert_eq!(common_state_after("a=1", &["a=1", ""]), "a=1");
+        assert_eq!(common_state_after("a=1", &[]), "a=1", "the state should be kept if no node was queried");
     }
 
     #[test]

@@ -152,16 +152,16 @@ impl RefusedWorker {
     /// The maximum backoff, in milliseconds: 640 minutes, reached at the seventh failure.
     const MAX_BACKOFF_MS: i64 = 64 * Self::INITIAL_BACKOFF_MS;
     /// The initial backoff for moves to any other worker, in milliseconds.
-    const CLUSTER_PAUSE_MS: i64 = 60_000;
+    const CLUSTER_BACKOFF_MS: i64 = 60_000;
 
-    fn pause_ms(&self) -> i64 {
+    fn backoff_ms(&self) -> i64 {
         doubled_delay(Self::INITIAL_BACKOFF_MS, self.times.saturating_sub(1), Self::MAX_BACKOFF_MS)
     }
 
     /// Whether to keep this record. It is kept for twice the backoff, so that the next failure counts
     /// as consecutive.
     pub fn is_remembered(&self, now: Moment) -> bool {
-        now < self.since.plus_ms(2 * self.pause_ms())
+        now < self.since.plus_ms(2 * self.backoff_ms())
     }
 }
 
@@ -201,7 +201,7 @@ pub struct QuotaRefusals {
 impl QuotaRefusals {
     /// A rejection after a gap of this many milliseconds starts a new series. Pod creation is retried
     /// at least every 30 s.
-    const GAP_MS: i64 = 120_000;
+    const SERIES_GAP_MS: i64 = 120_000;
 }
 
 impl ObservationHistory {
@@ -211,7 +211,7 @@ impl ObservationHistory {
         match outcome {
             Outcome::Done => self.quota_refusals = None,
             Outcome::Failed(error) if error.contains(super::plan::EXCEEDED_QUOTA) => {
-                let series = self.quota_refusals.filter(|s| now.since(s.last) < QuotaRefusals::GAP_MS);
+                let series = self.quota_refusals.filter(|s| now.since(s.last) < QuotaRefusals::SERIES_GAP_MS);
                 self.quota_refusals =
                     Some(QuotaRefusals { first: series.map_or(now, |s| s.first), last: now });
             }
@@ -307,15 +307,15 @@ impl ObservationHistory {
     /// Records that a Pod intended for `worker` and created at `created` was not scheduled there.
     pub fn record_refusal(&mut self, worker: &WorkerName, created: Moment) {
         let first = RefusedWorker { since: created, times: 1 };
-        let known = self.refused_workers.entry(worker.clone()).or_insert(first);
-        if created > known.since {
-            *known = RefusedWorker { since: created, times: known.times.saturating_add(1) };
+        let record = self.refused_workers.entry(worker.clone()).or_insert(first);
+        if created > record.since {
+            *record = RefusedWorker { since: created, times: record.times.saturating_add(1) };
         }
     }
 
     /// Whether moves to this worker are in backoff after a scheduling failure.
     pub fn is_refused(&self, worker: &WorkerName, now: Moment) -> bool {
-        self.refused_workers.get(worker).is_some_and(|r| now < r.since.plus_ms(r.pause_ms()))
+        self.refused_workers.get(worker).is_some_and(|r| now < r.since.plus_ms(r.backoff_ms()))
     }
 
     /// Whether all moves are in backoff after a scheduling failure. The backoff doubles with each
@@ -323,21 +323,21 @@ impl ObservationHistory {
     pub fn is_in_move_backoff(&self, now: Moment) -> bool {
         let refusals = self.refused_workers.values();
         let doublings = refusals.clone().map(|refused| refused.times).sum::<u32>().saturating_sub(1);
-        let pause = doubled_delay(RefusedWorker::CLUSTER_PAUSE_MS, doublings, RefusedWorker::MAX_BACKOFF_MS);
-        refusals.map(|refused| refused.since).max().is_some_and(|last| now < last.plus_ms(pause))
+        let delay_ms = doubled_delay(RefusedWorker::CLUSTER_BACKOFF_MS, doublings, RefusedWorker::MAX_BACKOFF_MS);
+        refusals.map(|refused| refused.since).max().is_some_and(|last| now < last.plus_ms(delay_ms))
     }
 
     /// Returns when a failover was last forced for this dead primary.
     pub fn last_forced_at(&self, dead: &NodeId) -> Option<Moment> {
-        self.change_for(dead).map(|c| c.at)
+        self.forced_failover_for(dead).map(|c| c.at)
     }
 
     /// Returns when a failover was first forced for this dead primary.
     pub fn forced_since(&self, dead: &NodeId) -> Option<Moment> {
-        self.change_for(dead).map(|c| c.since)
+        self.forced_failover_for(dead).map(|c| c.since)
     }
 
-    fn change_for(&self, dead: &NodeId) -> Option<&RoleChange> {
+    fn forced_failover_for(&self, dead: &NodeId) -> Option<&RoleChange> {
         self.role_changes.iter().find(|c| c.dead.as_ref() == Some(dead))
     }
 
@@ -381,30 +381,30 @@ mod tests {
             ip: IpAddr::from([10, 0, 0, 1]),
         };
         let step = Step::Node(NodeStep::HandOver { on: target("a"), from: target("b") });
-        let after = |outcome: Outcome| {
+        let failovers_after = |outcome: Outcome| {
             let mut observations = ObservationHistory::default();
             observations.record_outcome(&step, &outcome, Moment(0));
             observations.handing_over(Moment(100)).count()
         };
-        assert_eq!(after(Outcome::Done), 1);
-        assert_eq!(after(Outcome::Failed("no answer in time".to_owned())), 1);
-        assert_eq!(after(Outcome::Stale("it does not lead any more".to_owned())), 0);
+        assert_eq!(failovers_after(Outcome::Done), 1);
+        assert_eq!(failovers_after(Outcome::Failed("no answer in time".to_owned())), 1);
+        assert_eq!(failovers_after(Outcome::Stale("it does not lead any more".to_owned())), 0);
     }
 
     #[test]
     fn unschedulable_worker_backs_off_exponentially() {
         const MINUTE: i64 = 60_000;
         let (worker, mut observations) = (WorkerName::new("w"), ObservationHistory::default());
-        let mut tried = Vec::new();
+        let mut attempt_minutes = Vec::new();
         for minute in 0..3 * 24 * 60 {
             let now = Moment(minute * MINUTE);
             observations.refused_workers.retain(|_, refused| refused.is_remembered(now));
             if !observations.is_refused(&worker, now) {
-                tried.push(minute);
+                attempt_minutes.push(minute);
                 observations.record_refusal(&worker, now);
             }
-            observations.record_refusal(&worker, Moment(tried.last().unwrap() * MINUTE));
+            observations.record_refusal(&worker, Moment(attempt_minutes.last().unwrap() * MINUTE));
         }
-        assert_eq!(tried, [0, 10, 30, 70, 150, 310, 630, 1270, 1910, 2550, 3190, 3830]);
+        assert_eq!(attempt_minutes, [0, 10, 30, 70, 150, 310, 630, 1270, 1910, 2550, 3190, 3830]);
     }
 }

@@ -24,8 +24,8 @@ pub struct Fault {
 /// A half-open range of versions.
 type Range = (Version, Version);
 
-const FIRST: Version = Version::new(0, 0, 0);
-const LAST: Version = Version::new(u16::MAX, u16::MAX, u16::MAX);
+const MIN_VERSION: Version = Version::new(0, 0, 0);
+const MAX_VERSION: Version = Version::new(u16::MAX, u16::MAX, u16::MAX);
 /// The first version that encodes the lengths 16383, 2097151 and 268435455 with one byte fewer.
 const LENGTH_ENCODING_CHANGED: Version = Version::new(9, 1, 0);
 /// The first version that fixes the length encoding incompatibility, according to its release notes.
@@ -98,15 +98,15 @@ pub fn running_version_warning<'a>(
     setting: impl Fn(&str) -> Option<&'a str>,
 ) -> Option<Warning> {
     let fixed = |fault: &RunningFault| fault.fixed_in(version);
-    let is_on = |fault: &&RunningFault| {
+    let is_enabled = |fault: &&RunningFault| {
         fault.trigger_setting.is_none_or(|(key, off)| setting(key).is_some_and(|v| v != off))
     };
-    let found = RUNNING_FAULTS.iter().filter(is_on).filter(|fault| fixed(fault).is_some());
-    let (ids, effects): (Vec<&str>, Vec<&str>) = found.map(|fault| (fault.id, fault.effect)).unzip();
-    let newest = RUNNING_FAULTS.iter().filter_map(fixed).max().filter(|_| !effects.is_empty())?;
+    let applicable = RUNNING_FAULTS.iter().filter(is_enabled).filter(|fault| fixed(fault).is_some());
+    let (ids, effects): (Vec<&str>, Vec<&str>) = applicable.map(|fault| (fault.id, fault.effect)).unzip();
+    let newest_fix = RUNNING_FAULTS.iter().filter_map(fixed).max().filter(|_| !effects.is_empty())?;
     let effects = effects.join(", and ");
     let message =
-        format!("Valkey {version} {effects}: set spec.image to an image with Valkey {newest} or newer");
+        format!("Valkey {version} {effects}: set spec.image to an image with Valkey {newest_fix} or newer");
     Some(Warning { message, id: format!("{version}/{}", ids.join("+")) })
 }
 
@@ -123,11 +123,11 @@ pub fn search_warning(version: u32) -> Option<Warning> {
 }
 
 /// Bugs triggered by an upgrade or downgrade.
-const FAULTS: [Fault; 3] = [
+const UPGRADE_FAULTS: [Fault; 3] = [
     // https://github.com/valkey-io/valkey/pull/3601, measured with Valkey 8.1.1 and 9.1.2.
     Fault {
         id: "stream-upgrade",
-        from: (FIRST, LENGTH_ENCODING_CHANGED),
+        from: (MIN_VERSION, LENGTH_ENCODING_CHANGED),
         to: (LENGTH_ENCODING_CHANGED, LENGTH_ENCODING_FIXED),
         warning: "Valkey 9.1.0 to 9.1.2 crashes when it copies a stream with a field or value of exactly 16378, 2097146 or 268435450 bytes from \
                an earlier version: the upgrade then stops at the first new Pod and nothing is lost; use 9.1.3 or newer",
@@ -135,7 +135,7 @@ const FAULTS: [Fault; 3] = [
     Fault {
         id: "stream-downgrade",
         from: (LENGTH_ENCODING_CHANGED, LENGTH_ENCODING_FIXED),
-        to: (FIRST, LENGTH_ENCODING_CHANGED),
+        to: (MIN_VERSION, LENGTH_ENCODING_CHANGED),
         warning: "Valkey older than 9.1 crashes when it reads a stream with a field or value of exactly \
              16378, 2097146 or 268435450 bytes written by 9.1.0 to 9.1.2, and its data is lost: remove such \
              entries first, or stay on 9.1 or newer",
@@ -143,7 +143,7 @@ const FAULTS: [Fault; 3] = [
     // https://github.com/valkey-io/valkey/issues/4103, fixed in 9.1.1.
     Fault {
         id: "hexpire",
-        from: (FIRST, LAST),
+        from: (MIN_VERSION, MAX_VERSION),
         to: (LENGTH_ENCODING_CHANGED, Version::new(9, 1, 1)),
         warning: "replicas running Valkey 9.1.0 cannot sync a hash that uses HEXPIRE: use 9.1.1 or newer",
     },
@@ -152,7 +152,7 @@ const FAULTS: [Fault; 3] = [
 /// Returns the bugs that a change between these versions can trigger.
 pub fn upgrade_faults_between(from: Version, to: Version) -> impl Iterator<Item = &'static Fault> {
     let within = |(first, end): Range, v: Version| first <= v && v < end;
-    FAULTS.iter().filter(move |f| from != to && within(f.from, from) && within(f.to, to))
+    UPGRADE_FAULTS.iter().filter(move |f| from != to && within(f.from, from) && within(f.to, to))
 }
 
 /// Parses the version from an image tag such as `9.1.2-alpine`. A tag like `9.1` means the newest patch
@@ -171,9 +171,9 @@ pub fn oldest_image_version(image: &str) -> Option<Version> {
 fn parse_tag_version(image: &str, missing: u16) -> Option<Version> {
     let name = image.split('@').next()?.rsplit('/').next()?;
     let (repository, tag) = name.split_once(':')?;
-    let meaningful = if repository == BUNDLE { 2 } else { 3 };
+    let component_count = if repository == BUNDLE { 2 } else { 3 };
     let version = tag.trim_start_matches('v').split(['-', '+']).next()?;
-    let mut numbers = version.split('.').take(meaningful).map(str::parse::<u16>);
+    let mut numbers = version.split('.').take(component_count).map(str::parse::<u16>);
     let major = numbers.next()?.ok()?;
     let mut next = || numbers.next().map_or(Some(missing), Result::ok);
     Some(Version::new(major, next()?, next()?))
@@ -214,8 +214,8 @@ mod tests {
 
     #[test]
     fn warns_until_fixed_version() {
-        let warning = |version: &str, on: &str| {
-            running_version_warning(version.parse().unwrap(), |key| (key == on).then_some("1"))
+        let warning = |version: &str, enabled_setting: &str| {
+            running_version_warning(version.parse().unwrap(), |key| (key == enabled_setting).then_some("1"))
                 .map(|warning| warning.message)
                 .unwrap_or_default()
         };

@@ -17,7 +17,7 @@ pub const MIGRATIONS_IN_BUFFER: u64 = 3;
 /// The minimum backlog size, in bytes.
 const SMALLEST_BACKLOG: u64 = 1 << 20;
 /// The unreclaimable memory of an empty server, in bytes (4 to 8 MB on Valkey 8.0.1 to 9.1.2).
-const EMPTY_SERVER: u64 = 8 << 20;
+const EMPTY_SERVER_BYTES: u64 = 8 << 20;
 /// The allowance for fragmentation, as a percentage of the data.
 const FRAGMENTATION_PERCENT: u64 = 5;
 /// The percentage of spare memory used for the replica buffer.
@@ -25,7 +25,7 @@ const REPLICA_PERCENT: u64 = 45;
 /// The percentage of spare memory used for client buffers. The remainder is reserved for forks.
 const CLIENT_PERCENT: u64 = 30;
 /// Valkey's default output buffer limits for non-replica clients.
-const OTHER_CLASSES: [(&str, &str); 2] = [("normal", "0 0 0"), ("pubsub", "33554432 8388608 60")];
+const NON_REPLICA_LIMITS: [(&str, &str); 2] = [("normal", "0 0 0"), ("pubsub", "33554432 8388608 60")];
 
 /// How a node's container memory limit is allocated. All sizes are in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -120,7 +120,7 @@ impl MemoryBudget {
         let configured_classes = setting(config, BUFFER_LIMITS).map(buffer_limits).unwrap_or_default();
         let replica = format!("{} 0 0", self.replica_buffer);
         let mut classes = Vec::new();
-        for (class, limits) in OTHER_CLASSES.into_iter().chain([("replica", replica.as_str())]) {
+        for (class, limits) in NON_REPLICA_LIMITS.into_iter().chain([("replica", replica.as_str())]) {
             if !configured_classes.contains_key(class) {
                 classes.push(format!("{class} {limits}"));
             }
@@ -152,7 +152,7 @@ fn size_or_limit(size: u64, limit: u64) -> u64 {
 }
 
 fn server_overhead(limit: u64, data: u64) -> u64 {
-    EMPTY_SERVER.min(limit / 8) + percent_of(data, FRAGMENTATION_PERCENT)
+    EMPTY_SERVER_BYTES.min(limit / 8) + percent_of(data, FRAGMENTATION_PERCENT)
 }
 
 /// Returns the memory left for buffers and a fork.
@@ -190,9 +190,9 @@ mod tests {
             assert!(budget.fork_reserve() >= limit / 25, "{budget:?}");
             assert!(budget.backlog < budget.replica_buffer, "{budget:?}");
             assert!(budget.migration * 3 <= budget.replica_buffer, "{budget:?}");
-            let earlier = percent_of(limit, 65) - (limit / 32).min(64 * MIB);
-            assert_eq!(budget.data - budget.backlog, earlier, "{budget:?}");
-            assert!(percent_of(MemoryBudget::limit_for(earlier), 65) >= earlier);
+            let key_capacity = percent_of(limit, 65) - (limit / 32).min(64 * MIB);
+            assert_eq!(budget.data - budget.backlog, key_capacity, "{budget:?}");
+            assert!(percent_of(MemoryBudget::limit_for(key_capacity), 65) >= key_capacity);
         }
         assert_eq!(MemoryBudget::new(1 << 30, &BTreeMap::new()).data, 697_932_185);
     }

@@ -312,10 +312,10 @@ impl ReplicationLink {
 }
 
 /// Deduplicates equal peer lists, so that the reports share one allocation.
-pub fn share_equal_peer_lists<'a>(seen: impl Iterator<Item = &'a mut Observed<NodeReport>>) {
+pub fn share_equal_peer_lists<'a>(observed: impl Iterator<Item = &'a mut Observed<NodeReport>>) {
     let mut lists: Vec<Peers> = Vec::new();
-    for seen in seen {
-        let Observed::Reported(node) = seen else { continue };
+    for observed in observed {
+        let Observed::Reported(node) = observed else { continue };
         match lists.iter().find(|list| list.has_same_entries(&node.peers)) {
             Some(list) => node.peers.lines = list.shared_lines(),
             None => lists.push(node.peers.clone()),

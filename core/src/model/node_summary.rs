@@ -64,30 +64,30 @@ pub enum ProbeResult {
 }
 
 impl NodeSummary {
-    /// Infers a full report, using `lines` as the node list. Returns `None` if the summary contradicts
+    /// Infers a full report, using `entries` as the node list. Returns `None` if the summary contradicts
     /// the list or the node is not settled.
     ///
-    /// `last` is the node's last full report, taken `ago_ms` milliseconds ago.
-    pub fn infer_report(&self, last: &NodeReport, ago_ms: i64, lines: &PeerEntries) -> Option<NodeReport> {
+    /// `last` is the node's last full report, taken `elapsed_ms` milliseconds ago.
+    pub fn infer_report(&self, last: &NodeReport, elapsed_ms: i64, entries: &PeerEntries) -> Option<NodeReport> {
         if last.id != self.id || self.has_sync_waiters {
             return None;
         }
-        let listed = lines.get(&self.id).filter(|l| !l.handshake && l.epoch == self.epoch)?;
-        let role = self.role(listed, lines)?;
+        let listed = entries.get(&self.id).filter(|l| !l.handshake && l.epoch == self.epoch)?;
+        let role = self.role(listed, entries)?;
         // Only a full report shows where the replication stream of a new primary has branched.
         if std::mem::discriminant(&role) != std::mem::discriminant(&last.role) {
             return None;
         }
-        let older =
-            |job: &SlotMigration| SlotMigration { age_ms: job.age_ms.saturating_add(ago_ms), ..job.clone() };
+        let aged =
+            |job: &SlotMigration| SlotMigration { age_ms: job.age_ms.saturating_add(elapsed_ms), ..job.clone() };
         let report = NodeReport {
             role,
-            uptime_ms: last.uptime_ms.saturating_add(ago_ms),
-            slot_migrations: last.slot_migrations.iter().map(older).collect(),
+            uptime_ms: last.uptime_ms.saturating_add(elapsed_ms),
+            slot_migrations: last.slot_migrations.iter().map(aged).collect(),
             memory: self.memory.or(last.memory),
             state_ok: self.state_ok,
             epoch: self.epoch,
-            peers: Peers::inferred(Arc::clone(lines), self.id.clone()),
+            peers: Peers::inferred(Arc::clone(entries), self.id.clone()),
             online_replicas: self.online_replicas.clone(),
             keys: self.keys,
             primary_password: self.primary_password.clone(),
@@ -97,11 +97,11 @@ impl NodeSummary {
         is_settled(&report).then_some(report)
     }
 
-    fn role(&self, listed: &Peer, lines: &PeerEntries) -> Option<Role> {
+    fn role(&self, listed: &Peer, entries: &PeerEntries) -> Option<Role> {
         match (&self.primary_link, &listed.replica_of) {
             (None, None) => (self.slots == listed.slots).then(|| Role::Primary { slots: self.slots.clone() }),
-            (Some((at, link)), Some(of)) => (lines.get(of)?.ip == Some(*at) && listed.slots.is_empty())
-                .then(|| Role::Replica { of: of.clone(), link: *link }),
+            (Some((primary_ip, link)), Some(primary_id)) => (entries.get(primary_id)?.ip == Some(*primary_ip) && listed.slots.is_empty())
+                .then(|| Role::Replica { of: primary_id.clone(), link: *link }),
             (None, Some(_)) | (Some(_), None) => None,
         }
     }
@@ -109,21 +109,21 @@ impl NodeSummary {
 
 /// Whether a summary of this node is enough: it owns slots or is a replica in sync, and nothing
 /// about it is changing.
-pub fn is_settled(n: &NodeReport) -> bool {
-    let is_in_service = match &n.role {
+pub fn is_settled(node: &NodeReport) -> bool {
+    let is_in_service = match &node.role {
         Role::Primary { slots } => !slots.is_empty(),
         Role::Replica { link, .. } => link.in_sync(),
     };
     is_in_service
-        && n.state_ok
-        && n.replication_enabled
-        && n.users.is_some()
-        && !n.loading
-        && !n.is_moving_slots()
-        && !n.is_retiring()
-        && (n.slots().is_empty() || n.write_refusal().is_none())
-        && !n.syncs.is_forked
-        && n.syncs.receivers.is_empty()
+        && node.state_ok
+        && node.replication_enabled
+        && node.users.is_some()
+        && !node.loading
+        && !node.is_moving_slots()
+        && !node.is_retiring()
+        && (node.slots().is_empty() || node.write_refusal().is_none())
+        && !node.syncs.is_forked
+        && node.syncs.receivers.is_empty()
 }
 
 /// Returns the intersection of two node lists. Nodes that appear in only one list are dropped, and
@@ -132,7 +132,7 @@ pub fn common_entries(a: &PeerEntries, b: &PeerEntries) -> PeerEntries {
     if a == b {
         return Arc::clone(a);
     }
-    let both = a.iter().filter_map(|(id, line)| Some((id.clone(), common_peer(line, b.get(id)?))));
+    let both = a.iter().filter_map(|(id, peer)| Some((id.clone(), common_peer(peer, b.get(id)?))));
     Arc::new(both.collect())
 }
 
@@ -150,15 +150,15 @@ fn common_peer(a: &Peer, b: &Peer) -> Peer {
 }
 
 /// Returns the entries with their failure flags cleared.
-pub fn without_suspicion(lines: &PeerEntries) -> PeerEntries {
-    if lines.values().all(Peer::is_reached) {
-        return Arc::clone(lines);
+pub fn without_suspicion(entries: &PeerEntries) -> PeerEntries {
+    if entries.values().all(Peer::is_reached) {
+        return Arc::clone(entries);
     }
-    let lines = lines.iter().map(|(id, line)| {
-        let clear = Peer { connected: true, answers: true, suspected: false, failed: false, ..line.clone() };
+    let entries = entries.iter().map(|(id, peer)| {
+        let clear = Peer { connected: true, answers: true, suspected: false, failed: false, ..peer.clone() };
         (id.clone(), clear)
     });
-    Arc::new(lines.collect())
+    Arc::new(entries.collect())
 }
 
 #[cfg(test)]

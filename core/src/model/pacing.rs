@@ -43,7 +43,7 @@ const ADMISSION_DIVISOR: u64 = 4;
 /// node disconnects them when it is full.
 const FAR_BEHIND_DIVISOR: u64 = 3;
 /// Longest pause between two admissions while memory is left, in milliseconds.
-const LONGEST_WAIT_MS: u64 = LONGEST_HOLD_MS / 2;
+const LONGEST_WAIT_MS: u64 = ABORT_AFTER_PAUSE_MS / 2;
 /// The longest pause until the child first reports progress, in milliseconds. It is short because the
 /// fork may finish much sooner than assumed.
 const EARLY_WAIT_MS: u64 = 900;
@@ -54,7 +54,7 @@ const CATCH_UP_MS: u64 = 25;
 /// assumed to come from an administrator.
 pub const LONGEST_PAUSE_MS: u64 = 20_000;
 /// Time without any admission after which the fork is aborted, in milliseconds.
-const LONGEST_HOLD_MS: u64 = 30_000;
+const ABORT_AFTER_PAUSE_MS: u64 = 30_000;
 /// A backup's base allowance for delaying writes, in milliseconds. Progress earns more: the time that
 /// the copied bytes would have taken at [`SLOWEST_STORAGE`].
 pub const DELAY_BUDGET_MS: u64 = 30_000;
@@ -179,7 +179,7 @@ impl fmt::Display for GuardFailure {
                 f,
                 "writes used up the free memory, and the transfer did not finish within a {} s write pause; \
                  temporarily reduce the write load, and check network and replica performance",
-                LONGEST_HOLD_MS / 1000
+                ABORT_AFTER_PAUSE_MS / 1000
             ),
             Self::SourceLost => {
                 f.write_str("it stopped responding during its fork; check its log and its worker")
@@ -255,7 +255,7 @@ struct Headroom {
 
 impl Headroom {
     /// Returns the longest admission in which even the fastest writers leave most of this memory.
-    fn safe_ms(self) -> u64 {
+    fn max_safe_admission_ms(self) -> u64 {
         (self.memory / ADMISSION_DIVISOR / FASTEST_GROWTH).clamp(1, LONGEST_ADMISSION_MS)
     }
 
@@ -290,53 +290,53 @@ impl Pacer {
     }
 
     /// Returns the pace until the next sample.
-    pub fn pace(&mut self, now: ForkSample, limits: &ForkLimits) -> Pace {
-        self.record(now, limits);
-        let pace = self.decide(&now, limits);
-        self.last = Some((now, pace));
+    pub fn pace(&mut self, sample: ForkSample, limits: &ForkLimits) -> Pace {
+        self.record(sample, limits);
+        let pace = self.decide(&sample, limits);
+        self.last = Some((sample, pace));
         pace
     }
 
     /// Rechecks the pace just before an admission. `queued` is the number of bytes that paused clients
     /// have sent. The node executes all of them at once, however short the admission is.
     pub fn check_queues(&mut self, queued: u64) -> Pace {
-        let Some((now, mut pace)) = self.last else { return Pace::Held };
+        let Some((sample, mut pace)) = self.last else { return Pace::Held };
         let memory_per_byte = self
             .rate
             .memory_per_ms
             .checked_div(self.rate.buffer_per_ms)
             .unwrap_or(BYTES_PER_CHANGE / SHORT_WRITE_BYTES);
         let queued_cost = queued.saturating_mul(memory_per_byte.max(1));
-        let is_too_much = self.free_memory.is_some_and(|free| queued_cost > free / 2);
-        if is_too_much && matches!(pace, Pace::Slowed { .. }) {
-            pace = self.hold_or_abort(&now);
+        let exceeds_headroom = self.free_memory.is_some_and(|free| queued_cost > free / 2);
+        if exceeds_headroom && matches!(pace, Pace::Slowed { .. }) {
+            pace = self.hold_or_abort(&sample);
         }
-        self.last = Some((now, pace));
+        self.last = Some((sample, pace));
         pace
     }
 
-    fn record(&mut self, now: ForkSample, limits: &ForkLimits) {
-        let (before, pace) = self.last.unwrap_or((now, Pace::Held));
+    fn record(&mut self, sample: ForkSample, limits: &ForkLimits) {
+        let (before, pace) = self.last.unwrap_or((sample, Pace::Held));
         let admitted_ms = match pace {
-            Pace::Free => now.at_ms.saturating_sub(before.at_ms),
+            Pace::Free => sample.at_ms.saturating_sub(before.at_ms),
             Pace::Slowed { admit_ms, .. } => admit_ms,
             Pace::Held | Pace::Abort(_) => 0,
         };
         if pace != Pace::Held || self.last.is_none() {
-            self.admitted_at_ms = now.at_ms;
+            self.admitted_at_ms = sample.at_ms;
         }
-        let cost = Cost::between(&before, &now, limits);
+        let cost = Cost::between(&before, &sample, limits);
         if let Some(admitted_ms) = NonZeroU64::new(admitted_ms) {
             // An admission may miss a writer, so the rate drops by at most half.
             self.rate.memory_per_ms = (cost.memory / admitted_ms).max(self.rate.memory_per_ms / 2);
             self.rate.buffer_per_ms = (cost.buffer / admitted_ms).max(self.rate.buffer_per_ms / 2);
         }
-        self.track_fork(&before, &now, cost);
+        self.track_fork(&before, &sample, cost);
     }
 
     /// Charges `cost` to the running fork, and drops the estimates that the child's report now covers.
-    fn track_fork(&mut self, before: &ForkSample, now: &ForkSample, cost: Cost) {
-        let Some(child) = now.child else {
+    fn track_fork(&mut self, before: &ForkSample, sample: &ForkSample, cost: Cost) {
+        let Some(child) = sample.child else {
             self.fork = None;
             return;
         };
@@ -345,42 +345,42 @@ impl Pacer {
             _ => Fork { number: child.number, start: *before, unreported: VecDeque::new() },
         };
         if cost.memory > 0 {
-            fork.unreported.push_back((now.at_ms, cost.memory));
+            fork.unreported.push_back((sample.at_ms, cost.memory));
         }
         let has_reported = child.copied > 0;
         while has_reported
             && let Some((written_at_ms, _)) = fork.unreported.front()
-            && written_at_ms + child.copied_age_ms <= now.at_ms
+            && written_at_ms + child.copied_age_ms <= sample.at_ms
         {
             fork.unreported.pop_front();
         }
         self.fork = Some(fork);
     }
 
-    fn decide(&mut self, now: &ForkSample, limits: &ForkLimits) -> Pace {
+    fn decide(&mut self, sample: &ForkSample, limits: &ForkLimits) -> Pace {
         self.free_memory = None;
-        if now.is_replication_only {
+        if sample.is_replication_only {
             let headroom = Headroom { memory: u64::MAX, buffer: limits.replica_buffer };
-            return if self.keeps_up(now.unread, limits) {
+            return if self.buffer_has_headroom(sample.unread, limits) {
                 Pace::Free
             } else {
-                self.pace_without_child(now, limits, headroom)
+                self.pace_without_child(sample, limits, headroom)
             };
         }
-        let server = now.resident.saturating_sub(CODE_BYTES).max(now.allocated);
-        let copied = now.child.map_or(0, |child| child.copied);
+        let server_bytes = sample.resident.saturating_sub(CODE_BYTES).max(sample.allocated);
+        let copied = sample.child.map_or(0, |child| child.copied);
         // Both processes have page tables: 8 bytes for each page of 4 kB.
         let Some(below_limit) =
-            limits.memory.checked_sub(server + server / 256 + CHILD_OVERHEAD_BYTES + copied)
+            limits.memory.checked_sub(server_bytes + server_bytes / 256 + CHILD_OVERHEAD_BYTES + copied)
         else {
             return Pace::Abort(GuardFailure::NoRoom);
         };
         let safety_margin = limits.memory / 32;
         let usable = below_limit.saturating_sub(safety_margin);
-        let can_copy_all_pages = usable.saturating_add(copied) >= server + limits.replica_buffer;
-        let unreported = self.fork.as_ref().map_or(0, Fork::unreported_memory).min(server);
-        let buffered = self.fork.as_ref().map_or(0, |fork| now.written.saturating_sub(fork.start.written));
-        if can_copy_all_pages && !limits.cautious && self.keeps_up(buffered.max(now.unread), limits) {
+        let can_copy_all_pages = usable.saturating_add(copied) >= server_bytes + limits.replica_buffer;
+        let unreported = self.fork.as_ref().map_or(0, Fork::unreported_memory).min(server_bytes);
+        let buffered = self.fork.as_ref().map_or(0, |fork| sample.written.saturating_sub(fork.start.written));
+        if can_copy_all_pages && !limits.cautious && self.buffer_has_headroom(buffered.max(sample.unread), limits) {
             return Pace::Free;
         }
         let headroom = Headroom {
@@ -390,31 +390,31 @@ impl Pacer {
         self.free_memory = Some(headroom.memory);
         let affordable_ms = headroom.affordable_ms(self.rate);
         if headroom.memory == 0 || affordable_ms < MIN_AFFORDABLE_MS {
-            return self.hold_or_abort(now);
+            return self.hold_or_abort(sample);
         }
-        match self.remaining_ms(now, limits) {
-            Some(remaining_ms) => self.spread(now, headroom, remaining_ms),
-            None => self.pace_without_child(now, limits, headroom),
+        match self.remaining_ms(sample, limits) {
+            Some(remaining_ms) => self.spread_admissions(sample, headroom, remaining_ms),
+            None => self.pace_without_child(sample, limits, headroom),
         }
     }
 
     /// Whether the replica buffer stays below half full after another [`CYCLE_MS`] of unthrottled writes.
-    fn keeps_up(&self, used: u64, limits: &ForkLimits) -> bool {
+    fn buffer_has_headroom(&self, used: u64, limits: &ForkLimits) -> bool {
         used.saturating_add(self.rate.buffer_per_ms.saturating_mul(CYCLE_MS)) < limits.replica_buffer / 2
     }
 
     /// Returns the pace while no child runs. A fork may begin during the admission.
-    fn pace_without_child(&self, now: &ForkSample, limits: &ForkLimits, headroom: Headroom) -> Pace {
-        if now.unread > limits.replica_buffer / FAR_BEHIND_DIVISOR {
+    fn pace_without_child(&self, sample: &ForkSample, limits: &ForkLimits, headroom: Headroom) -> Pace {
+        if sample.unread > limits.replica_buffer / FAR_BEHIND_DIVISOR {
             return Pace::Slowed { wait_ms: CATCH_UP_MS, admit_ms: 1 };
         }
         let admit_ms = (headroom.affordable_ms(self.rate) / ADMISSION_DIVISOR)
-            .clamp(1, self.longest_admission_ms(now, headroom));
+            .clamp(1, self.longest_admission_ms(sample, headroom));
         Pace::Slowed { wait_ms: 0, admit_ms }
     }
 
-    fn longest_admission_ms(&self, now: &ForkSample, headroom: Headroom) -> u64 {
-        if self.is_batched && !now.is_replication_only { 1 } else { headroom.safe_ms() }
+    fn longest_admission_ms(&self, sample: &ForkSample, headroom: Headroom) -> u64 {
+        if self.is_batched && !sample.is_replication_only { 1 } else { headroom.max_safe_admission_ms() }
     }
 
     /// Spreads the affordable write time evenly over the rest of the fork. Long waits are re-evaluated
@@ -422,23 +422,23 @@ impl Pacer {
     ///
     /// For example, if 200 ms of writing are affordable and the fork has 4000 ms to go, clients may
     /// write for a twentieth of the time. A backup waits 95 ms and admits for 5 ms, if that is within
-    /// [`Headroom::safe_ms`]. The operator's batches count as 1 ms, so it waits 19 ms before each.
-    fn spread(&self, now: &ForkSample, headroom: Headroom, remaining_ms: u64) -> Pace {
+    /// [`Headroom::max_safe_admission_ms`]. The operator's batches count as 1 ms, so it waits 19 ms before each.
+    fn spread_admissions(&self, sample: &ForkSample, headroom: Headroom, remaining_ms: u64) -> Pace {
         let affordable_ms = headroom.affordable_ms(self.rate).max(1);
         let admit_ms = (affordable_ms.saturating_mul(CYCLE_MS) / remaining_ms)
-            .clamp(1, self.longest_admission_ms(now, headroom));
-        let waited_ms = now.at_ms.saturating_sub(self.admitted_at_ms);
+            .clamp(1, self.longest_admission_ms(sample, headroom));
+        let waited_ms = sample.at_ms.saturating_sub(self.admitted_at_ms);
         let period_ms = admit_ms * (waited_ms + remaining_ms) / affordable_ms;
-        let has_progress = now.child.is_some_and(|child| child.percent_done > 0);
+        let has_progress = sample.child.is_some_and(|child| child.percent_done > 0);
         let longest_ms = if has_progress { LONGEST_WAIT_MS } else { EARLY_WAIT_MS };
         let wait_ms = period_ms.min(longest_ms).saturating_sub(admit_ms + waited_ms);
         if wait_ms > 2 * CYCLE_MS { Pace::Held } else { Pace::Slowed { wait_ms, admit_ms } }
     }
 
-    /// Keeps writes paused, or aborts the fork if none were admitted for [`LONGEST_HOLD_MS`].
-    fn hold_or_abort(&self, now: &ForkSample) -> Pace {
-        let is_over = now.at_ms.saturating_sub(self.admitted_at_ms) >= LONGEST_HOLD_MS;
-        if is_over { Pace::Abort(GuardFailure::TooSlow) } else { Pace::Held }
+    /// Keeps writes paused, or aborts the fork if none were admitted for [`ABORT_AFTER_PAUSE_MS`].
+    fn hold_or_abort(&self, sample: &ForkSample) -> Pace {
+        let has_timed_out = sample.at_ms.saturating_sub(self.admitted_at_ms) >= ABORT_AFTER_PAUSE_MS;
+        if has_timed_out { Pace::Abort(GuardFailure::TooSlow) } else { Pace::Held }
     }
 
     /// Estimates the running fork's remaining time. A fork that reports no progress and is slower than
@@ -446,12 +446,12 @@ impl Pacer {
     ///
     /// Underestimating only spends the headroom early, after which writes stay paused. Overestimating
     /// delays writes needlessly. `Writers::pause_ms` must be far more pessimistic.
-    fn remaining_ms(&self, now: &ForkSample, limits: &ForkLimits) -> Option<u64> {
-        let elapsed = now.at_ms.saturating_sub(self.fork.as_ref()?.start.at_ms);
-        let done = now.child?.percent_done.min(100);
-        let remaining_ms = match done {
+    fn remaining_ms(&self, sample: &ForkSample, limits: &ForkLimits) -> Option<u64> {
+        let elapsed = sample.at_ms.saturating_sub(self.fork.as_ref()?.start.at_ms);
+        let percent_done = sample.child?.percent_done.min(100);
+        let remaining_ms = match percent_done {
             0 => (limits.copy / ASSUMED_SPEED).saturating_sub(elapsed).max(elapsed),
-            _ => elapsed * (100 - done) / done,
+            _ => elapsed * (100 - percent_done) / percent_done,
         };
         Some(remaining_ms.max(2 * CYCLE_MS))
     }

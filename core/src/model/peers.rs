@@ -25,15 +25,15 @@ pub struct Peers {
 impl Peers {
     /// Creates the peer list for `own_id` from the entries for all nodes, including `own_id`.
     #[must_use]
-    pub fn shared(lines: Arc<BTreeMap<NodeId, Peer>>, own_id: NodeId) -> Self {
-        Self { lines, own_id: Some(own_id), inferred: false }
+    pub fn shared(entries: Arc<BTreeMap<NodeId, Peer>>, own_id: NodeId) -> Self {
+        Self { lines: entries, own_id: Some(own_id), inferred: false }
     }
 
     /// Creates the peer list for a node that was not queried, using entries from nodes with the same
     /// view of the cluster.
     #[must_use]
-    pub fn inferred(lines: Arc<BTreeMap<NodeId, Peer>>, own_id: NodeId) -> Self {
-        Self { lines, own_id: Some(own_id), inferred: true }
+    pub fn inferred(entries: Arc<BTreeMap<NodeId, Peer>>, own_id: NodeId) -> Self {
+        Self { lines: entries, own_id: Some(own_id), inferred: true }
     }
 
     /// Whether the list was inferred rather than read from the node in this pass.
@@ -104,8 +104,8 @@ impl Peers {
 }
 
 impl FromIterator<(NodeId, Peer)> for Peers {
-    fn from_iter<T: IntoIterator<Item = (NodeId, Peer)>>(lines: T) -> Self {
-        Self { lines: Arc::new(lines.into_iter().collect()), own_id: None, inferred: false }
+    fn from_iter<T: IntoIterator<Item = (NodeId, Peer)>>(entries: T) -> Self {
+        Self { lines: Arc::new(entries.into_iter().collect()), own_id: None, inferred: false }
     }
 }
 

@@ -8,7 +8,7 @@ use crate::model::rollout::PodResources;
 
 /// The startup timeout for a Pod created by an optional move, in milliseconds, including the image
 /// pull.
-const MOVE_START_MS: i64 = 120_000;
+const MOVE_START_TIMEOUT_MS: i64 = 120_000;
 
 /// A Pod as the API server reports it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -154,7 +154,7 @@ impl Pod {
     /// Whether the Pod was created to move a member, but has exited or is taking too long to start.
     pub fn is_failed_move(&self, now: Moment) -> bool {
         let has_failed = match self.phase {
-            Phase::Pending => now.since(self.created) >= MOVE_START_MS,
+            Phase::Pending => now.since(self.created) >= MOVE_START_TIMEOUT_MS,
             Phase::Running => false,
             Phase::Finished { .. } => self.gate.is_none(),
         };
@@ -210,16 +210,16 @@ pub struct PodProblem {
 
 /// Indexes the running Pods by IP address. If two Pods report the same address, the newer Pod wins.
 pub fn running_pods_by_address(pods: &BTreeMap<PodName, Pod>) -> BTreeMap<IpAddr, &Pod> {
-    let mut at: BTreeMap<IpAddr, &Pod> = BTreeMap::new();
+    let mut by_address: BTreeMap<IpAddr, &Pod> = BTreeMap::new();
     for pod in pods.values().filter(|p| p.phase == Phase::Running) {
         if let Some(ip) = pod.ip {
-            let holder = at.entry(ip).or_insert(pod);
+            let holder = by_address.entry(ip).or_insert(pod);
             if pod.created > holder.created {
                 *holder = pod;
             }
         }
     }
-    at
+    by_address
 }
 
 /// A value of the label `valkey.io/role`.

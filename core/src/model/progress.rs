@@ -11,7 +11,7 @@ use super::plan::{BlockReason, Plan};
 
 /// How long a plan item is remembered after it last appeared, in milliseconds. This exceeds the maximum
 /// backoff for a failed step.
-const REMEMBERED_MS: i64 = 60_000;
+const RETENTION_MS: i64 = 60_000;
 
 /// The pending items in recent plans.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -25,11 +25,11 @@ pub struct Progress {
 impl Progress {
     /// Records a plan for the given spec generation.
     pub fn record(&mut self, plan: &Plan, generation: i64, now: Moment) {
-        let items: Vec<String> = open_items(plan).collect();
-        if items.is_empty() || self.last.is_some_and(|(_, known)| known != generation) {
+        let items: Vec<String> = pending_items(plan).collect();
+        if items.is_empty() || self.last.is_some_and(|(_, recorded_generation)| recorded_generation != generation) {
             *self = Self::default();
         }
-        self.items.retain(|_, seen| now.since(*seen) < REMEMBERED_MS);
+        self.items.retain(|_, seen| now.since(*seen) < RETENTION_MS);
         for item in items {
             if self.items.insert(item, now).is_none() {
                 self.last = Some((now, generation));
@@ -40,14 +40,14 @@ impl Progress {
     /// Returns the milliseconds since the last progress, taking `plan` into account, or `None` if that
     /// is less than `min_ms`.
     pub fn standstill_ms(&self, plan: &Plan, generation: i64, now: Moment, min_ms: i64) -> Option<i64> {
-        let (at, _) = self.last.filter(|(at, known)| *known == generation && now.since(*at) >= min_ms)?;
-        let is_known = |item| self.items.get(&item).is_some_and(|seen| now.since(*seen) < REMEMBERED_MS);
-        open_items(plan).all(is_known).then(|| now.since(at))
+        let (at, _) = self.last.filter(|(at, recorded_generation)| *recorded_generation == generation && now.since(*at) >= min_ms)?;
+        let is_known = |item| self.items.get(&item).is_some_and(|seen| now.since(*seen) < RETENTION_MS);
+        pending_items(plan).all(is_known).then(|| now.since(at))
     }
 }
 
 /// Returns a key for each of the plan's steps, waits and delayed actions.
-fn open_items(plan: &Plan) -> impl Iterator<Item = String> {
+fn pending_items(plan: &Plan) -> impl Iterator<Item = String> {
     let delayed = plan.blocked.iter().filter_map(|blocked| match (&blocked.failure, blocked.code) {
         (Some(failure), _) => (!failure.is_for_address).then(|| failure.activity.clone()),
         (None, BlockReason::WouldLoseCopy | BlockReason::DisruptionBudget) => Some(blocked.message.clone()),
@@ -64,7 +64,7 @@ mod tests {
     use crate::model::Stage;
 
     /// Records one plan per second, each with one of these waits. Returns the final stall duration.
-    fn standstill_s(waits: &[&str]) -> Option<i64> {
+    fn stall_s(waits: &[&str]) -> Option<i64> {
         let mut progress = Progress::default();
         let mut last = None;
         for (second, wait) in (0..).zip(waits) {
@@ -80,9 +80,9 @@ mod tests {
 
     #[test]
     fn only_new_items_count_as_progress() {
-        assert_eq!(standstill_s(&["a", "a", "a", "a"]), Some(3));
-        assert_eq!(standstill_s(&["a", "b", "a", "b", "a"]), Some(3), "a loop should not count as progress");
-        assert_eq!(standstill_s(&["3 left", "3 left", "2 left"]), None);
-        assert_eq!(standstill_s(&["a", "a", "", "a", "a"]), Some(1), "an idle plan should reset the timer");
+        assert_eq!(stall_s(&["a", "a", "a", "a"]), Some(3));
+        assert_eq!(stall_s(&["a", "b", "a", "b", "a"]), Some(3), "a loop should not count as progress");
+        assert_eq!(stall_s(&["3 left", "3 left", "2 left"]), None);
+        assert_eq!(stall_s(&["a", "a", "", "a", "a"]), Some(1), "an idle plan should reset the timer");
     }
 }

@@ -81,8 +81,8 @@ fn parse_event_flags(flags: &str) -> BTreeSet<char> {
 /// desired value lists only the classes to change.
 fn has_limits(actual: &str, desired: &str) -> bool {
     let (actual, desired) = (buffer_limits(actual), buffer_limits(desired));
-    let has = |(class, limit): (&String, &Vec<String>)| actual.get(class) == Some(limit);
-    !desired.is_empty() && desired.iter().all(has)
+    let is_applied = |(class, limit): (&String, &Vec<String>)| actual.get(class) == Some(limit);
+    !desired.is_empty() && desired.iter().all(is_applied)
 }
 
 /// Parses `client-output-buffer-limit` into each class's hard limit, soft limit (both in bytes) and

@@ -87,9 +87,9 @@ impl Memory {
     /// counts as full until 5% is free. Client buffers count towards the limit and fluctuate
     /// constantly, so such a node would soon reject writes again.
     pub fn is_full(&self, was_full: bool) -> bool {
-        let uses = |percent: u64| self.used / percent >= self.limit / 100;
-        let nearly = (was_full && uses(90)) || (self.refused > 0 && uses(95));
-        self.limit > 0 && !self.evicts && (self.used >= self.limit || nearly)
+        let uses_at_least = |percent: u64| self.used / percent >= self.limit / 100;
+        let is_nearly_full = (was_full && uses_at_least(90)) || (self.refused > 0 && uses_at_least(95));
+        self.limit > 0 && !self.evicts && (self.used >= self.limit || is_nearly_full)
     }
 }
 

@@ -70,8 +70,8 @@ impl Slots {
         if shards == 0 || shard >= shards {
             return Self::none();
         }
-        let cut = |i: u16| u32::from(SLOTS) * u32::from(i) / u32::from(shards);
-        let (from, to) = (cut(shard), cut(shard + 1));
+        let boundary = |i: u16| u32::from(SLOTS) * u32::from(i) / u32::from(shards);
+        let (from, to) = (boundary(shard), boundary(shard + 1));
         match (u16::try_from(from), u16::try_from(to)) {
             (Ok(first), Ok(end)) if first < end => Self(vec![SlotRange { first, last: end - 1 }]),
             _ => Self::none(),
@@ -105,32 +105,32 @@ impl Slots {
 
     /// Whether `slot` is in the set.
     pub fn contains(&self, slot: u16) -> bool {
-        let at = self.0.partition_point(|r| r.last < slot);
-        self.0.get(at).is_some_and(|r| r.first <= slot)
+        let index = self.0.partition_point(|r| r.last < slot);
+        self.0.get(index).is_some_and(|r| r.first <= slot)
     }
 
     /// Whether every slot of `self` is in `other`.
     pub fn is_subset(&self, other: &Slots) -> bool {
         // Ranges are never adjacent, so each range must fit within a single range of `other`.
         self.0.iter().all(|r| {
-            let at = other.0.partition_point(|o| o.last < r.first);
-            other.0.get(at).is_some_and(|o| o.first <= r.first && r.last <= o.last)
+            let index = other.0.partition_point(|o| o.last < r.first);
+            other.0.get(index).is_some_and(|o| o.first <= r.first && r.last <= o.last)
         })
     }
 
     /// Whether the two sets have a common slot.
     pub fn overlaps(&self, other: &Slots) -> bool {
-        self.common(other).next().is_some()
+        self.common_ranges(other).next().is_some()
     }
 
     /// Returns the slots that are in both sets.
     #[must_use]
     pub fn and(&self, other: &Slots) -> Slots {
-        Self(self.common(other).collect())
+        Self(self.common_ranges(other).collect())
     }
 
     /// Returns the intersection as sorted ranges, in a single pass over both sets.
-    fn common<'a>(&'a self, other: &'a Slots) -> impl Iterator<Item = SlotRange> + 'a {
+    fn common_ranges<'a>(&'a self, other: &'a Slots) -> impl Iterator<Item = SlotRange> + 'a {
         let (mut left, mut right) = (self.0.iter().peekable(), other.0.iter().peekable());
         std::iter::from_fn(move || {
             loop {
@@ -163,12 +163,12 @@ impl Slots {
         let mut out = Vec::new();
         for r in &self.0 {
             let mut from = r.first;
-            let at = other.0.partition_point(|cut| cut.last < r.first);
-            for cut in other.0.iter().skip(at).take_while(|cut| cut.first <= r.last) {
-                if cut.first > from {
-                    out.push(SlotRange { first: from, last: cut.first - 1 });
+            let index = other.0.partition_point(|removed| removed.last < r.first);
+            for removed in other.0.iter().skip(index).take_while(|removed| removed.first <= r.last) {
+                if removed.first > from {
+                    out.push(SlotRange { first: from, last: removed.first - 1 });
                 }
-                from = cut.last.saturating_add(1);
+                from = removed.last.saturating_add(1);
             }
             if from <= r.last {
                 out.push(SlotRange { first: from, last: r.last });

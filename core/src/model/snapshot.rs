@@ -104,8 +104,8 @@ impl KubernetesState {
     pub fn has_lost_all_ready_members(&self) -> bool {
         let worker_of = |p: &Pod| self.workers.get(p.worker.as_ref()?);
         let is_reachable = |p: &Pod| worker_of(p).is_none_or(|w| w.unreachable_since.is_none());
-        let runs = |p: &&Pod| p.gate.is_some() && p.phase == Phase::Running;
-        let mut members = self.pods.values().filter(runs).peekable();
+        let is_running_member = |p: &&Pod| p.gate.is_some() && p.phase == Phase::Running;
+        let mut members = self.pods.values().filter(is_running_member).peekable();
         members.peek().is_some()
             && members.all(|p| p.gate != Some(true) || p.unready || p.terminating || !is_reachable(p))
     }
@@ -143,7 +143,7 @@ impl KubernetesState {
     /// `scheduling/preferences.go`). If the preferred worker were full or about to be removed,
     /// Karpenter could therefore co-locate a shard's copies.
     pub fn preferred_hostname(&self, chosen: &WorkerName) -> Option<String> {
-        let hostname = self.workers.get(chosen).map_or(chosen.as_str(), |known| &known.hostname);
+        let hostname = self.workers.get(chosen).map_or(chosen.as_str(), |worker| &worker.hostname);
         (!self.has_karpenter()).then(|| hostname.to_owned())
     }
 }

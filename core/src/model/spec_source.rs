@@ -22,7 +22,7 @@ impl SpecSource {
     /// Returns why the current spec is invalid, if it is.
     pub fn error(&self) -> Option<&str> {
         match self {
-            Self::LastWorking(why) | Self::Partial(why) => Some(why),
+            Self::LastWorking(error) | Self::Partial(error) => Some(error),
             Self::Current | Self::UntriedTemplate | Self::PreviousTemplate => None,
         }
     }

@@ -76,8 +76,8 @@ impl TlsMode {
     /// Returns the node's current mode, or `None` during a switch or if the settings were not read.
     pub fn of(node: &NodeReport) -> Option<Self> {
         [Self::Plain, Self::Tls].into_iter().find(|mode| {
-            let shows = |(key, value): &(&str, String)| node.config.get(*key) == Some(value);
-            mode.settings().iter().filter(|(key, _)| SETTINGS.contains(key)).all(shows)
+            let is_set = |(key, value): &(&str, String)| node.config.get(*key) == Some(value);
+            mode.settings().iter().filter(|(key, _)| SETTINGS.contains(key)).all(is_set)
         })
     }
 }

@@ -186,19 +186,19 @@ pub fn start_settings(desired: &Desired) -> impl Iterator<Item = (&str, &str)> {
 /// # Errors
 /// Describes the valid values.
 pub fn check_start_value(key: &str, value: &str) -> Result<(), String> {
-    let number = |minimum: u32, maximum: u32| {
+    let check_range = |minimum: u32, maximum: u32| {
         let fits = value.parse::<u32>().is_ok_and(|n| (minimum..=maximum).contains(&n));
         if fits { Ok(()) } else { Err(format!("use a number from {minimum} to {maximum}")) }
     };
     match key {
-        DATABASES | CLUSTER_DATABASES => number(1, i32::MAX.unsigned_abs()),
-        IO_THREADS => number(1, 256),
-        "tcp-backlog" => number(0, i32::MAX.unsigned_abs()),
-        "socket-mark-id" => number(0, u32::MAX),
+        DATABASES | CLUSTER_DATABASES => check_range(1, i32::MAX.unsigned_abs()),
+        IO_THREADS => check_range(1, 256),
+        "tcp-backlog" => check_range(0, i32::MAX.unsigned_abs()),
+        "socket-mark-id" => check_range(0, u32::MAX),
         "always-show-logo" | "disable-thp" | THREADS_DO_READS | "mptcp" | "rdbchecksum" | "repl-mptcp"
         | "set-proc-title" => {
-            let known = ["yes", "no"].iter().any(|word| value.eq_ignore_ascii_case(word));
-            if known { Ok(()) } else { Err("use yes or no".to_owned()) }
+            let is_boolean = ["yes", "no"].iter().any(|word| value.eq_ignore_ascii_case(word));
+            if is_boolean { Ok(()) } else { Err("use yes or no".to_owned()) }
         }
         _ => Ok(()),
     }
@@ -254,8 +254,8 @@ pub fn settings_to_read<'a>(desired: &'a Desired, pods: impl IntoIterator<Item =
 /// Returns the operator's default for [`PING_INTERVAL`] in milliseconds. It is capped at Valkey's own
 /// default of half the node timeout.
 pub fn ping_interval_ms(desired: &Desired, node_timeout_ms: u32) -> usize {
-    let affordable = (desired.members() * PING_INTERVAL_MS_PER_NODE).max(SHORTEST_PING_INTERVAL_MS);
-    affordable.min(node_timeout_ms as usize / 2)
+    let scaled_ms = (desired.members() * PING_INTERVAL_MS_PER_NODE).max(SHORTEST_PING_INTERVAL_MS);
+    scaled_ms.min(node_timeout_ms as usize / 2)
 }
 
 /// Returns the settings that the operator itself requires on a node of this version.
@@ -264,17 +264,17 @@ pub fn managed_settings(
     version: Version,
     node_timeout_ms: u32,
 ) -> BTreeMap<String, String> {
-    let mut out = BTreeMap::from([(NODE_TIMEOUT.to_owned(), node_timeout_ms.to_string())]);
+    let mut settings = BTreeMap::from([(NODE_TIMEOUT.to_owned(), node_timeout_ms.to_string())]);
     if !desired.config.contains_key(PING_INTERVAL) {
-        out.insert(PING_INTERVAL.to_owned(), ping_interval_ms(desired, node_timeout_ms).to_string());
+        settings.insert(PING_INTERVAL.to_owned(), ping_interval_ms(desired, node_timeout_ms).to_string());
     }
     if version >= Version::new(8, 1, 0) {
-        out.insert("cluster-manual-failover-timeout".to_owned(), MANUAL_FAILOVER_TIMEOUT_MS.to_string());
+        settings.insert("cluster-manual-failover-timeout".to_owned(), MANUAL_FAILOVER_TIMEOUT_MS.to_string());
     }
     if version >= Version::new(9, 0, 0) {
-        out.insert("shutdown-on-sigterm".to_owned(), "failover".to_owned());
+        settings.insert("shutdown-on-sigterm".to_owned(), "failover".to_owned());
     }
-    out
+    settings
 }
 
 /// Whether the desired value for `key` is in effect. The node must report either an equivalent value or
@@ -300,7 +300,7 @@ pub fn stored_refusal<'a>(
 /// Whether the node has rejected `key` as immutable.
 pub fn is_reported_immutable(node: &NodeReport, key: &str, applied: &AppliedValues) -> bool {
     let reply = stored_reply(node, key, applied).and_then(|(_, reply)| acl::decode_refusal(reply));
-    reply.is_some_and(|why| why.contains("immutable config"))
+    reply.is_some_and(|error| error.contains("immutable config"))
 }
 
 /// Returns the value that was last set, and the resulting read-back value or error.

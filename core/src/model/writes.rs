@@ -55,9 +55,9 @@ impl WriteState {
         {
             return Some(WriteRefusal::FailedSnapshot);
         }
-        let lacking =
+        let unmet_minimum =
             good_replicas.and_then(|good| setting(MIN_REPLICAS)?.parse().ok().filter(|n| good < *n));
         let paused = (paused_ms > 0).then_some(WriteRefusal::Paused { ms: paused_ms });
-        lacking.map(|wanted| WriteRefusal::TooFewReplicas { wanted }).or(paused)
+        unmet_minimum.map(|wanted| WriteRefusal::TooFewReplicas { wanted }).or(paused)
     }
 }

@@ -93,8 +93,8 @@ impl PodAddresses {
         if self.0.is_empty() {
             return;
         }
-        for seen in reports.values_mut() {
-            if let Observed::Reported(node) = seen {
+        for report in reports.values_mut() {
+            if let Observed::Reported(node) = report {
                 self.locate_peers(&mut node.peers);
             }
         }

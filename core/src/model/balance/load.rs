@@ -24,9 +24,9 @@ impl PerSlot {
 
     /// Sums the values for these slots.
     pub fn sum(&self, slots: &Slots) -> u64 {
-        let numbers =
+        let values_in =
             |range: &SlotRange| self.0.iter().take(usize::from(range.last) + 1).skip(range.first.into());
-        slots.ranges().iter().flat_map(numbers).copied().fold(0, u64::saturating_add)
+        slots.ranges().iter().flat_map(values_in).copied().fold(0, u64::saturating_add)
     }
 
     /// Returns the sum for each shard.
@@ -36,29 +36,29 @@ impl PerSlot {
 
     /// Returns these slots and their values, highest value first.
     pub fn ranked(&self, slots: &Slots) -> Vec<(u16, u64)> {
-        let mut all: Vec<_> = slots.iter().map(|slot| (slot, self.of(slot))).collect();
-        all.sort_by_key(|(_, number)| std::cmp::Reverse(*number));
-        all
+        let mut ranked: Vec<_> = slots.iter().map(|slot| (slot, self.of(slot))).collect();
+        ranked.sort_by_key(|(_, value)| std::cmp::Reverse(*value));
+        ranked
     }
 }
 
 impl Extend<(u16, u64)> for PerSlot {
     /// Overwrites the values for the given slots.
-    fn extend<I: IntoIterator<Item = (u16, u64)>>(&mut self, numbers: I) {
+    fn extend<I: IntoIterator<Item = (u16, u64)>>(&mut self, values: I) {
         self.0.resize(usize::from(SLOTS), 0);
-        for (slot, number) in numbers {
-            if let Some(place) = self.0.get_mut(usize::from(slot)) {
-                *place = number;
+        for (slot, value) in values {
+            if let Some(entry) = self.0.get_mut(usize::from(slot)) {
+                *entry = value;
             }
         }
     }
 }
 
 impl FromIterator<(u16, u64)> for PerSlot {
-    fn from_iter<I: IntoIterator<Item = (u16, u64)>>(numbers: I) -> Self {
-        let mut all = Self::default();
-        all.extend(numbers);
-        all
+    fn from_iter<I: IntoIterator<Item = (u16, u64)>>(values: I) -> Self {
+        let mut per_slot = Self::default();
+        per_slot.extend(values);
+        per_slot
     }
 }
 

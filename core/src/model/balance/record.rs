@@ -11,9 +11,9 @@ pub type Layout = BTreeMap<Shard, Slots>;
 
 /// Whether every slot has exactly one owner and every listed shard has at least one slot.
 pub fn covers_all_slots_once(layout: &Layout) -> bool {
-    let claims: u32 = layout.values().map(|slots| u32::from(slots.len())).sum();
+    let slot_count: u32 = layout.values().map(|slots| u32::from(slots.len())).sum();
     let all = Slots::from_ranges(layout.values().flat_map(Slots::ranges).copied());
-    claims == u32::from(SLOTS) && all.is_all() && !layout.values().any(Slots::is_empty)
+    slot_count == u32::from(SLOTS) && all.is_all() && !layout.values().any(Slots::is_empty)
 }
 
 /// Why a layout was computed.

@@ -38,7 +38,7 @@ impl SizeSurvey {
         let shards = s.desired.shards.max(1);
         let layout = s.desired.balance.and(s.recorded.balance.as_ref()).map(|record| &record.layout);
         let even_share = SLOTS / shards..=SLOTS.div_ceil(shards);
-        let is_in_place = |(pod, node): (&Pod, &NodeReport)| match layout {
+        let has_desired_slots = |(pod, node): (&Pod, &NodeReport)| match layout {
             Some(layout) => {
                 layout.len() == usize::from(shards) && layout.get(&pod.shard) == Some(node.slots())
             }
@@ -50,7 +50,7 @@ impl SizeSurvey {
             && slot_owners(s).any(|(_, node)| node.keys > 0)
             && !has_negligible_data(s)
             && ((serving_shards > 0 && serving_shards != usize::from(shards))
-                || !slot_owners(s).all(is_in_place)
+                || !slot_owners(s).all(has_desired_slots)
                 || slot_owners(s).any(|(_, node)| node.is_exporting_slots()))
     }
 
@@ -60,13 +60,13 @@ impl SizeSurvey {
         if !has_passed(self.queried_at, RETRY_MS) {
             return Vec::new();
         }
-        let refreshes = has_passed(self.refreshed_at, REFRESH_MS);
-        let due = slot_owners(s).filter(|(_, node)| refreshes || !self.observation.latest.covers(node));
+        let is_refresh_due = has_passed(self.refreshed_at, REFRESH_MS);
+        let due = slot_owners(s).filter(|(_, node)| is_refresh_due || !self.observation.latest.covers(node));
         let due: Vec<IpAddr> = due.filter_map(|(pod, _)| pod.ip).collect();
         if !due.is_empty() {
             self.queried_at = Some(s.now);
         }
-        if refreshes {
+        if is_refresh_due {
             self.refreshed_at = Some(s.now);
         }
         due

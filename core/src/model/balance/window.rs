@@ -62,7 +62,7 @@ impl Reading {
         let keys = self.slots.iter().map(|s| s.keys).fold(0, u64::saturating_add);
         let mean_key_size = mul_div(self.data, 1, keys);
         let size = |slot| Some(key_sizes.of(slot)).filter(|size| *size > 0).unwrap_or(mean_key_size);
-        divide(self.data, self.slots.iter().map(|s| (s.slot, s.keys.saturating_mul(size(s.slot)))).collect())
+        apportion(self.data, self.slots.iter().map(|s| (s.slot, s.keys.saturating_mul(size(s.slot)))).collect())
     }
 }
 
@@ -94,8 +94,8 @@ impl LoadWindow {
 
     /// Returns the time until the next sample, in milliseconds.
     pub fn interval_ms(&self, settings: &BalanceSettings) -> i64 {
-        let longest = if self.load.is_some() { i64::MAX } else { FIRST_INTERVAL_MS };
-        settings.sample_interval_ms().min(longest)
+        let max_ms = if self.load.is_some() { i64::MAX } else { FIRST_INTERVAL_MS };
+        settings.sample_interval_ms().min(max_ms)
     }
 
     /// Whether this sample should also measure key sizes. That costs five commands per slot, so it
@@ -133,9 +133,9 @@ impl LoadWindow {
             self.intervals.pop_front();
         }
         self.intervals.push_back(weights);
-        let looks = self.intervals.iter().map(|weights| weights.by_shard(&owners)).collect();
+        let samples = self.intervals.iter().map(|weights| weights.by_shard(&owners)).collect();
         self.load =
-            Some(Arc::new(Load { by: self.by, weights: self.mean_weights(), bytes, keys, owners, looks }));
+            Some(Arc::new(Load { by: self.by, weights: self.mean_weights(), bytes, keys, owners, looks: samples }));
     }
 
     fn restart(&mut self) {
@@ -163,13 +163,13 @@ impl LoadWindow {
                 Measure::Memory => Some(now.slots.iter().map(|s| (s.slot, bytes.of(s.slot))).collect()),
                 Measure::Traffic => {
                     let per_second = |(slot, bytes)| (slot, mul_div(bytes, 1_000_000, elapsed_us));
-                    Some(increases(before, now, |s| s.network_bytes)?.into_iter().map(per_second).collect())
+                    Some(counter_deltas(before, now, |s| s.network_bytes)?.into_iter().map(per_second).collect())
                 }
                 // The slot counters exclude I/O, which accounts for up to 95% of the time. They are
                 // therefore only comparable within a shard.
                 Measure::Cpu => {
                     let busy = mul_div(now.busy_us?.checked_sub(before.busy_us?)?, 1_000_000_000, elapsed_us);
-                    Some(divide(busy, command_times(before, now)?))
+                    Some(apportion(busy, command_times(before, now)?))
                 }
             }
         };
@@ -192,22 +192,22 @@ fn sample_layout(sample: &LoadSample) -> Layout {
 /// traffic is (measured on Valkey 8.1.1 and 9.1.2). Most client libraries send such scripts, so their
 /// time is distributed in proportion to traffic.
 fn command_times(before: &Reading, now: &Reading) -> Option<Vec<(u16, u64)>> {
-    let counted = increases(before, now, |s| s.cpu_us)?;
-    let all = now.commands.all_us.checked_sub(before.commands.all_us)?;
-    let scripts = now.commands.scripts_us.checked_sub(before.commands.scripts_us)?;
-    let uncounted = counted.iter().fold(all, |left, (_, us)| left.saturating_sub(*us)).min(scripts);
-    let shares = divide(uncounted, increases(before, now, |s| s.network_bytes)?);
+    let attributed = counter_deltas(before, now, |s| s.cpu_us)?;
+    let all_us = now.commands.all_us.checked_sub(before.commands.all_us)?;
+    let scripts_us = now.commands.scripts_us.checked_sub(before.commands.scripts_us)?;
+    let unattributed = attributed.iter().fold(all_us, |left, (_, us)| left.saturating_sub(*us)).min(scripts_us);
+    let shares = apportion(unattributed, counter_deltas(before, now, |s| s.network_bytes)?);
     Some(
-        counted
+        attributed
             .into_iter()
             .zip(shares)
-            .map(|((slot, us), (_, more))| (slot, us.saturating_add(more)))
+            .map(|((slot, us), (_, script_us))| (slot, us.saturating_add(script_us)))
             .collect(),
     )
 }
 
 /// Returns the increase of a counter for each slot, or `None` if any value is missing or has decreased.
-fn increases(
+fn counter_deltas(
     before: &Reading,
     now: &Reading,
     counter: fn(&SlotStats) -> Option<u64>,
@@ -219,7 +219,7 @@ fn increases(
 }
 
 /// Divides an amount among slots in proportion to their shares, or evenly if all are 0.
-fn divide(amount: u64, shares: Vec<(u16, u64)>) -> Vec<(u16, u64)> {
+fn apportion(amount: u64, shares: Vec<(u16, u64)>) -> Vec<(u16, u64)> {
     let total = shares.iter().map(|(_, share)| *share).fold(0, u64::saturating_add);
     let count = u64::try_from(shares.len()).unwrap_or(u64::MAX);
     let part = |share| if total == 0 { mul_div(amount, 1, count) } else { mul_div(amount, share, total) };

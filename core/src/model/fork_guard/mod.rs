@@ -155,13 +155,13 @@ impl ForkGuard {
     }
 
     /// Returns the actions to execute in sequence before the next reading.
-    pub fn next_actions(&mut self, now: &Reading) -> Vec<Action> {
+    pub fn next_actions(&mut self, reading: &Reading) -> Vec<Action> {
         match self.phase {
             Phase::Ended => Vec::new(),
-            _ if !now.is_primary => self.leave(),
-            Phase::Guarding => self.guard(now),
-            Phase::Aborting => self.abort_fork(now),
-            Phase::AwaitingChildExit { since_ms } => self.await_child_exit(now, since_ms),
+            _ if !reading.is_primary => self.leave(),
+            Phase::Guarding => self.guard(reading),
+            Phase::Aborting => self.abort_fork(reading),
+            Phase::AwaitingChildExit { since_ms } => self.await_child_exit(reading, since_ms),
         }
     }
 
@@ -262,20 +262,20 @@ impl ForkGuard {
     }
 
     /// Handles one reading in [`Phase::Guarding`].
-    fn guard(&mut self, now: &Reading) -> Vec<Action> {
-        self.track_fork(now);
-        if !self.is_needed(now.sample.at_ms) {
+    fn guard(&mut self, reading: &Reading) -> Vec<Action> {
+        self.track_fork(reading);
+        if !self.is_needed(reading.sample.at_ms) {
             return match self.forbid_sync() {
                 // The sync was allowed until now and may still fork, so take one more reading.
                 Some(forbid) => vec![forbid],
                 None => self.leave(),
             };
         }
-        let throttling = match self.throttle_writes(now) {
+        let throttling = match self.throttle_writes(reading) {
             Ok(actions) => actions,
             Err(failure) => {
                 self.failure = Some(failure);
-                return if now.syncs.is_forked { self.abort_fork(now) } else { self.begin_abort() };
+                return if reading.syncs.is_forked { self.abort_fork(reading) } else { self.begin_abort() };
             }
         };
         if let SyncPermission::AllowOne { excluded } = &self.order.sync {
@@ -284,14 +284,14 @@ impl ForkGuard {
         let is_newly_confirmed = self.advance_confirmation();
         // An order grants its sync once. After that, the permission can only be kept or withdrawn.
         let grants_sync = is_newly_confirmed && self.order.sync.allows_one();
-        let may_sync = (grants_sync || self.allows_sync) && !self.must_forbid_sync(&now.syncs);
+        let may_sync = (grants_sync || self.allows_sync) && !self.must_forbid_sync(&reading.syncs);
 
         // The order matters: a sync is forbidden first, but allowed only after the switch and the pause.
         let mut actions = Vec::new();
         if !may_sync {
             actions.extend(self.forbid_sync());
         }
-        actions.extend(self.renew_switch(&now.sample));
+        actions.extend(self.renew_switch(&reading.sample));
         actions.extend(throttling);
         if may_sync {
             // Repeated with each reading, because someone else may have reset the setting.
@@ -313,35 +313,35 @@ impl ForkGuard {
 
     /// Returns the actions that throttle writes. If they delay any writes, the guard keeps running for
     /// longer.
-    fn throttle_writes(&mut self, now: &Reading) -> Result<Vec<Action>, GuardFailure> {
-        let mut reading = now.clone();
-        reading.sample.is_replication_only = self.fork.is_none();
+    fn throttle_writes(&mut self, reading: &Reading) -> Result<Vec<Action>, GuardFailure> {
+        let mut adjusted = reading.clone();
+        adjusted.sample.is_replication_only = self.fork.is_none();
         let delayed_before_ms = self.writers.delayed_ms();
-        let actions = self.writers.pace(&reading, &self.order.limits)?;
+        let actions = self.writers.pace(&adjusted, &self.order.limits)?;
         if self.writers.delayed_ms() > delayed_before_ms {
-            self.linger_until_ms = now.sample.at_ms + THROTTLED_LINGER_MS;
+            self.linger_until_ms = reading.sample.at_ms + THROTTLED_LINGER_MS;
         }
         Ok(actions)
     }
 
     /// Updates whether the fork is expected, running or over.
-    fn track_fork(&mut self, now: &Reading) {
-        let now_ms = now.sample.at_ms;
-        if now.syncs.is_forked {
+    fn track_fork(&mut self, reading: &Reading) {
+        let now_ms = reading.sample.at_ms;
+        if reading.syncs.is_forked {
             self.fork = Some(Fork::Running);
             return;
         }
-        let has_new_order = self.unconfirmed_samples.is_some();
-        let is_sync_imminent = self.allows_sync && !now.syncs.receivers.is_empty();
-        if has_new_order || is_sync_imminent {
-            self.fork = Some(Fork::Expected { forks_before: now.syncs.forks, announced_at_ms: now_ms });
+        let has_new_request = self.unconfirmed_samples.is_some();
+        let is_sync_imminent = self.allows_sync && !reading.syncs.receivers.is_empty();
+        if has_new_request || is_sync_imminent {
+            self.fork = Some(Fork::Expected { forks_before: reading.syncs.forks, announced_at_ms: now_ms });
             return;
         }
         match self.fork {
             // The node has not forked yet. Give up after a while, unless a slot migration is pending.
-            Some(Fork::Expected { forks_before, announced_at_ms }) if forks_before == now.syncs.forks => {
+            Some(Fork::Expected { forks_before, announced_at_ms }) if forks_before == reading.syncs.forks => {
                 let is_overdue = now_ms >= announced_at_ms + LINGER_MS;
-                if is_overdue && !now.is_exporting {
+                if is_overdue && !reading.is_exporting {
                     self.fork = None;
                 }
             }
@@ -383,16 +383,16 @@ impl ForkGuard {
     }
 
     /// Keeps the dead man's switch armed during any fork, because new data can outgrow even a small one.
-    fn renew_switch(&mut self, now: &ForkSample) -> Option<Action> {
+    fn renew_switch(&mut self, sample: &ForkSample) -> Option<Action> {
         if self.fork.is_none() {
             return self.disarm_switch();
         }
         if let Some(armed_at_ms) = self.armed_at_ms
-            && now.at_ms < armed_at_ms + RENEWAL_MS
+            && sample.at_ms < armed_at_ms + RENEWAL_MS
         {
             return None;
         }
-        self.armed_at_ms = Some(now.at_ms);
+        self.armed_at_ms = Some(sample.at_ms);
         Some(Action::Arm)
     }
 
@@ -409,18 +409,18 @@ impl ForkGuard {
     }
 
     /// Aborts the fork, or makes sure that it does not start.
-    fn abort_fork(&mut self, now: &Reading) -> Vec<Action> {
-        if !has_work_to_abort(now) {
+    fn abort_fork(&mut self, reading: &Reading) -> Vec<Action> {
+        if !has_work_to_abort(reading) {
             return self.leave();
         }
-        self.phase = Phase::AwaitingChildExit { since_ms: now.sample.at_ms };
+        self.phase = Phase::AwaitingChildExit { since_ms: reading.sample.at_ms };
         // Forbid syncs even if someone else allowed this one, or the replica would start another.
         self.allows_sync = false;
         vec![Action::AllowSync(false), Action::AbortFork]
     }
 
-    fn await_child_exit(&mut self, now: &Reading, since_ms: u64) -> Vec<Action> {
-        if has_work_to_abort(now) && now.sample.at_ms < since_ms + CHILD_EXIT_MS {
+    fn await_child_exit(&mut self, reading: &Reading, since_ms: u64) -> Vec<Action> {
+        if has_work_to_abort(reading) && reading.sample.at_ms < since_ms + CHILD_EXIT_MS {
             return vec![Action::Sleep(POLL_MS)];
         }
         self.leave()
@@ -428,8 +428,8 @@ impl ForkGuard {
 }
 
 /// Whether a child is running, or a slot migration could fork after the guard has ended.
-fn has_work_to_abort(now: &Reading) -> bool {
-    now.syncs.is_forked || now.is_exporting
+fn has_work_to_abort(reading: &Reading) -> bool {
+    reading.syncs.is_forked || reading.is_exporting
 }
 
 #[cfg(test)]

@@ -124,16 +124,16 @@ fn lifts_long_pause_only_when_marked() {
     );
 }
 
-/// Returns when the guard aborts a backup that takes `copy_ms` under heavy writes. `reports` is whether
+/// Returns when the guard aborts a backup that takes `copy_ms` under heavy writes. `reports_progress` is whether
 /// the child reports its progress, which it never does on a shard with only a few large keys.
-fn backup_fails_at_ms(copy: u64, copy_ms: u64, reports: bool) -> Option<u64> {
-    let limits = ForkLimits { memory: copy / 65 * 100, replica_buffer: copy / 5, copy, cautious: false };
+fn backup_fails_at_ms(data_bytes: u64, copy_ms: u64, reports_progress: bool) -> Option<u64> {
+    let limits = ForkLimits { memory: data_bytes / 65 * 100, replica_buffer: data_bytes / 5, copy: data_bytes, cautious: false };
     let mut guard = ForkGuard::new(Owner::Backup, Order { limits, sync: SyncPermission::GuardOnly }, false);
     let (mut at_ms, mut changes) = (0, 0);
     while at_ms < copy_ms {
-        let mut reading = full_memory(at_ms, Some(if reports { at_ms * 100 / copy_ms } else { 0 }));
-        reading.sent = copy / copy_ms * at_ms;
-        (reading.sample.allocated, reading.sample.changes) = (copy, changes);
+        let mut reading = full_memory(at_ms, Some(if reports_progress { at_ms * 100 / copy_ms } else { 0 }));
+        reading.sent = data_bytes / copy_ms * at_ms;
+        (reading.sample.allocated, reading.sample.changes) = (data_bytes, changes);
         reading.sample.child.iter_mut().for_each(|child| child.copied = 1 + changes * 8192);
         for action in guard.next_actions(&reading) {
             match action {
@@ -154,11 +154,11 @@ fn backup_fails_at_ms(copy: u64, copy_ms: u64, reports: bool) -> Option<u64> {
 
 #[test]
 fn only_slow_storage_aborts_backup() {
-    for copy in [120 * MIB, 30 << 30] {
-        let at_ms = backup_fails_at_ms(copy, copy / 1000, true).unwrap();
+    for data_bytes in [120 * MIB, 30 << 30] {
+        let at_ms = backup_fails_at_ms(data_bytes, data_bytes / 1000, true).unwrap();
         assert!((30_000..60_000).contains(&at_ms), "{at_ms}");
-        for reports in [true, false] {
-            assert_eq!(backup_fails_at_ms(copy, copy / 30_000, reports), None);
+        for reports_progress in [true, false] {
+            assert_eq!(backup_fails_at_ms(data_bytes, data_bytes / 30_000, reports_progress), None);
         }
     }
 }

@@ -35,7 +35,7 @@ const MARGIN_MS: u64 = 2000;
 /// The operator's pause covers a fork that takes this many times longer than estimated.
 const SAFETY_FACTOR: u64 = 3;
 /// The minimum estimate for a fork that has not reported progress yet, in milliseconds.
-const UNKNOWN_COPY_MS: u64 = 20_000;
+const MIN_FORK_ESTIMATE_MS: u64 = 20_000;
 /// How long a child normally takes to first report its progress, in milliseconds.
 const FIRST_REPORT_MS: u64 = 2500;
 /// A backup is not retried if it delayed writes this much longer than its progress justifies, in
@@ -127,40 +127,40 @@ impl Writers {
     ///
     /// # Errors
     /// If the fork must be aborted.
-    pub(super) fn pace(&mut self, now: &Reading, limits: &ForkLimits) -> Result<Vec<Action>, GuardFailure> {
-        self.record_progress(now, limits);
-        self.detect_foreign_pause(now, limits);
+    pub(super) fn pace(&mut self, reading: &Reading, limits: &ForkLimits) -> Result<Vec<Action>, GuardFailure> {
+        self.record_progress(reading, limits);
+        self.detect_foreign_pause(reading, limits);
         match self.next_reading {
-            NextReading::DecidesPace => self.decide_pace(&now.sample, limits),
-            NextReading::ChecksQueues => self.check_queues(now, limits),
+            NextReading::DecidesPace => self.decide_pace(&reading.sample, limits),
+            NextReading::ChecksQueues => self.check_queues(reading, limits),
         }
     }
 
     /// Decides a new pace. Throttled writes wait and are then admitted, unless they have waited so
     /// long that [`Self::check_queues`] must come first.
-    fn decide_pace(&mut self, now: &ForkSample, limits: &ForkLimits) -> Result<Vec<Action>, GuardFailure> {
-        self.pace = self.pacer.pace(*now, limits);
-        let mut actions = self.update_pause(now, limits)?;
+    fn decide_pace(&mut self, sample: &ForkSample, limits: &ForkLimits) -> Result<Vec<Action>, GuardFailure> {
+        self.pace = self.pacer.pace(*sample, limits);
+        let mut actions = self.update_pause(sample, limits)?;
         if let Pace::Slowed { wait_ms, admit_ms } = self.pace
             && !self.has_foreign_pause
         {
             if wait_ms > 0 {
                 actions.push(self.delay_writes(wait_ms));
             }
-            if !now.is_replication_only && self.may_have_queued() {
+            if !sample.is_replication_only && self.may_have_queued() {
                 self.next_reading = NextReading::ChecksQueues;
             } else {
-                actions.extend(self.admit(now, admit_ms, self.pause_ms(now, limits)));
+                actions.extend(self.admit(sample, admit_ms, self.pause_ms(sample, limits)));
             }
         }
         Ok(actions)
     }
 
     /// Admits the writes that [`Self::decide_pace`] postponed, if they fit in memory.
-    fn check_queues(&mut self, now: &Reading, limits: &ForkLimits) -> Result<Vec<Action>, GuardFailure> {
-        let sample = &now.sample;
+    fn check_queues(&mut self, reading: &Reading, limits: &ForkLimits) -> Result<Vec<Action>, GuardFailure> {
+        let sample = &reading.sample;
         self.next_reading = NextReading::DecidesPace;
-        self.pace = self.pacer.check_queues(now.queued);
+        self.pace = self.pacer.check_queues(reading.queued);
         let mut actions = self.update_pause(sample, limits)?;
         if let Pace::Slowed { admit_ms, .. } = self.pace
             && !self.has_foreign_pause
@@ -171,7 +171,7 @@ impl Writers {
     }
 
     /// Lifts, keeps or renews the pause as the current pace requires. Fails if the fork must be aborted.
-    fn update_pause(&mut self, now: &ForkSample, limits: &ForkLimits) -> Result<Vec<Action>, GuardFailure> {
+    fn update_pause(&mut self, sample: &ForkSample, limits: &ForkLimits) -> Result<Vec<Action>, GuardFailure> {
         let mut actions = Vec::new();
         match self.pace {
             Pace::Abort(failure) => return Err(failure),
@@ -179,13 +179,13 @@ impl Writers {
             _ if self.has_foreign_pause => {}
             Pace::Free => actions.extend(self.lift()),
             Pace::Held => {
-                actions.extend(self.renew_pause(now, self.pause_ms(now, limits)));
+                actions.extend(self.renew_pause(sample, self.pause_ms(sample, limits)));
                 actions.push(self.delay_writes(POLL_MS));
             }
             Pace::Slowed { .. } => {
-                let pause_ms = self.pause_ms(now, limits);
-                if self.needs_mark(now) || !self.has_reliable_pause(now, pause_ms) {
-                    actions.extend(self.renew_pause(now, pause_ms));
+                let pause_ms = self.pause_ms(sample, limits);
+                if self.needs_mark(sample) || !self.has_reliable_pause(sample, pause_ms) {
+                    actions.extend(self.renew_pause(sample, pause_ms));
                 }
             }
         }
@@ -221,28 +221,28 @@ impl Writers {
         if was_pausing && !self.has_foreign_pause { Some(Action::Lift) } else { None }
     }
 
-    fn record_progress(&mut self, now: &Reading, limits: &ForkLimits) {
-        let child = now.sample.child;
+    fn record_progress(&mut self, reading: &Reading, limits: &ForkLimits) {
+        let child = reading.sample.child;
         if child.is_none() {
             self.forked_at_ms = None;
         } else if self.forked_at_ms.is_none() {
-            self.forked_at_ms = Some(now.sample.at_ms);
+            self.forked_at_ms = Some(reading.sample.at_ms);
         }
         let copied = child.map_or(0, |child| limits.copy / 100 * child.percent_done.min(100));
         // A child reports only after 1024 keys, which may be gigabytes.
-        let sent = now.sent.saturating_sub(*self.first_sent.get_or_insert(now.sent));
+        let sent = reading.sent.saturating_sub(*self.first_sent.get_or_insert(reading.sent));
         self.justified_delay_ms = self.justified_delay_ms.max(copied.max(sent) / SLOWEST_STORAGE);
     }
 
     /// Attributes a pause to someone else if it is longer than both this guard's own pause and a normal
     /// guard pause.
-    fn detect_foreign_pause(&mut self, now: &Reading, limits: &ForkLimits) {
+    fn detect_foreign_pause(&mut self, reading: &Reading, limits: &ForkLimits) {
         let own_ms = self.pause.map_or(0, |pause| pause.ms);
         let usual_ms = match self.owner {
             Owner::Operator => LONGEST_PAUSE_MS,
             Owner::Backup => self.backup_pause_ms(limits),
         };
-        self.has_foreign_pause = now.paused_ms > own_ms.max(usual_ms);
+        self.has_foreign_pause = reading.paused_ms > own_ms.max(usual_ms);
         if self.has_foreign_pause {
             self.pause = None;
         }
@@ -254,26 +254,26 @@ impl Writers {
     }
 
     /// Whether the current pause is recent and long enough to last until the next admission.
-    fn has_reliable_pause(&self, now: &ForkSample, needed_ms: u64) -> bool {
+    fn has_reliable_pause(&self, sample: &ForkSample, needed_ms: u64) -> bool {
         let Some(pause) = self.pause else { return false };
-        let is_recent = now.at_ms < pause.at_ms + PAUSE_TRUSTED_MS;
+        let is_recent = sample.at_ms < pause.at_ms + PAUSE_TRUSTED_MS;
         is_recent && pause.ms != UNKNOWN_LENGTH && pause.ms >= needed_ms / 2
     }
 
     /// Whether the node must be marked first, so that the next operator recognises the long pause.
-    fn needs_mark(&self, now: &ForkSample) -> bool {
-        self.is_batched(now) && !self.is_marked
+    fn needs_mark(&self, sample: &ForkSample) -> bool {
+        self.is_batched(sample) && !self.is_marked
     }
 
-    fn renew_pause(&mut self, now: &ForkSample, ms: u64) -> Vec<Action> {
+    fn renew_pause(&mut self, sample: &ForkSample, ms: u64) -> Vec<Action> {
         let mut actions = Vec::new();
-        if self.needs_mark(now) {
+        if self.needs_mark(sample) {
             self.is_marked = true;
             actions.push(Action::Mark(true));
         }
         // Valkey keeps the longer of two pauses.
         let previous_ms = self.pause.map_or(0, |pause| pause.ms);
-        self.pause = Some(Pause { at_ms: now.at_ms, ms: ms.max(previous_ms) });
+        self.pause = Some(Pause { at_ms: sample.at_ms, ms: ms.max(previous_ms) });
         actions.push(Action::Pause(ms));
         actions
     }
@@ -295,13 +295,13 @@ impl Writers {
     }
 
     /// Lets some writes through, and pauses again for `pause_ms`.
-    fn admit(&mut self, now: &ForkSample, admit_ms: u64, pause_ms: u64) -> Vec<Action> {
-        let is_idle = self.changes_at_admission == now.changes;
+    fn admit(&mut self, sample: &ForkSample, admit_ms: u64, pause_ms: u64) -> Vec<Action> {
+        let is_idle = self.changes_at_admission == sample.changes;
         let has_waited = self.waited_ms > 0;
-        self.changes_at_admission = now.changes;
+        self.changes_at_admission = sample.changes;
         self.waited_ms = 0;
-        self.pause = Some(Pause { at_ms: now.at_ms, ms: pause_ms });
-        if !self.is_batched(now) {
+        self.pause = Some(Pause { at_ms: sample.at_ms, ms: pause_ms });
+        if !self.is_batched(sample) {
             return vec![Action::Admit { admit_ms, pause_ms }];
         }
         if has_waited {
@@ -314,13 +314,13 @@ impl Writers {
 
     /// Whether writes are admitted in batches instead of for a time. An operator that is
     /// killed during a timed admission would leave the fork running with writes unpaused.
-    fn is_batched(&self, now: &ForkSample) -> bool {
-        self.owner == Owner::Operator && !now.is_replication_only
+    fn is_batched(&self, sample: &ForkSample) -> bool {
+        self.owner == Owner::Operator && !sample.is_replication_only
     }
 
     /// Returns how long the pause lasts unless it is renewed or lifted, in milliseconds.
-    fn pause_ms(&self, now: &ForkSample, limits: &ForkLimits) -> u64 {
-        if now.is_replication_only {
+    fn pause_ms(&self, sample: &ForkSample, limits: &ForkLimits) -> u64 {
+        if sample.is_replication_only {
             return SHORT_PAUSE_MS;
         }
         if self.owner == Owner::Backup {
@@ -328,13 +328,13 @@ impl Writers {
         }
         // The fork continues if the operator is killed. The pause must outlast it, including the
         // replication timeout for which the node waits for a stalled receiver.
-        let elapsed_ms = now.at_ms.saturating_sub(self.forked_at_ms.unwrap_or(now.at_ms));
-        let remaining_ms = match now.child.map_or(0, |child| child.percent_done.min(100)) {
-            0 if elapsed_ms < FIRST_REPORT_MS => (limits.copy / ASSUMED_SPEED).max(UNKNOWN_COPY_MS),
+        let elapsed_ms = sample.at_ms.saturating_sub(self.forked_at_ms.unwrap_or(sample.at_ms));
+        let remaining_ms = match sample.child.map_or(0, |child| child.percent_done.min(100)) {
+            0 if elapsed_ms < FIRST_REPORT_MS => (limits.copy / ASSUMED_SPEED).max(MIN_FORK_ESTIMATE_MS),
             // No progress is reported, so assume that only 1% is done. The estimate is pessimistic because
             // nobody can extend the pause if the operator dies.
             0 => (limits.copy / ASSUMED_SPEED).max(elapsed_ms * 100),
-            done => elapsed_ms.max(SHORTEST_ELAPSED_MS) * (100 - done) / done,
+            percent_done => elapsed_ms.max(SHORTEST_ELAPSED_MS) * (100 - percent_done) / percent_done,
         };
         SAFETY_FACTOR * remaining_ms + u64::from(REPLICATION_TIMEOUT_S) * 1000 + MARGIN_MS
     }

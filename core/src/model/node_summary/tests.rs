@@ -11,11 +11,11 @@ fn id(n: u8) -> NodeId {
     NodeId::new(format!("n{n}"))
 }
 
-fn line(n: u8, slots: &str, of: Option<u8>) -> (NodeId, Peer) {
-    let line = Peer {
+fn peer_entry(n: u8, slots: &str, primary: Option<u8>) -> (NodeId, Peer) {
+    let peer = Peer {
         announced: None,
         ip: Some(ip(n)),
-        replica_of: of.map(id),
+        replica_of: primary.map(id),
         slots: slots.parse().unwrap(),
         epoch: 7,
         handshake: false,
@@ -25,12 +25,12 @@ fn line(n: u8, slots: &str, of: Option<u8>) -> (NodeId, Peer) {
         answers: true,
         endpoint: None,
     };
-    (id(n), line)
+    (id(n), peer)
 }
 
 /// Node 1 owns slots, node 2 is its replica, and node 3 owns the other slots.
-fn lines() -> BTreeMap<NodeId, Peer> {
-    BTreeMap::from([line(1, "0-99", None), line(2, "", Some(1)), line(3, "100-16383", None)])
+fn entries() -> BTreeMap<NodeId, Peer> {
+    BTreeMap::from([peer_entry(1, "0-99", None), peer_entry(2, "", Some(1)), peer_entry(3, "100-16383", None)])
 }
 
 const UP: ReplicationLink = ReplicationLink { up: true, syncing: false, offset: 50, idle_seconds: 0 };
@@ -68,19 +68,19 @@ fn summary(n: u8, slots: &str, primary: Option<u8>) -> NodeSummary {
 
 #[test]
 fn infers_report_from_summary_and_shared_list() {
-    let lines = Arc::new(lines());
-    let owner = summary(1, "0-99", None).infer_report(&last_report(1), 500, &lines).unwrap();
+    let entries = Arc::new(entries());
+    let owner = summary(1, "0-99", None).infer_report(&last_report(1), 500, &entries).unwrap();
     assert_eq!((owner.slots().to_string().as_str(), owner.keys, owner.uptime_ms), ("0-99", 12, 1500));
     assert!(owner.peers.is_inferred() && owner.peers.len() == 2 && !owner.peers.contains_key(&id(1)));
-    let replica = summary(2, "", Some(1)).infer_report(&last_report(2), 0, &lines).unwrap();
+    let replica = summary(2, "", Some(1)).infer_report(&last_report(2), 0, &entries).unwrap();
     assert_eq!(replica.role, Role::Replica { of: id(1), link: UP });
 }
 
 #[test]
 fn rejects_summary_contradicting_peer_list() {
-    let lines = Arc::new(lines());
+    let entries = Arc::new(entries());
     let is_rejected = |summary: NodeSummary| {
-        summary.infer_report(&last_report(u8::from(summary.primary_link.is_some()) + 1), 0, &lines).is_none()
+        summary.infer_report(&last_report(u8::from(summary.primary_link.is_some()) + 1), 0, &entries).is_none()
     };
     assert!(!is_rejected(summary(1, "0-99", None)) && !is_rejected(summary(2, "", Some(1))));
     assert!(is_rejected(summary(1, "0-98", None)), "should reject different slots");
@@ -110,10 +110,10 @@ fn rejects_summary_contradicting_peer_list() {
         "should reject a different node ID"
     );
     let unlisted = NodeSummary { id: id(9), ..summary(1, "0-99", None) };
-    assert!(unlisted.infer_report(&last_report(9), 0, &lines).is_none(), "should reject an unlisted node");
+    assert!(unlisted.infer_report(&last_report(9), 0, &entries).is_none(), "should reject an unlisted node");
     let promoted = NodeReport { role: last_report(2).role, ..last_report(1) };
     assert!(
-        summary(1, "0-99", None).infer_report(&promoted, 0, &lines).is_none(),
+        summary(1, "0-99", None).infer_report(&promoted, 0, &entries).is_none(),
         "should reject a newly promoted replica"
     );
     let moving = NodeReport {
@@ -121,16 +121,16 @@ fn rejects_summary_contradicting_peer_list() {
         ..last_report(1)
     };
     assert!(
-        summary(1, "0-99", None).infer_report(&moving, 0, &lines).is_none(),
+        summary(1, "0-99", None).infer_report(&moving, 0, &entries).is_none(),
         "should reject a node with partly migrated slots"
     );
 }
 
 #[test]
 fn conflicting_entries_become_unknown() {
-    let a = Arc::new(lines());
-    assert!(Arc::ptr_eq(&common_entries(&a, &Arc::new(lines())), &a), "equal lists should stay shared");
-    let other = [line(1, "0-49", None), line(2, "", Some(3)), line(4, "", None)];
+    let a = Arc::new(entries());
+    assert!(Arc::ptr_eq(&common_entries(&a, &Arc::new(entries())), &a), "equal lists should stay shared");
+    let other = [peer_entry(1, "0-49", None), peer_entry(2, "", Some(3)), peer_entry(4, "", None)];
     let both = common_entries(&a, &Arc::new(BTreeMap::from(other)));
     assert_eq!(both.keys().map(NodeId::as_str).collect::<Vec<_>>(), ["n1", "n2"]);
     assert_eq!((both[&id(1)].slots.to_string().as_str(), &both[&id(2)].replica_of), ("0-49", &None));
@@ -138,11 +138,11 @@ fn conflicting_entries_become_unknown() {
 
 #[test]
 fn inferred_lists_have_no_failure_flags() {
-    let clean = Arc::new(lines());
+    let clean = Arc::new(entries());
     assert!(Arc::ptr_eq(&without_suspicion(&clean), &clean));
-    let mut lines = lines();
-    for peer in lines.values_mut() {
+    let mut entries = entries();
+    for peer in entries.values_mut() {
         (peer.suspected, peer.failed, peer.connected) = (true, true, false);
     }
-    assert_eq!(without_suspicion(&Arc::new(lines)), clean);
+    assert_eq!(without_suspicion(&Arc::new(entries)), clean);
 }

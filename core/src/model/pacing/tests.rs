@@ -12,9 +12,9 @@ const MIB: u64 = 1 << 20;
 struct Load {
     limit: u64,
     /// Memory usage as a percentage of `maxmemory`.
-    fill: u64,
+    fill_percent: u64,
     /// Size of a value, in bytes.
-    value: u64,
+    value_bytes: u64,
     /// Writes per millisecond.
     writes: u64,
     /// Writes that paused clients have sent, and that run at once in the next admission.
@@ -37,7 +37,7 @@ struct Run {
 /// Simulates a full sync that forks after 10 ms. Each write copies three pages plus its value.
 fn copy(load: Load) -> Run {
     let budget = MemoryBudget::new(load.limit, &BTreeMap::new());
-    let data = budget.data / 100 * load.fill;
+    let data = budget.data / 100 * load.fill_percent;
     let limits = ForkLimits {
         memory: load.limit,
         replica_buffer: budget.replica_buffer,
@@ -63,10 +63,10 @@ fn copy(load: Load) -> Run {
         written_at = if admit_ms > 0 { now.at_ms } else { written_at };
         let writes = load.writes * admit_ms + if admit_ms > 0 { load.queued } else { 0 };
         now.changes += writes;
-        now.written += writes * load.value;
+        now.written += writes * load.value_bytes;
         if now.at_ms >= 10 {
-            copied = data.min(copied + writes * (3 * 4096 + load.value));
-            run.buffered += writes * load.value;
+            copied = data.min(copied + writes * (3 * 4096 + load.value_bytes));
+            run.buffered += writes * load.value_bytes;
             run.peak = run.peak.max(now.resident - CODE_BYTES + copied);
             let child = now.child.get_or_insert_default();
             if now.at_ms >= reported_at + 1000 {
@@ -78,15 +78,15 @@ fn copy(load: Load) -> Run {
     run
 }
 
-const FULL: Load =
-    Load { limit: 1024 * MIB, fill: 100, value: 100, writes: 200, queued: 0, speed: 50_000, cautious: false };
+const FULL_MEMORY: Load =
+    Load { limit: 1024 * MIB, fill_percent: 100, value_bytes: 100, writes: 200, queued: 0, speed: 50_000, cautious: false };
 
 #[test]
 fn bounds_memory_buffer_and_write_latency() {
     for limit in [128 * MIB, 1024 * MIB, 48 << 30] {
-        for (value, writes) in [(100, 200), (12_000, 40), (1 << 20, 1)] {
-            for (fill, speed) in [(100, 50_000), (100, 300_000), (60, 100_000), (10, 100_000)] {
-                let load = Load { limit, fill, value, writes, speed, ..FULL };
+        for (value_bytes, writes) in [(100, 200), (12_000, 40), (1 << 20, 1)] {
+            for (fill_percent, speed) in [(100, 50_000), (100, 300_000), (60, 100_000), (10, 100_000)] {
+                let load = Load { limit, fill_percent, value_bytes, writes, speed, ..FULL_MEMORY };
                 let run = copy(load);
                 assert!(run.aborted.is_none() && run.peak < limit, "{load:?}: {run:?}");
                 let buffer = MemoryBudget::new(limit, &BTreeMap::new()).replica_buffer;
@@ -98,14 +98,14 @@ fn bounds_memory_buffer_and_write_latency() {
 
 #[test]
 fn light_writes_are_not_delayed() {
-    assert_eq!(copy(Load { writes: 1, fill: 70, ..FULL }).paused_ms, 0);
-    assert_eq!(copy(Load { fill: 20, speed: 200_000, ..FULL }).paused_ms, 0);
-    assert!(copy(FULL).paused_ms > 0);
+    assert_eq!(copy(Load { writes: 1, fill_percent: 70, ..FULL_MEMORY }).paused_ms, 0);
+    assert_eq!(copy(Load { fill_percent: 20, speed: 200_000, ..FULL_MEMORY }).paused_ms, 0);
+    assert!(copy(FULL_MEMORY).paused_ms > 0);
 }
 
 #[test]
 fn cautious_mode_lowers_peak_memory() {
-    let short = Load { speed: 500_000, ..FULL };
+    let short = Load { speed: 500_000, ..FULL_MEMORY };
     assert!(copy(Load { cautious: true, ..short }).peak < copy(short).peak);
 }
 
@@ -113,14 +113,14 @@ fn cautious_mode_lowers_peak_memory() {
 fn oversized_queue_keeps_writes_paused() {
     let limits = ForkLimits { memory: 128 * MIB, replica_buffer: 15 * MIB, copy: 83 * MIB, cautious: false };
     let forked = ForkSample { resident: 99 * MIB, child: Some(Child::default()), ..ForkSample::default() };
-    let after = |queued: u64| {
+    let pace_with_queue = |queued: u64| {
         let mut pacer = Pacer::default();
         pacer.pace(forked, &limits);
         pacer.pace(ForkSample { at_ms: 2, changes: 100, written: 14_000, ..forked }, &limits);
         pacer.check_queues(queued)
     };
-    assert!(matches!(after(14_000), Pace::Slowed { .. }));
-    assert_eq!(after(1_400_000), Pace::Held);
+    assert!(matches!(pace_with_queue(14_000), Pace::Slowed { .. }));
+    assert_eq!(pace_with_queue(1_400_000), Pace::Held);
 }
 
 #[test]
@@ -141,8 +141,8 @@ fn only_replica_lag_throttles_without_fork() {
 
 #[test]
 fn aborts_fork_that_cannot_fit() {
-    assert_eq!(copy(Load { fill: 150, ..FULL }).aborted, Some(GuardFailure::NoRoom));
-    let endless = copy(Load { limit: 128 * MIB, speed: 100, ..FULL });
+    assert_eq!(copy(Load { fill_percent: 150, ..FULL_MEMORY }).aborted, Some(GuardFailure::NoRoom));
+    let endless = copy(Load { limit: 128 * MIB, speed: 100, ..FULL_MEMORY });
     assert_eq!(endless.aborted, Some(GuardFailure::TooSlow));
     assert!(endless.peak < 128 * MIB);
 }
@@ -150,7 +150,7 @@ fn aborts_fork_that_cannot_fit() {
 #[test]
 fn spreads_admissions_for_deep_pipelines() {
     for (limit, queued) in [(1024 * MIB, 2_500), (8 << 30, 10_000)] {
-        let load = Load { limit, queued, ..FULL };
+        let load = Load { limit, queued, ..FULL_MEMORY };
         let copy_ms = MemoryBudget::new(limit, &BTreeMap::new()).data / load.speed;
         let run = copy(load);
         assert!(run.aborted.is_none() && run.peak < limit, "{load:?}: {run:?}");

@@ -308,9 +308,9 @@ impl fmt::Display for ApiStep {
             Self::PublishUnready { name, publish, .. } => write!(f, "publish unready in {name} {publish}"),
             Self::DeleteService { name } => write!(f, "delete Service {name}"),
             Self::PublishCertificates(added) => {
-                let list: Vec<&str> = added.current.authorities.iter().map(Fingerprint::as_str).collect();
+                let authorities: Vec<&str> = added.current.authorities.iter().map(Fingerprint::as_str).collect();
                 let kept = if added.previous.is_some() { ", former files stay" } else { "" };
-                write!(f, "publish certificate {} by {}{kept}", added.current.leaf, list.join(" "))
+                write!(f, "publish certificate {} by {}{kept}", added.current.leaf, authorities.join(" "))
             }
             Self::CreatePod { name, worker: Some(worker), constraints, .. } => {
                 write!(f, "create {name} on {worker}{constraints}")

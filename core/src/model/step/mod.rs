@@ -56,11 +56,11 @@ impl Step {
 
     /// Returns a user-facing phrase such as "Deleting Pod NAME". It is stable across reconciliations.
     pub fn activity(&self) -> String {
-        let what = match self {
+        let action = match self {
             Self::Api(step) => step.activity(),
             Self::Node(step) => step.activity(),
         };
-        self.member().map_or_else(|| what.to_owned(), |(pod, _)| format!("{what} {pod}"))
+        self.member().map_or_else(|| action.to_owned(), |(pod, _)| format!("{action} {pod}"))
     }
 
     /// Whether the step only starts or stops a backup or the journal. Such steps do not change the

@@ -402,8 +402,8 @@ impl NodeStep {
                 format!("restore {}", on.uid)
             }
             Self::SwitchTlsMode { on, to } => {
-                let list: Vec<&str> = on.iter().map(|t| t.uid.as_str()).collect();
-                format!("switch {} to {to}", list.join(" "))
+                let uids: Vec<&str> = on.iter().map(|t| t.uid.as_str()).collect();
+                format!("switch {} to {to}", uids.join(" "))
             }
             Self::RemoveUser { .. }
             | Self::UpdateReplicationPassword { .. }
@@ -426,6 +426,6 @@ impl NodeStep {
 }
 
 pub(super) fn settings_text(settings: &BTreeMap<String, String>) -> String {
-    let list: Vec<String> = settings.iter().map(|(key, value)| format!("{key}={value}")).collect();
-    list.join(" ")
+    let pairs: Vec<String> = settings.iter().map(|(key, value)| format!("{key}={value}")).collect();
+    pairs.join(" ")
 }

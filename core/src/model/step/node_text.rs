@@ -78,6 +78,6 @@ fn library_text(name: &str, on: &Target, from: Option<&Target>) -> String {
 
 fn fork_guard_text(on: &Target, allows_sync: bool, is_cautious: bool) -> String {
     let purpose = if allows_sync { " for a full sync" } else { "" };
-    let care = if is_cautious { ", cautiously" } else { "" };
-    format!("guard the fork of {}{purpose}{care}", on.pod)
+    let caution = if is_cautious { ", cautiously" } else { "" };
+    format!("guard the fork of {}{purpose}{caution}", on.pod)
 }

@@ -19,16 +19,16 @@ pub struct EncodedLayout(String);
 
 impl EncodedLayout {
     /// Encodes non-overlapping parts. Returns `None` if the encoding would be too long.
-    pub fn of(parts: &[Slots]) -> Option<Self> {
-        let numbered = parts.iter().enumerate();
+    pub fn of(layout: &[Slots]) -> Option<Self> {
+        let numbered = layout.iter().enumerate();
         let mut ranges: Vec<_> =
-            numbered.flat_map(|(part, slots)| slots.ranges().iter().map(move |r| (*r, part))).collect();
+            numbered.flat_map(|(shard, slots)| slots.ranges().iter().map(move |r| (*r, shard))).collect();
         ranges.sort_unstable();
-        let (mut runs, mut next) = (Vec::new(), 0);
+        let (mut runs, mut next_shard) = (Vec::new(), 0);
         for run in ranges.chunk_by(|(_, a), (_, b)| a == b) {
-            let (length, part) = (run.iter().map(|(range, _)| range.len()).sum::<u16>(), run.first()?.1);
-            runs.push(if part == next { length.to_string() } else { format!("{length}:{part}") });
-            next = part + 1;
+            let (length, shard) = (run.iter().map(|(range, _)| range.len()).sum::<u16>(), run.first()?.1);
+            runs.push(if shard == next_shard { length.to_string() } else { format!("{length}:{shard}") });
+            next_shard = shard + 1;
         }
         Some(runs.join(" ")).filter(|text| text.len() <= MAX_ENCODED_BYTES).map(Self)
     }
@@ -36,19 +36,19 @@ impl EncodedLayout {
     /// Splits `slots` into the encoded parts. Returns `None` if the slot count does not match or a part
     /// would be empty.
     pub fn parts(&self, slots: &Slots) -> Option<Vec<Slots>> {
-        let (mut left, mut parts, mut next) = (slots.iter(), Vec::<Slots>::new(), 0_u16);
+        let (mut remaining, mut layout, mut next_shard) = (slots.iter(), Vec::<Slots>::new(), 0_u16);
         for run in self.0.split(' ') {
-            let (length, part): (usize, u16) = match run.split_once(':') {
-                Some((length, part)) => (length.parse().ok()?, part.parse().ok()?),
-                None => (run.parse().ok()?, next),
+            let (length, shard): (usize, u16) = match run.split_once(':') {
+                Some((length, shard)) => (length.parse().ok()?, shard.parse().ok()?),
+                None => (run.parse().ok()?, next_shard),
             };
-            next = part.checked_add(1)?;
-            parts.resize(parts.len().max(next.into()), Slots::none());
-            let taken = Some(left.by_ref().take(length).collect::<Slots>());
-            let all = parts.get_mut(usize::from(part))?;
-            *all = all.or(&taken.filter(|taken| usize::from(taken.len()) == length)?);
+            next_shard = shard.checked_add(1)?;
+            layout.resize(layout.len().max(next_shard.into()), Slots::none());
+            let run_slots = Some(remaining.by_ref().take(length).collect::<Slots>());
+            let shard_slots = layout.get_mut(usize::from(shard))?;
+            *shard_slots = shard_slots.or(&run_slots.filter(|run_slots| usize::from(run_slots.len()) == length)?);
         }
-        (left.next().is_none() && !parts.iter().any(Slots::is_empty)).then_some(parts)
+        (remaining.next().is_none() && !layout.iter().any(Slots::is_empty)).then_some(layout)
     }
 }
 
@@ -58,12 +58,12 @@ mod tests {
 
     #[test]
     fn round_trips_only_with_matching_slot_count() {
-        let parts: Vec<Slots> = ["5-9 20-24 40", "0-4 30", "25-29"].map(|text| text.parse().unwrap()).into();
-        let (division, all) = (EncodedLayout::of(&parts).unwrap(), "0-9 20-30 40".parse().unwrap());
-        assert_eq!(division.0, "5:1 10:0 5:2 1:1 1:0");
-        assert_eq!(division.parts(&all), Some(parts));
+        let layout: Vec<Slots> = ["5-9 20-24 40", "0-4 30", "25-29"].map(|text| text.parse().unwrap()).into();
+        let (encoded, all) = (EncodedLayout::of(&layout).unwrap(), "0-9 20-30 40".parse().unwrap());
+        assert_eq!(encoded.0, "5:1 10:0 5:2 1:1 1:0");
+        assert_eq!(encoded.parts(&all), Some(layout));
         for other in ["0-9 20-30", "0-9 20-30 40-41"] {
-            assert_eq!(division.parts(&other.parse().unwrap()), None);
+            assert_eq!(encoded.parts(&other.parse().unwrap()), None);
         }
         for text in ["", "22:1", "x", "22:65535", "11 11:x"] {
             assert_eq!(EncodedLayout(text.to_owned()).parts(&all), None, "{text}");

@@ -31,7 +31,7 @@ impl Follow {
 
     /// Parses the Pod annotation. Unrecognized values mean `On`, so they never end an import.
     pub fn from_annotation(value: &str) -> Self {
-        [Self::Off, Self::ForcedOff].into_iter().find(|end| end.annotation() == value).unwrap_or(Self::On)
+        [Self::Off, Self::ForcedOff].into_iter().find(|mode| mode.annotation() == value).unwrap_or(Self::On)
     }
 }
 

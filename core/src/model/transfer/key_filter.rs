@@ -72,7 +72,7 @@ fn after_match(pattern: &[u8], byte: u8) -> Option<&[u8]> {
             (true, rest) => Some(rest),
             (false, _) => None,
         },
-        [b'\\', plain, rest @ ..] | [plain, rest @ ..] => (*plain == byte).then_some(rest),
+        [b'\\', literal, rest @ ..] | [literal, rest @ ..] => (*literal == byte).then_some(rest),
     }
 }
 
@@ -83,9 +83,9 @@ fn read_class(mut class: &[u8], byte: u8) -> (bool, &[u8]) {
         let (first, last, rest) = match class {
             [] => return (has_byte, class),
             [b']', rest @ ..] => return (has_byte, rest),
-            [b'\\', plain, rest @ ..] => (*plain, *plain, rest),
+            [b'\\', literal, rest @ ..] => (*literal, *literal, rest),
             [first, b'-', last, rest @ ..] => (*first.min(last), *first.max(last), rest),
-            [plain, rest @ ..] => (*plain, *plain, rest),
+            [literal, rest @ ..] => (*literal, *literal, rest),
         };
         has_byte |= (first..=last).contains(&byte);
         class = rest;

@@ -39,10 +39,10 @@ pub enum TransferResult {
 impl TransferResult {
     /// Serializes the result, truncating text and lists to fit the termination message size limit.
     pub fn into_message(mut self) -> String {
-        let longest = if matches!(self, Self::Failed(_)) { MAX_FAILURE_BYTES } else { MAX_TEXT_BYTES };
+        let max_bytes = if matches!(self, Self::Failed(_)) { MAX_FAILURE_BYTES } else { MAX_TEXT_BYTES };
         for text in self.text_fields() {
             *text = text.replace(char::is_control, " ");
-            text.truncate(text.floor_char_boundary(longest));
+            text.truncate(text.floor_char_boundary(max_bytes));
         }
         loop {
             let message = serde_json::to_string(&self).unwrap_or_default();
@@ -58,7 +58,7 @@ impl TransferResult {
             Self::BackedUp(backup) => backup.warning.iter_mut().chain(&mut backup.findings).collect(),
             Self::Verified(verified) => verified.damage.iter_mut().collect(),
             Self::Loaded(loaded) => loaded.warning.iter_mut().chain(&mut loaded.comparison).collect(),
-            Self::Failed(why) | Self::RewindChecked(Err(why)) => vec![why],
+            Self::Failed(error) | Self::RewindChecked(Err(error)) => vec![error],
             Self::NeedsLayout(_) | Self::RewindChecked(Ok(())) | Self::Stopped => Vec::new(),
         }
     }

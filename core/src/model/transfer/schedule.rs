@@ -71,8 +71,8 @@ fn expand_fields(schedule: &str) -> String {
     if texts.len() != FIELDS.len() {
         return schedule.to_owned();
     }
-    let plain = |(text, field): (&str, &Field)| field.expand(text).unwrap_or_else(|| text.to_owned());
-    texts.into_iter().zip(&FIELDS).map(plain).collect::<Vec<_>>().join(" ")
+    let expand = |(text, field): (&str, &Field)| field.expand(text).unwrap_or_else(|| text.to_owned());
+    texts.into_iter().zip(&FIELDS).map(expand).collect::<Vec<_>>().join(" ")
 }
 
 impl Field {
@@ -110,7 +110,7 @@ impl Field {
 
     fn value(&self, text: &str) -> Option<usize> {
         let named = self.names.iter().position(|name| name.eq_ignore_ascii_case(text));
-        let value = named.map(|at| self.first + at).or_else(|| text.parse().ok())?;
+        let value = named.map(|index| self.first + index).or_else(|| text.parse().ok())?;
         (self.first..=self.last).contains(&value).then_some(value)
     }
 }

@@ -107,8 +107,8 @@ impl Order {
     /// Returns the record for a run that has just finished. `pod` is the Pod UID, or empty if the Pod
     /// could not be created.
     pub fn ended(&self, pod: &str, has_failed: bool, before: Option<&LastRun>, now: Moment) -> LastRun {
-        let earlier = before.filter(|run| run.generation == self.generation).map_or(0, |run| run.failures);
-        let failures = if has_failed { earlier.saturating_add(1) } else { 0 };
+        let earlier_failures = before.filter(|run| run.generation == self.generation).map_or(0, |run| run.failures);
+        let failures = if has_failed { earlier_failures.saturating_add(1) } else { 0 };
         LastRun { pod: pod.to_owned(), ended: now, failures, generation: self.generation }
     }
 }
@@ -157,8 +157,8 @@ pub enum TransferPhase {
 /// Hashes a value's JSON form to 16 hex digits.
 pub fn fingerprint_of(value: &impl Serialize) -> Fingerprint {
     let hash = Sha256::digest(serde_json::to_vec(value).unwrap_or_default());
-    let start = hash.iter().take(8).fold(0_u64, |all, byte| all << 8 | u64::from(*byte));
-    Fingerprint::new(format!("{start:016x}"))
+    let prefix = hash.iter().take(8).fold(0_u64, |all, byte| all << 8 | u64::from(*byte));
+    Fingerprint::new(format!("{prefix:016x}"))
 }
 
 /// Returns an order-independent fingerprint of primaries and their slots. A restarted node always gets

@@ -20,12 +20,12 @@ impl Catalog {
         if candidates.is_empty() {
             candidates = self.lineage_ends();
         }
-        let list = || self.describe_candidates(&candidates, cluster);
-        let may_matter = |name: &str| candidates.first().is_none_or(|newest| may_be_better(name, newest));
-        if let Some((name, why)) = self.unreadable.iter().rfind(|(name, _)| may_matter(name)) {
-            let others = if candidates.is_empty() { String::new() } else { format!(", such as {}", list()) };
+        let candidate_list = || self.describe_candidates(&candidates, cluster);
+        let may_affect_choice = |name: &str| candidates.first().is_none_or(|newest| may_take_precedence(name, newest));
+        if let Some((name, error)) = self.unreadable.iter().rfind(|(name, _)| may_affect_choice(name)) {
+            let others = if candidates.is_empty() { String::new() } else { format!(", such as {}", candidate_list()) };
             return Err(format!(
-                "backup {name} cannot be read ({why}); delete its directory, or {NAME_BACKUP_HINT}{others}"
+                "backup {name} cannot be read ({error}); delete its directory, or {NAME_BACKUP_HINT}{others}"
             ));
         }
         match candidates[..] {
@@ -33,11 +33,11 @@ impl Catalog {
             [only] if may_be_foreign || only.is_from_cluster_named(cluster) => Ok(Some(only)),
             [_] => Err(format!(
                 "the newest backup belongs to another cluster; {NAME_BACKUP_HINT}, or correct storage.path: {}",
-                list()
+                candidate_list()
             )),
             _ => Err(format!(
                 "latest is ambiguous because the storage path contains several lineages; {NAME_BACKUP_HINT}: {}",
-                list()
+                candidate_list()
             )),
         }
     }
@@ -49,17 +49,17 @@ impl Catalog {
             } else {
                 format!(", from {}", end.source_cluster())
             };
-            let place = match self.cause_after(end) {
+            let position = match self.cause_after(end) {
                 Some(cause) => format!("the last before {}", cause.event()),
                 None => "the newest".to_owned(),
             };
-            format!("{} ({} keys, {place}{source_cluster})", end.name, end.keys)
+            format!("{} ({} keys, {position}{source_cluster})", end.name, end.keys)
         };
-        let mut texts: Vec<String> = candidates.iter().take(MAX_LISTED).map(describe).collect();
+        let mut descriptions: Vec<String> = candidates.iter().take(MAX_LISTED).map(describe).collect();
         if candidates.len() > MAX_LISTED {
-            texts.push(format!("and {} older ones", candidates.len() - MAX_LISTED));
+            descriptions.push(format!("and {} older ones", candidates.len() - MAX_LISTED));
         }
-        texts.join(", ")
+        descriptions.join(", ")
     }
 
     /// Returns a warning if the same cluster has newer backups than the backup named in the spec. The
@@ -89,7 +89,7 @@ impl Catalog {
 
 /// Whether an unreadable backup, judging by its name alone, may be newer than `newest` or predate the
 /// data loss that started the lineage of `newest`.
-fn may_be_better(name: &str, newest: &Backup) -> bool {
+fn may_take_precedence(name: &str, newest: &Backup) -> bool {
     let may_follow_loss = !matches!(newest.lineage.cause, LineageCause::Restored | LineageCause::Unknown);
     name > newest.name.as_str() || (may_follow_loss && name < newest.lineage.id.as_str())
 }

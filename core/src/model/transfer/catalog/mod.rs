@@ -140,34 +140,34 @@ impl Catalog {
     /// continued their lineage.
     pub fn held(&self, cluster: &ClusterKey) -> Vec<HeldBackup> {
         let current = self.newest_made_by(cluster);
-        let is_pending =
-            |end: &&Backup| !self.is_released(end) && (end.is_made_by(cluster) || !self.is_continued(end));
-        let others = self.lineage_ends().into_iter().filter(is_pending).filter(|end| Some(*end) != current);
+        let is_held =
+            |lineage_end: &&Backup| !self.is_released(lineage_end) && (lineage_end.is_made_by(cluster) || !self.is_continued(lineage_end));
+        let others = self.lineage_ends().into_iter().filter(is_held).filter(|lineage_end| Some(*lineage_end) != current);
         others
-            .map(|end| HeldBackup { backup: end.entry(cluster), reason: self.hold_reason(end, cluster) })
+            .map(|lineage_end| HeldBackup { backup: lineage_end.entry(cluster), reason: self.hold_reason(lineage_end, cluster) })
             .collect()
     }
 
-    fn hold_reason(&self, end: &Backup, cluster: &ClusterKey) -> HoldReason {
+    fn hold_reason(&self, lineage_end: &Backup, cluster: &ClusterKey) -> HoldReason {
         let is_before_end = |own: &Backup| {
-            own.position() < end.position() || own.lineage.first_sequence < end.lineage.sequence
+            own.position() < lineage_end.position() || own.lineage.first_sequence < lineage_end.lineage.sequence
         };
-        let is_from_concurrent_cluster = !end.is_made_by(cluster)
+        let is_from_concurrent_cluster = !lineage_end.is_made_by(cluster)
             && self.backups.iter().find(|backup| backup.is_made_by(cluster)).is_some_and(is_before_end);
-        if is_from_concurrent_cluster || !end.is_from_cluster_named(cluster) {
+        if is_from_concurrent_cluster || !lineage_end.is_from_cluster_named(cluster) {
             return HoldReason::OtherCluster;
         }
-        HoldReason::Before(self.cause_after(end).unwrap_or(LineageCause::Unknown))
+        HoldReason::Before(self.cause_after(lineage_end).unwrap_or(LineageCause::Unknown))
     }
 
     /// Returns the event that started the next lineage of a cluster with the same name, if any.
-    fn cause_after(&self, end: &Backup) -> Option<LineageCause> {
+    fn cause_after(&self, lineage_end: &Backup) -> Option<LineageCause> {
         // A backup that was running during a data loss does not record that loss in its manifest.
         let overlapped_loss = |backup: &Backup| {
             backup.has_recorded_lineage() && self.ledger.assigned.contains_key(&backup.name)
         };
-        let mut later = self.backups.iter().skip_while(|backup| backup.name != end.name).skip(1);
-        let next = later.find(|next| next.is_from_cluster_named(&end.cluster) && !overlapped_loss(next))?;
+        let mut later = self.backups.iter().skip_while(|backup| backup.name != lineage_end.name).skip(1);
+        let next = later.find(|next| next.is_from_cluster_named(&lineage_end.cluster) && !overlapped_loss(next))?;
         let last = self.newest_first().find(|last| last.lineage.id == next.lineage.id)?;
         Some(last.lineage.cause)
     }
@@ -186,24 +186,24 @@ impl Catalog {
     /// lineage, because the user has already chosen which data to keep.
     fn open_lineage_ends(&self) -> Vec<&Backup> {
         let mut lineage_ends = self.lineage_ends();
-        lineage_ends.retain(|end| !self.is_continued(end) && !self.is_released(end));
-        lineage_ends.retain(|end| self.cause_after(end) != Some(LineageCause::Rewound));
+        lineage_ends.retain(|lineage_end| !self.is_continued(lineage_end) && !self.is_released(lineage_end));
+        lineage_ends.retain(|lineage_end| self.cause_after(lineage_end) != Some(LineageCause::Rewound));
         lineage_ends
     }
 
     /// Whether a restore has continued the lineage that ends with this backup. If the original cluster
     /// has made a backup since, the restored cluster is a clone rather than a successor.
-    fn is_continued(&self, end: &Backup) -> bool {
-        let Some(Continuation { from, by }) = self.ledger.continued.get(&end.lineage.id) else {
+    fn is_continued(&self, lineage_end: &Backup) -> bool {
+        let Some(Continuation { from, by }) = self.ledger.continued.get(&lineage_end.lineage.id) else {
             return false;
         };
         let has_later_backup =
-            self.newest_made_by(&end.cluster).is_some_and(|newest| newest.lineage.sequence > *by);
-        *from >= end.position() && !has_later_backup
+            self.newest_made_by(&lineage_end.cluster).is_some_and(|newest| newest.lineage.sequence > *by);
+        *from >= lineage_end.position() && !has_later_backup
     }
 
     /// Whether the user has released the lineage that ends with this backup.
-    fn is_released(&self, end: &Backup) -> bool {
-        self.ledger.released.get(&end.lineage.id).is_some_and(|at| *at >= end.position())
+    fn is_released(&self, lineage_end: &Backup) -> bool {
+        self.ledger.released.get(&lineage_end.lineage.id).is_some_and(|at| *at >= lineage_end.position())
     }
 }

@@ -19,7 +19,7 @@ pub struct Clocks {
 
 impl Clocks {
     /// Whether all clocks agree that the backup is more than `days` days old.
-    fn agree_on_age(self, backup: &Backup, days: u32) -> bool {
+    fn agree_older_than(self, backup: &Backup, days: u32) -> bool {
         let (limit, current) = (i64::from(days) * DAY_MS, self.pod.min(self.operator));
         // Ignore a start time in the future, which would keep the backup from expiring.
         let made_at = if backup.started_at > self.pod { backup.stored_at } else { backup.started_at };
@@ -36,16 +36,16 @@ impl Catalog {
     pub fn expired(&self, cluster: &ClusterKey, keep: &Retention, now: Clocks) -> Vec<String> {
         let lineage_ends = self.lineage_ends();
         let is_held = |backup: &Backup| lineage_ends.contains(&backup) && !self.is_released(backup);
-        let (mut regular, mut extra, last) = (0, 0, keep.last.max(1));
+        let (mut regular_count, mut extra_count, keep_count) = (0, 0, keep.last.max(1));
         let mut expired = Vec::new();
         for backup in self.made_by(cluster) {
-            let is_surplus = regular >= last || (backup.is_extra() && extra >= last);
-            let is_recent = keep.days > 0 && !now.agree_on_age(backup, keep.days);
+            let is_surplus = regular_count >= keep_count || (backup.is_extra() && extra_count >= keep_count);
+            let is_recent = keep.days > 0 && !now.agree_older_than(backup, keep.days);
             if is_surplus && !is_recent && !is_held(backup) && !keep.pinned.contains(&backup.name) {
                 expired.push(backup.name.clone());
             }
-            extra += u32::from(backup.is_extra());
-            regular += u32::from(!backup.is_extra());
+            extra_count += u32::from(backup.is_extra());
+            regular_count += u32::from(!backup.is_extra());
         }
         expired.reverse();
         expired

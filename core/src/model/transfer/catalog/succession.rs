@@ -30,8 +30,8 @@ impl Contents {
     /// count.
     pub fn has_lost_keys_of(&self, before: &Self) -> bool {
         before.shards.iter().filter(|(_, keys)| *keys >= MIN_KEYS_FOR_LOSS_DETECTION).any(|(slots, keys)| {
-            let missing_keys = match self.shards.iter().find(|(same, _)| same == slots) {
-                Some((_, left)) => keys.saturating_sub(*left),
+            let missing_keys = match self.shards.iter().find(|(own_slots, _)| own_slots == slots) {
+                Some((_, remaining_keys)) => keys.saturating_sub(*remaining_keys),
                 None => before.keys().saturating_sub(self.keys()),
             };
             self.bytes.sum(slots) < before.bytes.sum(slots) / 10 && missing_keys > keys / 2
@@ -111,12 +111,12 @@ impl Catalog {
         if newest.has_recorded_lineage() && newest.lineage.origin == origin.mark {
             return;
         }
-        let members = || self.backups.iter().filter(|backup| backup.lineage.id == newest.lineage.id);
-        let Some(last_good) = members().rfind(|backup| !self.is_after_loss(backup, origin)) else { return };
-        let late = members().filter(|backup| backup.position() > last_good.position());
-        let late: Vec<String> = late.map(|backup| backup.name.clone()).collect();
-        let Some(id) = late.first() else { return };
-        for backup in self.backups.iter_mut().filter(|backup| late.contains(&backup.name)) {
+        let lineage_backups = || self.backups.iter().filter(|backup| backup.lineage.id == newest.lineage.id);
+        let Some(last_good) = lineage_backups().rfind(|backup| !self.is_after_loss(backup, origin)) else { return };
+        let after_loss = lineage_backups().filter(|backup| backup.position() > last_good.position());
+        let after_loss: Vec<String> = after_loss.map(|backup| backup.name.clone()).collect();
+        let Some(id) = after_loss.first() else { return };
+        for backup in self.backups.iter_mut().filter(|backup| after_loss.contains(&backup.name)) {
             (backup.lineage.id, backup.lineage.cause) = (id.clone(), origin.cause);
             self.ledger.assigned.insert(backup.name.clone(), id.clone());
         }

@@ -31,13 +31,13 @@ impl Catalog {
     }
 
     pub(super) fn assign_unrecorded_backups(&mut self) {
-        for at in 0..self.backups.len() {
-            let (earlier, rest) = self.backups.split_at_mut(at);
+        for index in 0..self.backups.len() {
+            let (earlier, rest) = self.backups.split_at_mut(index);
             let Some(backup) = rest.first_mut().filter(|backup| backup.lineage.id.is_empty()) else {
                 continue;
             };
-            let own = earlier.iter().rev().find(|before| before.is_made_by(&backup.cluster));
-            backup.lineage.id = match own {
+            let own_previous = earlier.iter().rev().find(|before| before.is_made_by(&backup.cluster));
+            backup.lineage.id = match own_previous {
                 Some(before) if !has_lost_most_keys(before.keys, backup.keys) => before.lineage.id.clone(),
                 _ => backup.name.clone(),
             };
@@ -45,7 +45,7 @@ impl Catalog {
             let same_name_backup =
                 earlier.iter().rev().find(|before| before.is_from_cluster_named(&backup.cluster));
             if let Some(source) =
-                same_name_backup.filter(|source| own.is_none() && looks_restored(backup, source))
+                same_name_backup.filter(|source| own_previous.is_none() && looks_restored(backup, source))
             {
                 self.ledger.mark_continued(&source.lineage.id, source.position(), backup.lineage.sequence);
             }

@@ -52,9 +52,9 @@ impl Ancestry {
 
 impl ConfirmedBranch {
     /// Returns the offset up to which a node has this branch; `None` if they share no stream.
-    fn shared_with(&self, node: &Ancestry) -> Option<u64> {
+    fn shared_offset(&self, ancestry: &Ancestry) -> Option<u64> {
         for own in self.ancestors.iter().chain([&self.end]).rev() {
-            if let Some(theirs) = node.0.iter().find(|theirs| theirs.id == own.id) {
+            if let Some(theirs) = ancestry.0.iter().find(|theirs| theirs.id == own.id) {
                 return Some(own.offset.min(theirs.offset));
             }
         }
@@ -62,8 +62,8 @@ impl ConfirmedBranch {
     }
 
     /// Whether the node is a copy of this shard but is missing confirmed writes.
-    pub fn is_missing_from(&self, node: &Ancestry) -> bool {
-        self.shared_with(node).is_some_and(|offset| offset < self.end.offset)
+    pub fn is_missing_from(&self, ancestry: &Ancestry) -> bool {
+        self.shared_offset(ancestry).is_some_and(|offset| offset < self.end.offset)
     }
 
     fn ancestry(&self) -> Ancestry {
@@ -82,22 +82,22 @@ impl ConfirmedWrites {
     }
 
     /// Returns the branch of the shard that this node is a copy of.
-    pub fn branch_of(&self, node: &Ancestry) -> Option<&ConfirmedBranch> {
-        self.0.iter().find(|branch| branch.shared_with(node).is_some())
+    pub fn branch_of(&self, ancestry: &Ancestry) -> Option<&ConfirmedBranch> {
+        self.0.iter().find(|branch| branch.shared_offset(ancestry).is_some())
     }
 
     /// Returns the shard's branch if the node is missing any of its writes.
-    pub fn missing_from(&self, node: &Ancestry) -> Option<&ConfirmedBranch> {
-        self.branch_of(node).filter(|branch| branch.is_missing_from(node))
+    pub fn missing_from(&self, ancestry: &Ancestry) -> Option<&ConfirmedBranch> {
+        self.branch_of(ancestry).filter(|branch| branch.is_missing_from(ancestry))
     }
 
     /// Extends a shard's branch. Does nothing if `new` is missing writes that are already confirmed.
     pub fn extend(&mut self, mut new: ConfirmedBranch) {
-        let node = new.ancestry();
-        if self.missing_from(&node).is_some() {
+        let ancestry = new.ancestry();
+        if self.missing_from(&ancestry).is_some() {
             return;
         }
-        for earlier in self.0.extract_if(.., |branch| branch.shared_with(&node).is_some()) {
+        for earlier in self.0.extract_if(.., |branch| branch.shared_offset(&ancestry).is_some()) {
             new.end.offset = new.end.offset.max(earlier.end.offset);
         }
         for other in self.0.iter_mut().filter(|other| other.slots.overlaps(&new.slots)) {

@@ -97,8 +97,8 @@ impl Replicas {
     /// counts as promotable.
     pub fn confirmable(&self, storage: &Fingerprint) -> u64 {
         let are_all_online = match &self.terms {
-            Some(terms) if terms.storage != *storage => return 0,
-            Some(terms) => terms.in_sync.iter().all(|ip| self.online.iter().any(|replica| replica.ip == *ip)),
+            Some(policy) if policy.storage != *storage => return 0,
+            Some(policy) => policy.in_sync.iter().all(|ip| self.online.iter().any(|replica| replica.ip == *ip)),
             None => self.online.len() >= self.listed,
         };
         if !are_all_online {
@@ -108,10 +108,10 @@ impl Replicas {
     }
 
     fn promotable(&self) -> impl Iterator<Item = &Replica> {
-        let terms = self.terms.as_ref();
+        let policy = self.terms.as_ref();
         self.online
             .iter()
-            .filter(move |replica| terms.is_none_or(|terms| terms.in_sync.contains(&replica.ip)))
+            .filter(move |replica| policy.is_none_or(|policy| policy.in_sync.contains(&replica.ip)))
     }
 }
 
@@ -141,15 +141,15 @@ mod tests {
 
     #[test]
     fn confirms_lowest_promotable_offset() {
-        let own = &Fingerprint::default();
-        assert_eq!(replicas(&[], &[], 0).confirmable(own), u64::MAX);
-        assert_eq!(replicas(&[(100, 0), (70, 1), (0, 0)], &[1, 2], 0).confirmable(own), 70);
+        let storage = &Fingerprint::default();
+        assert_eq!(replicas(&[], &[], 0).confirmable(storage), u64::MAX);
+        assert_eq!(replicas(&[(100, 0), (70, 1), (0, 0)], &[1, 2], 0).confirmable(storage), 70);
         assert_eq!(
-            replicas(&[(100, 0)], &[1, 2], 0).confirmable(own),
+            replicas(&[(100, 0)], &[1, 2], 0).confirmable(storage),
             0,
             "a disconnected in-sync replica should block confirmation"
         );
-        assert_eq!(Replicas { terms: None, ..replicas(&[(100, 0)], &[], 0) }.confirmable(own), 0);
+        assert_eq!(Replicas { terms: None, ..replicas(&[(100, 0)], &[], 0) }.confirmable(storage), 0);
     }
 
     #[test]

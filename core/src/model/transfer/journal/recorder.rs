@@ -21,7 +21,7 @@ use crate::model::slots::Slots;
 
 /// How long a stream without a reader is kept, in milliseconds, in case a promoted replica continues
 /// it.
-const REMEMBERED_MS: i64 = 600_000;
+const UNREAD_STREAM_RETENTION_MS: i64 = 600_000;
 
 /// For each replication ID, the offset up to which all writes would survive any failover and the loss
 /// of every Pod.
@@ -191,7 +191,7 @@ impl Recorder {
     /// restart after a gap, and the writes still in memory would lose their claims.
     pub fn has_claims_before_gap(&self, primary: &Primary) -> bool {
         let Some(stream) = self.streams.get(&primary.end.id) else { return false };
-        let has_pending = self.pending.iter().any(|seen| seen.primary.end.id == primary.end.id);
+        let has_pending = self.pending.iter().any(|observation| observation.primary.end.id == primary.end.id);
         Some(stream.read) < primary.backlog_from && stream.last_write > stream.track.end && has_pending
     }
 
@@ -199,9 +199,9 @@ impl Recorder {
     /// the backlog no longer covers that offset, recording restarts at the stream's current end.
     pub fn resume(&mut self, primary: &Primary, now: Moment) -> Option<u64> {
         let backlog_from = primary.backlog_from?;
-        let known =
-            self.resumable_stream(primary).filter(|known| known.read >= backlog_from.max(known.track.since));
-        let stream = known.unwrap_or_else(|| {
+        let resumable =
+            self.resumable_stream(primary).filter(|resumable| resumable.read >= backlog_from.max(resumable.track.since));
+        let stream = resumable.unwrap_or_else(|| {
             let mut track = Track::beginning_at(&primary.end, now);
             // It is unknown when these slots started migrating in, so the whole stream is relevant.
             track.note_incoming(&primary.incoming, 0);
@@ -210,8 +210,8 @@ impl Recorder {
             Stream { track, read: primary.end.offset, last_write: primary.end.offset, ..Stream::default() }
         });
         let from = stream.read;
-        self.pending.retain(|seen| {
-            seen.primary.end.id != primary.end.id || seen.primary.end.offset >= stream.track.since
+        self.pending.retain(|observation| {
+            observation.primary.end.id != primary.end.id || observation.primary.end.offset >= stream.track.since
         });
         self.streams.insert(primary.end.id.clone(), Stream { needed_at: now, ..stream });
         Some(from)
@@ -293,15 +293,15 @@ impl Recorder {
         let (claimed, pending) = (&self.claimed, &self.pending);
         self.streams.retain(|id, stream| {
             stream.primary.is_some()
-                || now.since(stream.needed_at) < REMEMBERED_MS
+                || now.since(stream.needed_at) < UNREAD_STREAM_RETENTION_MS
                 || !claimed.slots_where(|latest| latest.id == *id).is_empty()
-                || pending.iter().any(|seen| seen.primary.end.id == *id)
+                || pending.iter().any(|observation| observation.primary.end.id == *id)
         });
     }
 
     fn is_replayable(&self, id: &str) -> bool {
-        let both = self.streams.get(id).zip(self.base.as_ref());
-        both.is_some_and(|(stream, base)| stream.track.is_reached_from(base))
+        let stream_and_base = self.streams.get(id).zip(self.base.as_ref());
+        stream_and_base.is_some_and(|(stream, base)| stream.track.is_reached_from(base))
     }
 
     fn connected_streams(&self) -> impl Iterator<Item = (&Stream, &Primary)> {
@@ -344,7 +344,7 @@ impl Recorder {
     }
 
     /// Returns the tracks of the connected primaries that own or are importing slots.
-    fn serving(&self) -> impl Iterator<Item = &Track> {
+    fn serving_tracks(&self) -> impl Iterator<Item = &Track> {
         let serves = |(_, primary): &(_, &Primary)| !primary.slots.is_empty() || !primary.incoming.is_empty();
         self.connected_streams().filter(serves).map(|(stream, _)| &stream.track)
     }
@@ -354,14 +354,14 @@ impl Recorder {
         self.followed_slots().is_all()
             && self.base_problem().is_none()
             && self.stale_primaries().is_empty()
-            && self.serving().all(|track| self.is_replayable(&track.id))
+            && self.serving_tracks().all(|track| self.is_replayable(&track.id))
     }
 
     /// Whether a new snapshot is needed to make some primary's writes restorable. A gap only counts
     /// once a closed segment records it.
     pub fn needs_snapshot(&self) -> bool {
         self.base_problem().is_some()
-            || self.serving().any(|track| track.is_settled && !self.is_replayable(&track.id))
+            || self.serving_tracks().any(|track| track.is_settled && !self.is_replayable(&track.id))
     }
 
     /// Returns why a refill could not use the newest snapshot, regardless of its offsets.
@@ -371,7 +371,7 @@ impl Recorder {
             Some("a key that the newest backup needs is no longer in the encryption Secret")
         } else if self.timeline.has_gap_after(&base.start) {
             Some("the journal has a gap")
-        } else if self.serving().any(|track| track.has_shrunk_since(base)) {
+        } else if self.serving_tracks().any(|track| track.has_shrunk_since(base)) {
             Some("maxmemory was lowered, so the journal may not fit")
         } else {
             None
@@ -381,12 +381,12 @@ impl Recorder {
     /// Whether the cluster has been scaled in since its newest snapshot, so that the snapshot may no
     /// longer fit.
     pub fn has_shrunk(&self) -> bool {
-        self.is_whole() && self.base.as_ref().is_some_and(|base| self.serving().count() < base.shards.len())
+        self.is_whole() && self.base.as_ref().is_some_and(|base| self.serving_tracks().count() < base.shards.len())
     }
 
     /// Whether a stream's start has yet to be recorded, so that a segment is needed even without
     /// writes.
     pub fn has_unsettled_stream(&self) -> bool {
-        !self.is_taking_over && self.serving().any(|track| !track.is_settled)
+        !self.is_taking_over && self.serving_tracks().any(|track| !track.is_settled)
     }
 }

@@ -109,7 +109,7 @@ pub struct Replay {
 
 /// The best known state of a slot.
 #[derive(Clone, PartialEq, Eq, Debug)]
-struct State {
+struct SlotState {
     owner: Route,
     importer: Option<(Route, u64)>,
     /// The time of the slot's claim, and the run that recorded it.
@@ -118,7 +118,7 @@ struct State {
 
 /// Whether a replay can reach a claim.
 enum Reachability {
-    Reached(State),
+    Reached(SlotState),
     /// The snapshot is newer than the claim.
     Outdated,
     /// There is a gap in the stream before the claim.
@@ -131,9 +131,9 @@ pub struct Routes {
     /// Claims after this time are ignored.
     until: Option<Moment>,
     /// The longest route that ends in each stream, by replication ID.
-    longest: BTreeMap<String, Route>,
-    in_snapshot: SlotMap<State>,
-    states: SlotMap<State>,
+    longest_routes: BTreeMap<String, Route>,
+    in_snapshot: SlotMap<SlotState>,
+    states: SlotMap<SlotState>,
     behind: Slots,
     /// Slots that restarted empty after a data loss. Their later writes do not apply to the snapshot.
     abandoned: Slots,
@@ -152,15 +152,15 @@ impl Routes {
         };
         let mut in_snapshot = SlotMap::default();
         for owner in snapshots {
-            in_snapshot.set(&owner.slots, State { owner: route(owner), importer: None, claim: None });
+            in_snapshot.set(&owner.slots, SlotState { owner: route(owner), importer: None, claim: None });
             for target in snapshots {
-                let state = State { owner: route(owner), importer: Some((route(target), 0)), claim: None };
+                let state = SlotState { owner: route(owner), importer: Some((route(target), 0)), claim: None };
                 in_snapshot.set(&owner.slots.and(&target.imported_slots), state);
             }
         }
         Self {
             until,
-            longest: snapshots.iter().map(|source| (source.position.id.clone(), route(source))).collect(),
+            longest_routes: snapshots.iter().map(|source| (source.position.id.clone(), route(source))).collect(),
             states: in_snapshot.clone(),
             in_snapshot,
             behind: Slots::none(),
@@ -175,8 +175,8 @@ impl Routes {
         self.extend_routes(header);
         for track in &header.tracks {
             let Some(empty) = track.empty else { continue };
-            if self.longest.get(&track.id).is_none_or(|route| route.end() < empty.offset) {
-                self.longest.insert(track.id.clone(), Route::beginning_at(None, &track.id, empty.offset));
+            if self.longest_routes.get(&track.id).is_none_or(|route| route.end() < empty.offset) {
+                self.longest_routes.insert(track.id.clone(), Route::beginning_at(None, &track.id, empty.offset));
             }
         }
         // Repeat for the routes that were just added.
@@ -195,9 +195,9 @@ impl Routes {
         for chunk in &header.chunks {
             let track = header.tracks.iter().find(|track| track.id == chunk.id);
             if let Some(branched) = track.and_then(|track| self.branched_route(track, chunk)) {
-                self.longest.insert(chunk.id.clone(), branched);
+                self.longest_routes.insert(chunk.id.clone(), branched);
             }
-            let last = self.longest.get_mut(&chunk.id).and_then(|route| route.pieces.last_mut());
+            let last = self.longest_routes.get_mut(&chunk.id).and_then(|route| route.pieces.last_mut());
             if let Some(last) = last.filter(|last| chunk.from <= last.until) {
                 last.until = last.until.max(chunk.end());
             }
@@ -207,12 +207,12 @@ impl Routes {
     /// Returns a route for a promoted replica, if this chunk connects to its former primary's route and
     /// no other route reaches the chunk. Writes on the former primary after the promotion are excluded.
     fn branched_route(&self, track: &Track, chunk: &Chunk) -> Option<Route> {
-        let has_own = |own: &Route| own.shard.is_some() || chunk.from <= own.end();
-        if self.longest.get(&track.id).is_some_and(has_own) {
+        let makes_branch_redundant = |own: &Route| own.shard.is_some() || chunk.from <= own.end();
+        if self.longest_routes.get(&track.id).is_some_and(makes_branch_redundant) {
             return None;
         }
         let branch = track.ancestors.last()?;
-        let former = self.longest.get(&branch.id)?;
+        let former = self.longest_routes.get(&branch.id)?;
         let mut route =
             former.up_to(branch.offset.min(former.end())).filter(|shared| chunk.from <= shared.end())?;
         route.pieces.push(Piece { id: track.id.clone(), from: route.end(), until: route.end() });
@@ -223,28 +223,28 @@ impl Routes {
         if claim.is_stale && self.until.is_none() {
             return;
         }
-        let reach = self.reach(claim, run);
+        let reachability = self.check_reachability(claim, run);
         if claim.starts_over && !self.is_at_start {
             self.abandoned = self.abandoned.or(&claim.slots);
             self.behind = self.behind.or(&claim.slots);
         }
         // During a takeover, both journal Pods record. Compare offsets, because their clocks may
         // differ.
-        let is_further = |state: &State| {
+        let is_ahead_of_claim = |state: &SlotState| {
             if state.owner.ends_in(&claim.owner.id) {
                 return state.owner.end() > claim.owner.offset;
             }
             let Some((at, _)) = state.claim.as_ref().filter(|(_, source)| source != run) else {
                 return false;
             };
-            match &reach {
+            match &reachability {
                 Reachability::Reached(new) if new.owner.continues(&state.owner) => false,
                 Reachability::Reached(new) if state.owner.continues(&new.owner) => true,
                 _ => *at > claim.at,
             }
         };
-        let slots = claim.slots.minus(&self.abandoned).minus(&self.states.slots_where(is_further));
-        match reach {
+        let slots = claim.slots.minus(&self.abandoned).minus(&self.states.slots_where(is_ahead_of_claim));
+        match reachability {
             Reachability::Reached(state) => self.states.set(&slots, state),
             Reachability::Outdated => {
                 for (group, state) in self.in_snapshot.within(&slots) {
@@ -260,16 +260,16 @@ impl Routes {
         self.behind = self.behind.minus(&slots);
     }
 
-    fn reach(&self, claim: &Claim, run: &str) -> Reachability {
+    fn check_reachability(&self, claim: &Claim, run: &str) -> Reachability {
         let positions = [Some(&claim.owner), claim.importer.as_ref().map(|importer| &importer.end)];
         let is_in_snapshot = |position: &&StreamPosition| {
-            let route = self.longest.get(&position.id);
+            let route = self.longest_routes.get(&position.id);
             route.is_some_and(|route| route.shard.is_some() && position.offset < route.start())
         };
         if positions.iter().flatten().any(is_in_snapshot) {
             return Reachability::Outdated;
         }
-        let route_to = |position: &StreamPosition| self.longest.get(&position.id)?.up_to(position.offset);
+        let route_to = |position: &StreamPosition| self.longest_routes.get(&position.id)?.up_to(position.offset);
         let Some(owner) = route_to(&claim.owner) else { return Reachability::Unreachable };
         let importer = match &claim.importer {
             None => None,
@@ -278,7 +278,7 @@ impl Routes {
                 None => return Reachability::Unreachable,
             },
         };
-        Reachability::Reached(State { owner, importer, claim: Some((claim.at, run.to_owned())) })
+        Reachability::Reached(SlotState { owner, importer, claim: Some((claim.at, run.to_owned())) })
     }
 
     /// Returns the replay for these slots.

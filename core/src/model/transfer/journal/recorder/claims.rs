@@ -25,7 +25,7 @@ impl Recorder {
     /// than every observation.
     pub fn observe(&mut self, primaries: &[Primary], importers: &[Primary], at: Moment) {
         self.round += 1;
-        let earlier: BTreeMap<String, u64> = self
+        let previous_offsets: BTreeMap<String, u64> = self
             .connected_streams()
             .map(|(_, primary)| (primary.end.id.clone(), primary.end.offset))
             .collect();
@@ -41,7 +41,7 @@ impl Recorder {
             let later = importers.iter().find(|later| later.node == first.node && later.outgoing.is_empty());
             let mut observation = self.observation_of(later.unwrap_or(first), importers, at);
             if !observation.primary.incoming.is_empty() {
-                observation.covered = earlier.get(&first.end.id).copied().unwrap_or(0);
+                observation.covered = previous_offsets.get(&first.end.id).copied().unwrap_or(0);
             }
             if self.pending.len() < MAX_PENDING {
                 self.pending.push(observation);
@@ -50,9 +50,9 @@ impl Recorder {
     }
 
     fn observation_of(&self, primary: &Primary, importers: &[Primary], at: Moment) -> Observation {
-        let higher =
+        let with_higher_epoch =
             self.connected_streams().map(|(_, other)| other).filter(|other| other.epoch > primary.epoch);
-        let owned = higher.fold(primary.slots.clone(), |left, other| left.minus(&other.slots));
+        let owned = with_higher_epoch.fold(primary.slots.clone(), |left, other| left.minus(&other.slots));
         let claim = |slots, importer| Claim {
             at,
             slots,
@@ -61,17 +61,17 @@ impl Recorder {
             starts_over: false,
             is_stale: false,
         };
-        let not_migrating = primary.outgoing.values().fold(owned.clone(), |left, open| left.minus(open));
+        let not_migrating = primary.outgoing.values().fold(owned.clone(), |left, migrating| left.minus(migrating));
         let mut claims = vec![claim(not_migrating, None)];
         for target in importers {
-            let (Some(open), Some(stream)) =
+            let (Some(migrating), Some(stream)) =
                 (primary.outgoing.get(&target.node), self.streams.get(&target.end.id))
             else {
                 continue;
             };
             for (group, since) in &stream.track.importing {
                 let importer = Importer { end: target.end.clone(), since: *since };
-                claims.push(claim(group.and(open).and(&owned), Some(importer)));
+                claims.push(claim(group.and(migrating).and(&owned), Some(importer)));
             }
         }
         claims.retain(|claim| !claim.slots.is_empty());
@@ -88,84 +88,84 @@ impl Recorder {
 
     /// Returns the claims whose stream data is now in closed segments, omitting redundant claims.
     pub(super) fn release_claims(&mut self, closed_at: Moment) -> Vec<Claim> {
-        let mut released = Vec::new();
-        for seen in std::mem::take(&mut self.pending) {
-            let mut importers = seen.claims.iter().filter_map(|claim| claim.importer.as_ref());
-            if self.is_closed(&seen.primary.end) && importers.all(|importer| self.is_closed(&importer.end)) {
-                self.advance_track(&seen, closed_at);
-                self.record_initial_gap(&seen);
-                self.drop_accepted_loss(&seen.primary);
-                let is_stale = self.is_stale(&seen.primary);
-                for claim in &seen.claims {
+        let mut emitted = Vec::new();
+        for observation in std::mem::take(&mut self.pending) {
+            let mut importers = observation.claims.iter().filter_map(|claim| claim.importer.as_ref());
+            if self.is_in_closed_segment(&observation.primary.end) && importers.all(|importer| self.is_in_closed_segment(&importer.end)) {
+                self.advance_track(&observation, closed_at);
+                self.record_initial_gap(&observation);
+                self.drop_accepted_loss(&observation.primary);
+                let is_stale = self.is_stale(&observation.primary);
+                for claim in &observation.claims {
                     let claim = &Claim { is_stale, ..claim.clone() };
-                    let lost = self.start_over(claim, seen.round, closed_at);
+                    let lost = self.record_lost_slots(claim, observation.round, closed_at);
                     let rest = Claim { slots: claim.slots.minus(&lost.slots), ..claim.clone() };
-                    released
-                        .extend([lost, rest].into_iter().filter_map(|part| self.release(part, seen.round)));
+                    emitted
+                        .extend([lost, rest].into_iter().filter_map(|part| self.emit_claim(part, observation.round)));
                 }
             } else {
-                self.pending.push(seen);
+                self.pending.push(observation);
             }
         }
         let pending = std::mem::take(&mut self.pending);
-        self.pending = pending.into_iter().filter(|seen| self.may_be_released(seen)).collect();
-        released
+        self.pending = pending.into_iter().filter(|observation| self.may_be_emitted(observation)).collect();
+        emitted
     }
 
-    fn is_closed(&self, position: &StreamPosition) -> bool {
+    fn is_in_closed_segment(&self, position: &StreamPosition) -> bool {
         self.streams.get(&position.id).is_some_and(|stream| stream.closed >= Some(position.offset))
     }
 
     /// Whether an observation's stream data can still arrive. It cannot if the reader disconnected
     /// before reading that far.
-    fn may_be_released(&self, seen: &Observation) -> bool {
+    fn may_be_emitted(&self, observation: &Observation) -> bool {
         let may_arrive = |position: &StreamPosition| {
             let stream = self.streams.get(&position.id);
             stream.is_some_and(|stream| stream.primary.is_some() || stream.read >= position.offset)
         };
-        let mut importers = seen.claims.iter().filter_map(|claim| claim.importer.as_ref());
-        may_arrive(&seen.primary.end) && importers.all(|importer| may_arrive(&importer.end))
+        let mut importers = observation.claims.iter().filter_map(|claim| claim.importer.as_ref());
+        may_arrive(&observation.primary.end) && importers.all(|importer| may_arrive(&importer.end))
     }
 
     /// Advances a track to the observed offset.
-    fn advance_track(&mut self, seen: &Observation, closed_at: Moment) {
-        let Some(stream) = self.streams.get_mut(&seen.primary.end.id) else { return };
-        if stream.last.as_ref().is_some_and(|last| last.round > seen.round) {
+    fn advance_track(&mut self, observation: &Observation, closed_at: Moment) {
+        let Some(stream) = self.streams.get_mut(&observation.primary.end.id) else { return };
+        if stream.last.as_ref().is_some_and(|last| last.round > observation.round) {
             return;
         }
-        let (track, offset) = (&mut stream.track, seen.primary.end.offset);
+        let (track, offset) = (&mut stream.track, observation.primary.end.offset);
         let has_writes = stream.last_write > track.end;
         let has_missed_round = match &stream.last {
-            Some(last) => seen.round > last.round + 1,
+            Some(last) => observation.round > last.round + 1,
             None => track.is_settled,
         };
-        let unobserved_ms = seen.at.since(track.seen_at);
+        let unobserved_ms = observation.at.since(track.seen_at);
         if has_writes && (has_missed_round || unobserved_ms > UNOBSERVED_MS) {
-            self.timeline.add_untimed(Span { from: track.seen_at, until: seen.at });
+            self.timeline.add_untimed(Span { from: track.seen_at, until: observation.at });
         }
         for (_, command) in stream.flushes.extract_if(.., |(end, _)| *end <= offset) {
             self.timeline.add_flush(Flush { before: track.seen_at, command: command.to_owned() });
         }
-        if seen.primary.is_empty {
-            (track.empty, track.is_settled) = (Some(EmptyPoint { offset, at: seen.at }), true);
+        if observation.primary.is_empty {
+            (track.empty, track.is_settled) = (Some(EmptyPoint { offset, at: observation.at }), true);
         }
-        if !seen.primary.slots.is_empty() {
-            track.note_maxmemory(seen.primary.maxmemory, closed_at);
+        if !observation.primary.slots.is_empty() {
+            track.note_maxmemory(observation.primary.maxmemory, closed_at);
         }
         // If the epoch changed, the primary may have gained and lost any slot between the two
         // observations.
-        let known = if track.epoch == seen.primary.epoch { &track.written_to } else { &Slots::all() };
-        track.written_to = known.or(&seen.primary.slots).or(&seen.primary.incoming);
-        (track.end, track.seen_at, track.epoch) = (offset, seen.at, seen.primary.epoch);
-        track.slots = seen.primary.slots.clone();
-        track.used_memory = seen.primary.used_memory;
-        track.server_version = seen.primary.version.to_string();
-        stream.last = Some(seen.clone());
+        let possibly_written = if track.epoch == observation.primary.epoch { &track.written_to } else { &Slots::all() };
+        track.written_to = possibly_written.or(&observation.primary.slots).or(&observation.primary.incoming);
+        (track.end, track.seen_at, track.epoch) = (offset, observation.at, observation.primary.epoch);
+        track.slots = observation.primary.slots.clone();
+        track.used_memory = observation.primary.used_memory;
+        track.server_version = observation.primary.version.to_string();
+        stream.last = Some(observation.clone());
     }
 
     /// Records a claim for the slots that have no later claim. Returns it unless it repeats the
     /// previous claim.
-    fn release(&mut self, mut claim: Claim, round: u64) -> Option<Claim> {
+    fn emit_claim(&mut self, mut claim: Claim, round: u64) -> Option<Claim> {
         claim.slots = claim.slots.minus(&self.claimed.slots_where(|latest| latest.round > round));
         if claim.slots.is_empty() {
             return None;
@@ -197,7 +197,7 @@ impl Recorder {
     /// Returns the part of a claim whose slots reappeared on another shard well after their original
     /// shard vanished, and records the gap. A migration source would still exist, so these slots must
     /// have lost their keys.
-    fn start_over(&mut self, claim: &Claim, round: u64, closed_at: Moment) -> Claim {
+    fn record_lost_slots(&mut self, claim: &Claim, round: u64, closed_at: Moment) -> Claim {
         let owner = self.streams.get(&claim.owner.id).map(|stream| &stream.track);
         let has_vanished = |latest: &ClaimPosition| {
             let Some(former) = self.streams.get(&latest.id) else { return false };
@@ -225,15 +225,15 @@ impl Recorder {
 
     /// Records the gap before a stream with no known predecessor, when its primary is first seen owning
     /// or importing slots.
-    fn record_initial_gap(&mut self, seen: &Observation) {
-        let slots = seen.primary.slots.or(&seen.primary.incoming);
-        let Some(Stream { track, .. }) = self.streams.get_mut(&seen.primary.end.id) else { return };
+    fn record_initial_gap(&mut self, observation: &Observation) {
+        let slots = observation.primary.slots.or(&observation.primary.incoming);
+        let Some(Stream { track, .. }) = self.streams.get_mut(&observation.primary.end.id) else { return };
         if track.is_settled || self.is_taking_over || slots.is_empty() {
             return;
         }
         track.is_settled = true;
         if let Some(from) = self.last_safe_time(&slots) {
-            self.timeline.add_gap(Span { from, until: seen.at });
+            self.timeline.add_gap(Span { from, until: observation.at });
         }
     }
 

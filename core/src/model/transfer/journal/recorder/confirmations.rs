@@ -28,8 +28,8 @@ impl Recorder {
     /// Whether a refill would restore a stream's writes up to its last observation in a closed segment.
     fn is_recoverable(&self, id: &str) -> bool {
         let (Some(base), Some(stream)) = (&self.base, self.streams.get(id)) else { return false };
-        let Some(seen) = &stream.last else { return false };
-        if seen.is_superseded || self.is_stale(&seen.primary) {
+        let Some(observation) = &stream.last else { return false };
+        if observation.is_superseded || self.is_stale(&observation.primary) {
             return false;
         }
         if !self.can_decrypt(&base.start)
@@ -40,35 +40,35 @@ impl Recorder {
         }
         // A write is durable once its slot is, regardless of who owns the slot now. A primary therefore
         // also waits for claims on the slots that it has migrated away or is importing.
-        let safe = self.replayable.slots_where(|latest| latest.round >= seen.round && !latest.is_stale);
-        stream.track.written_to.is_subset(&safe)
+        let durable_slots = self.replayable.slots_where(|latest| latest.round >= observation.round && !latest.is_stale);
+        stream.track.written_to.is_subset(&durable_slots)
     }
 
     /// Extends a stream's confirmed branch, and returns the offset to acknowledge.
     fn confirm_stream(&mut self, id: &str, is_first: bool) -> Option<u64> {
-        let seen = self.streams.get(id)?.last.clone()?;
-        let (primary, ancestors) = (&seen.primary, self.ancestors_of(&seen.primary).to_vec());
+        let observation = self.streams.get(id)?.last.clone()?;
+        let (primary, ancestors) = (&observation.primary, self.ancestors_of(&observation.primary).to_vec());
         let has_new_slots = match self.confirmed.branch_of(&Ancestry::of_primary(&ancestors, id)) {
             Some(branch) => !primary.slots.is_subset(&branch.slots),
             None => !is_first,
         };
-        let offset = seen.covered.min(primary.confirmable);
+        let offset = observation.covered.min(primary.confirmable);
         // Migrated keys were confirmed on their source, whether or not the target's replicas have them yet.
-        let needed = if has_new_slots || !primary.incoming.is_empty() { primary.end.offset } else { offset };
+        let required_offset = if has_new_slots || !primary.incoming.is_empty() { primary.end.offset } else { offset };
         let stream = self.streams.get_mut(id)?;
         stream.track.written_to = primary.slots.or(&primary.incoming);
-        if stream.confirmed_round < seen.round && !stream.track.written_to.is_empty() {
-            stream.confirmed_round = seen.round;
+        if stream.confirmed_round < observation.round && !stream.track.written_to.is_empty() {
+            stream.confirmed_round = observation.round;
             // A replica that only lacks heartbeats has every write.
             let end = StreamPosition {
                 id: id.to_owned(),
-                offset: needed.min(stream.last_write.max(stream.inherited)),
+                offset: required_offset.min(stream.last_write.max(stream.inherited)),
             };
             self.confirmed.extend(ConfirmedBranch {
                 end,
                 ancestors,
                 slots: primary.slots.clone(),
-                seen_at: seen.at,
+                seen_at: observation.at,
             });
         }
         Some(offset)
