@@ -54,8 +54,8 @@ mod tests {
 
     #[test]
     fn tolerates_binary_key_patterns() {
-        let unusual = Reply::Bytes(b"user a on nopass ~\xff* resetchannels -@all".to_vec());
-        let list = Reply::List(vec![unusual, Reply::Text("user b off resetchannels -@all".to_owned())]);
+        let binary_line = Reply::Bytes(b"user a on nopass ~\xff* resetchannels -@all".to_vec());
+        let list = Reply::List(vec![binary_line, Reply::Text("user b off resetchannels -@all".to_owned())]);
         assert_eq!(parse_acl_list(&list).unwrap().into_keys().collect::<Vec<_>>(), ["a", "b"]);
     }
 }

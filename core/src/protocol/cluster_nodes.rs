@@ -13,7 +13,7 @@ use crate::model::{NodeId, SLOTS, SlotRange, Slots};
 /// A cluster bus reply counts as late after this many milliseconds; it normally takes less than 1 ms.
 /// TCP retransmits with exponential backoff, so a message that has waited this long may wait as long
 /// again after the network recovers.
-const LATE_MS: i64 = 250;
+const PING_OVERDUE_MS: i64 = 250;
 
 /// The offset from a member's client port to its cluster bus port.
 const BUS_PORT_OFFSET: u16 = 10_000;
@@ -76,7 +76,7 @@ impl NodeLine {
 
     /// Whether no ping is overdue. `now_ms` is the time on the queried node's clock.
     pub fn answers_pings(&self, now_ms: i64) -> bool {
-        self.ping_sent == 0 || now_ms - self.ping_sent <= LATE_MS
+        self.ping_sent == 0 || now_ms - self.ping_sent <= PING_OVERDUE_MS
     }
 }
 
@@ -133,27 +133,27 @@ pub fn parse_cluster_nodes(text: &str) -> Result<Vec<NodeLine>, ValkeyError> {
 }
 
 fn parse_line(text: &str) -> Result<NodeLine, ValkeyError> {
-    read_line(text).ok_or_else(|| {
+    try_parse_line(text).ok_or_else(|| {
         let start: String = text.chars().take(120).collect();
         ValkeyError::Protocol(format!("invalid CLUSTER NODES line: {start:?}"))
     })
 }
 
-fn read_line(text: &str) -> Option<NodeLine> {
-    let mut words = text.split_ascii_whitespace();
-    let id = words.next().filter(|id| id.len() == 40 && id.bytes().all(|b| b.is_ascii_hexdigit()))?;
-    let (ip, port, bus_port, hostname) = parse_address(words.next()?)?;
-    let flags = words.next()?.split(',').filter_map(parse_flag).collect();
-    let primary = Some(words.next()?).filter(|p| *p != "-").map(NodeId::new);
-    let (ping_sent, _pong) = (words.next()?.parse().ok()?, words.next()?);
-    let epoch = words.next()?.parse().ok()?;
-    let connected = words.next()? == "connected";
+fn try_parse_line(text: &str) -> Option<NodeLine> {
+    let mut fields = text.split_ascii_whitespace();
+    let id = fields.next().filter(|id| id.len() == 40 && id.bytes().all(|b| b.is_ascii_hexdigit()))?;
+    let (ip, port, bus_port, hostname) = parse_address(fields.next()?)?;
+    let flags = fields.next()?.split(',').filter_map(parse_flag).collect();
+    let primary = Some(fields.next()?).filter(|p| *p != "-").map(NodeId::new);
+    let (ping_sent, _pong) = (fields.next()?.parse().ok()?, fields.next()?);
+    let epoch = fields.next()?.parse().ok()?;
+    let connected = fields.next()? == "connected";
     let (mut ranges, mut open_slots) = (Vec::new(), Vec::new());
-    for word in words {
-        if word.starts_with('[') {
-            open_slots.push(parse_open_slot(word)?);
+    for field in fields {
+        if field.starts_with('[') {
+            open_slots.push(parse_open_slot(field)?);
         } else {
-            ranges.push(parse_slot_range(word)?);
+            ranges.push(parse_slot_range(field)?);
         }
     }
     let slots = Slots::from_ranges(ranges);
@@ -175,8 +175,8 @@ fn read_line(text: &str) -> Option<NodeLine> {
 
 /// Parses `ip:port@busport[,hostname[,aux=value]*]`. An IPv6 address has no brackets, so the port
 /// follows the last colon.
-fn parse_address(word: &str) -> Option<(Option<IpAddr>, u16, u16, Option<String>)> {
-    let mut parts = word.split(',');
+fn parse_address(field: &str) -> Option<(Option<IpAddr>, u16, u16, Option<String>)> {
+    let mut parts = field.split(',');
     let (client, bus) = parts.next()?.split_once('@')?;
     let (ip, port) = client.rsplit_once(':')?;
     let ip = if ip.is_empty() { None } else { Some(ip.trim_matches(['[', ']']).parse().ok()?) };
@@ -184,8 +184,8 @@ fn parse_address(word: &str) -> Option<(Option<IpAddr>, u16, u16, Option<String>
     Some((ip, port.parse().ok()?, bus.parse().ok()?, hostname))
 }
 
-fn parse_flag(word: &str) -> Option<Flag> {
-    match word {
+fn parse_flag(field: &str) -> Option<Flag> {
+    match field {
         "myself" => Some(Flag::Myself),
         "master" => Some(Flag::Primary),
         "slave" => Some(Flag::Replica),
@@ -198,14 +198,14 @@ fn parse_flag(word: &str) -> Option<Flag> {
     }
 }
 
-fn parse_slot_range(word: &str) -> Option<SlotRange> {
-    let (first, last) = word.split_once('-').unwrap_or((word, word));
+fn parse_slot_range(field: &str) -> Option<SlotRange> {
+    let (first, last) = field.split_once('-').unwrap_or((field, field));
     let range = SlotRange { first: parse_slot(first)?, last: parse_slot(last)? };
     (range.first <= range.last).then_some(range)
 }
 
-fn parse_open_slot(word: &str) -> Option<OpenSlot> {
-    let inner = word.strip_prefix('[')?.strip_suffix(']')?;
+fn parse_open_slot(field: &str) -> Option<OpenSlot> {
+    let inner = field.strip_prefix('[')?.strip_suffix(']')?;
     let (number, direction, other) = match inner.split_once("->-") {
         Some((number, other)) => (number, Direction::Migrating, other),
         None => inner.split_once("-<-").map(|(number, other)| (number, Direction::Importing, other))?,
@@ -222,13 +222,13 @@ mod tests {
     use super::*;
     use crate::protocol::testdata::{VERSIONS, recorded};
 
-    fn read(line: &str, what: &str) -> Vec<NodeLine> {
-        parse_cluster_nodes(&recorded(line, what)).unwrap_or_else(|e| panic!("{line} {what}: {e}"))
+    fn read(version: &str, reply_name: &str) -> Vec<NodeLine> {
+        parse_cluster_nodes(&recorded(version, reply_name)).unwrap_or_else(|e| panic!("{version} {reply_name}: {e}"))
     }
 
-    fn by_host(nodes: &[NodeLine], last: u8) -> &NodeLine {
-        let ends = |n: &&NodeLine| matches!(n.ip, Some(IpAddr::V4(ip)) if ip.octets()[3] == last);
-        nodes.iter().find(ends).unwrap()
+    fn by_host(nodes: &[NodeLine], last_octet: u8) -> &NodeLine {
+        let has_last_octet = |n: &&NodeLine| matches!(n.ip, Some(IpAddr::V4(ip)) if ip.octets()[3] == last_octet);
+        nodes.iter().find(has_last_octet).unwrap()
     }
 
     #[test]
@@ -280,9 +280,9 @@ mod tests {
             assert!(by_host(&nodes, 4).has_flag(Flag::NoFailover));
 
             let nodes = read(version, "nodes-open-target");
-            let coming = &by_host(&nodes, 2).open_slots;
-            assert_eq!((coming[0].slot, coming[0].direction), (7, Direction::Importing));
-            assert_eq!(coming[0].other, by_host(&nodes, 1).id);
+            let incoming = &by_host(&nodes, 2).open_slots;
+            assert_eq!((incoming[0].slot, incoming[0].direction), (7, Direction::Importing));
+            assert_eq!(incoming[0].other, by_host(&nodes, 1).id);
         }
     }
 

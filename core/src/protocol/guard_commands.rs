@@ -16,7 +16,7 @@ pub const SECTIONS: [&str; 6] = ["clients", "cpu", "memory", "persistence", "rep
 pub const SENT: &str = "total_net_repl_output_bytes";
 
 /// The prefix of the nonexistent keys that a dead man's switch blocks on when it runs on a replica.
-const SWITCH_KEYS: &str = "valkey-operator:switch:";
+const SWITCH_KEY_PREFIX: &str = "valkey-operator:switch:";
 
 /// Blocks the connection for the appended timeout in milliseconds, because no node has a million
 /// replicas.
@@ -64,9 +64,9 @@ pub fn mark(is_guarded: bool) -> Burst {
 /// Returns the operator's dead man's switch: it aborts the fork and unpauses writes, unless its
 /// connection is closed in time. Replicas that are in sync reconnect while writes are paused.
 pub fn operator_switch() -> Burst {
-    let end_copy =
+    let abort_fork =
         burst(&format!("CLIENT KILL TYPE replica; CLUSTER CANCELSLOTMIGRATIONS; {WAIT} {CHILD_EXIT_MS}"));
-    [countdown(Owner::Operator, None), pause(2 * CHILD_EXIT_MS), allow_sync(false), end_copy, lift()].concat()
+    [countdown(Owner::Operator, None), pause(2 * CHILD_EXIT_MS), allow_sync(false), abort_fork, lift()].concat()
 }
 
 /// Returns the dead man's switch for a backup that connects as `user`. It aborts the fork and lets the
@@ -100,7 +100,7 @@ pub(super) fn wait(ms: u64, key: Option<&str>) -> Burst {
 
 /// Returns a key in one of these slots for a replica to block on.
 pub fn switch_key_in(slots: &Slots) -> Option<String> {
-    let mut keys = (0..1_000_000).map(|number| format!("{SWITCH_KEYS}{number}"));
+    let mut keys = (0..1_000_000).map(|number| format!("{SWITCH_KEY_PREFIX}{number}"));
     keys.find(|key| slots.contains(slot_of(key.as_bytes())))
 }
 

@@ -63,14 +63,14 @@ impl Info {
 
     /// Returns the fields whose names start with `prefix`, sorted and deduplicated.
     pub(super) fn with_prefix(&self, prefix: &str) -> btree_map::IntoIter<&str, &str> {
-        let mut found = BTreeMap::new();
+        let mut matching = BTreeMap::new();
         for field in &self.fields {
             let name = self.slice(&field.name);
             if name.starts_with(prefix) {
-                found.insert(name, self.slice(&field.value));
+                matching.insert(name, self.slice(&field.value));
             }
         }
-        found.into_iter()
+        matching.into_iter()
     }
 
     fn slice(&self, range: &Range<usize>) -> &str {
@@ -113,15 +113,15 @@ impl Info {
     /// Returns the main thread's busy time in microseconds (section `cpu`). With `io-threads`, the
     /// thread spins while idle, and only Valkey 9.1 and later report a time that excludes the spinning.
     pub fn main_thread_us(&self, has_io_threads: bool) -> Option<u64> {
-        let us = |name: &str| {
+        let field_us = |name: &str| {
             let (seconds, fraction) =
                 self.get(name)?.split_once('.').filter(|(_, digits)| digits.len() == 6)?;
             seconds.parse::<u64>().ok()?.checked_mul(1_000_000)?.checked_add(fraction.parse().ok()?)
         };
         if has_io_threads {
-            return us("used_active_time_main_thread");
+            return field_us("used_active_time_main_thread");
         }
-        us("used_cpu_sys_main_thread")?.checked_add(us("used_cpu_user_main_thread")?)
+        field_us("used_cpu_sys_main_thread")?.checked_add(field_us("used_cpu_user_main_thread")?)
     }
 
     /// Whether a dataset is being loaded, from a file or from the primary (section `persistence`).
@@ -134,8 +134,8 @@ impl Info {
     pub fn memory(&self) -> Option<Memory> {
         let bytes = |name: &str| self.get(name)?.parse::<u64>().ok();
         let not_counted = bytes("mem_not_counted_for_evict").unwrap_or(0);
-        let count = |(_, name, line)| parse_field::<u64>(name, line, "expires").unwrap_or(0);
-        let expiring = self.databases().map(count).fold(0, u64::saturating_add);
+        let expiring_keys = |(_, name, line)| parse_field::<u64>(name, line, "expires").unwrap_or(0);
+        let expiring = self.databases().map(expiring_keys).fold(0, u64::saturating_add);
         let policy = self.get("maxmemory_policy").unwrap_or_default();
         let is_volatile = policy.starts_with("volatile-");
         Some(Memory {
@@ -179,8 +179,8 @@ impl Info {
 
     /// Returns the number of keys in one database (section `keyspace`).
     pub fn keys_in(&self, database: u32) -> u64 {
-        let found = self.databases().find(|(number, ..)| *number == database);
-        found.and_then(|(_, name, line)| parse_field(name, line, "keys").ok()).unwrap_or(0)
+        let entry = self.databases().find(|(number, ..)| *number == database);
+        entry.and_then(|(_, name, line)| parse_field(name, line, "keys").ok()).unwrap_or(0)
     }
 
     /// Returns the indexes of the non-empty databases (section `keyspace`).
@@ -240,8 +240,8 @@ mod tests {
     use super::*;
     use crate::protocol::testdata::{VERSIONS, recorded};
 
-    fn read(version: &str, what: &str) -> Info {
-        Info::parse(&recorded(version, what)).unwrap()
+    fn read(version: &str, reply_name: &str) -> Info {
+        Info::parse(&recorded(version, reply_name)).unwrap()
     }
 
     #[test]
@@ -255,8 +255,8 @@ mod tests {
     #[test]
     fn prefers_valkey_version() {
         let versions = ["8.0.1", "8.1.1", "9.1.2"];
-        for (line, version) in VERSIONS.into_iter().zip(versions) {
-            assert_eq!(read(line, "info-primary").version().unwrap().to_string(), version);
+        for (release_line, version) in VERSIONS.into_iter().zip(versions) {
+            assert_eq!(read(release_line, "info-primary").version().unwrap().to_string(), version);
         }
         assert_eq!(Info::parse("redis_version:7.2.4\r\n").unwrap().version().unwrap(), Version::new(7, 2, 4));
         assert!(Info::parse("").unwrap().version().is_err());
@@ -266,15 +266,15 @@ mod tests {
     fn main_thread_time_excludes_spinning() {
         let old = "used_cpu_sys_main_thread:1.000005\r\nused_cpu_user_main_thread:20.500000\r\n";
         let new = format!("{old}used_active_time_main_thread:3.000250\r\n");
-        let times = |text: &str| [false, true].map(|spins| Info::parse(text).unwrap().main_thread_us(spins));
+        let times = |text: &str| [false, true].map(|has_io_threads| Info::parse(text).unwrap().main_thread_us(has_io_threads));
         assert_eq!(times(old), [Some(21_500_005), None]);
         assert_eq!(times(&new), [Some(21_500_005), Some(3_000_250)]);
         assert_eq!(times("used_cpu_sys_main_thread:1.000005\r\n"), [None, None]);
-        for unusual in ["3", "3.25", "-3.000250", "3.00025x", "18446744073709.999999"] {
+        for malformed in ["3", "3.25", "-3.000250", "3.00025x", "18446744073709.999999"] {
             assert_eq!(
-                times(&format!("used_active_time_main_thread:{unusual}\r\n")),
+                times(&format!("used_active_time_main_thread:{malformed}\r\n")),
                 [None, None],
-                "{unusual}"
+                "{malformed}"
             );
         }
     }

@@ -10,7 +10,7 @@ use crate::model::{FullSyncs, ReplicationLink};
 
 /// How far the replication buffer may exceed the backlog even when all replicas keep up, in bytes. The
 /// buffer is freed in whole blocks, each as large as its largest write.
-const BUFFER_BLOCKS: u64 = 2 << 20;
+const BUFFER_SLACK_BYTES: u64 = 2 << 20;
 
 /// The replication state of a primary or replica.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -115,13 +115,13 @@ impl Info {
     /// Returns the full syncs that the node serves (sections `replication`, `persistence` and
     /// `stats`).
     pub fn full_syncs(&self) -> FullSyncs {
-        let waits = |(name, line): &(&str, &str)| {
+        let is_waiting = |(name, line): &(&str, &str)| {
             parse_field::<String>(name, line, "state").is_ok_and(|s| s == "wait_bgsave")
         };
         FullSyncs {
             receivers: self
                 .replica_lines()
-                .filter(waits)
+                .filter(is_waiting)
                 .map(|(name, line)| parse_field(name, line, "ip").ok())
                 .collect(),
             is_forked: self.is_forked(),
@@ -148,11 +148,11 @@ impl Info {
     pub fn fork_sample(&self, at_ms: u64) -> ForkSample {
         let changes =
             ["rdb_changes_since_last_save", "evicted_keys", "expired_keys"].map(|name| self.count(name));
-        let sent = self.count("current_save_keys_processed").saturating_mul(100);
+        let keys_sent_x100 = self.count("current_save_keys_processed").saturating_mul(100);
         // Seconds with six decimals.
         let cpu_us = |name| self.get(name)?.replace('.', "").parse::<u64>().ok();
         let beyond_backlog = self.count("mem_clients_slaves");
-        let backlog = if beyond_backlog > BUFFER_BLOCKS { self.count("repl_backlog_size") } else { 0 };
+        let backlog = if beyond_backlog > BUFFER_SLACK_BYTES { self.count("repl_backlog_size") } else { 0 };
         ForkSample {
             at_ms,
             resident: self.count("used_memory_rss"),
@@ -169,7 +169,7 @@ impl Info {
                 copied: self.count("current_cow_size"),
                 // The age is in whole seconds.
                 copied_age_ms: self.count("current_cow_size_age").saturating_add(1).saturating_mul(1000),
-                percent_done: sent.checked_div(self.count("current_save_keys_total")).unwrap_or(0),
+                percent_done: keys_sent_x100.checked_div(self.count("current_save_keys_total")).unwrap_or(0),
             }),
         }
     }
@@ -190,8 +190,8 @@ mod tests {
     use super::*;
     use crate::protocol::testdata::{VERSIONS, recorded};
 
-    fn read(version: &str, what: &str) -> Info {
-        Info::parse(&recorded(version, what)).unwrap()
+    fn read(version: &str, reply_name: &str) -> Info {
+        Info::parse(&recorded(version, reply_name)).unwrap()
     }
 
     #[test]

@@ -37,8 +37,8 @@ pub(crate) mod testdata {
     pub(crate) const VERSIONS: [&str; 3] = ["8.0", "8.1", "9.1"];
 
     /// Returns a recorded reply, `testdata/<line>-<what>.txt`.
-    pub(crate) fn recorded(line: &str, what: &str) -> String {
-        let path = format!("{}/src/protocol/testdata/{line}-{what}.txt", env!("CARGO_MANIFEST_DIR"));
+    pub(crate) fn recorded(version: &str, reply_name: &str) -> String {
+        let path = format!("{}/src/protocol/testdata/{version}-{reply_name}.txt", env!("CARGO_MANIFEST_DIR"));
         std::fs::read_to_string(&path).unwrap_or_else(|e| panic!("{path}: {e}"))
     }
 }

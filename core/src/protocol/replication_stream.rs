@@ -42,7 +42,7 @@ pub struct Scanner {
     /// A partially received length line.
     line: Vec<u8>,
     /// The number of arguments remaining in the current command.
-    words_left: u64,
+    args_left: u64,
     /// The number of bytes remaining in the current argument, including its CRLF.
     bytes_left: u64,
     /// The first few bytes of the command name.
@@ -66,13 +66,13 @@ impl Scanner {
         mut on_command: impl FnMut(Kind, u64),
     ) -> Result<(), ValkeyError> {
         while !bytes.is_empty() {
-            let is_in_word = self.bytes_left > 0;
-            let used = if is_in_word { self.take_word(bytes) } else { self.take_line(bytes)? };
+            let is_in_arg = self.bytes_left > 0;
+            let used = if is_in_arg { self.take_arg(bytes) } else { self.take_line(bytes)? };
             bytes = bytes.get(used..).unwrap_or_default();
             self.offset = self.offset.saturating_add(used as u64);
-            if is_in_word && self.bytes_left == 0 {
-                (self.words_left, self.is_in_name) = (self.words_left - 1, false);
-                if self.words_left == 0 {
+            if is_in_arg && self.bytes_left == 0 {
+                (self.args_left, self.is_in_name) = (self.args_left - 1, false);
+                if self.args_left == 0 {
                     on_command(Kind::from_name(&self.name), self.offset);
                 }
             }
@@ -80,7 +80,7 @@ impl Scanner {
         Ok(())
     }
 
-    fn take_word(&mut self, bytes: &[u8]) -> usize {
+    fn take_arg(&mut self, bytes: &[u8]) -> usize {
         let left = usize::try_from(self.bytes_left).unwrap_or(usize::MAX);
         let used = left.min(bytes.len());
         if self.is_in_name {
@@ -92,47 +92,47 @@ impl Scanner {
     }
 
     fn take_line(&mut self, bytes: &[u8]) -> Result<usize, ValkeyError> {
-        let (prefix, known) = (if self.words_left == 0 { b'*' } else { b'$' }, self.line.len());
-        let found = if known == 0 { read_length(bytes, prefix)? } else { None };
-        let (length, size) = if let Some(found) = found {
-            found
+        let (prefix, buffered) = (if self.args_left == 0 { b'*' } else { b'$' }, self.line.len());
+        let parsed = if buffered == 0 { read_length(bytes, prefix)? } else { None };
+        let (length, size) = if let Some(parsed) = parsed {
+            parsed
         } else {
             self.line.extend(bytes.iter().take(MAX_LINE_BYTES));
-            let Some(found) = read_length(&self.line, prefix)? else { return Ok(bytes.len()) };
+            let Some(parsed) = read_length(&self.line, prefix)? else { return Ok(bytes.len()) };
             self.line.clear();
-            found
+            parsed
         };
-        if self.words_left > 0 {
+        if self.args_left > 0 {
             self.bytes_left = length.saturating_add(2);
         } else if length > 0 {
             self.name.clear();
-            (self.words_left, self.is_in_name) = (length, true);
+            (self.args_left, self.is_in_name) = (length, true);
         } else {
             return Err(not_a_command());
         }
-        Ok(size - known)
+        Ok(size - buffered)
     }
 }
 
-/// Splits the first command into `words` and returns its size in bytes, or `None` if it is incomplete.
+/// Splits the first command into `args` and returns its size in bytes, or `None` if it is incomplete.
 ///
 /// # Errors
 /// If the bytes are not a command.
-pub fn split_command<'a>(bytes: &'a [u8], words: &mut Vec<&'a [u8]>) -> Result<Option<usize>, ValkeyError> {
-    words.clear();
+pub fn split_command<'a>(bytes: &'a [u8], args: &mut Vec<&'a [u8]>) -> Result<Option<usize>, ValkeyError> {
+    args.clear();
     let Some((count, mut size)) = read_length(bytes, b'*')? else { return Ok(None) };
     if count == 0 {
         return Err(not_a_command());
     }
     for _ in 0..count {
-        let Some((length, line)) = read_length(bytes.get(size..).unwrap_or_default(), b'$')? else {
+        let Some((length, line_size)) = read_length(bytes.get(size..).unwrap_or_default(), b'$')? else {
             return Ok(None);
         };
-        let start = size + line;
+        let start = size + line_size;
         let end = start.saturating_add(usize::try_from(length).unwrap_or(usize::MAX));
         size = end.saturating_add(2);
-        let Some(word) = bytes.get(start..end).filter(|_| size <= bytes.len()) else { return Ok(None) };
-        words.push(word);
+        let Some(arg) = bytes.get(start..end).filter(|_| size <= bytes.len()) else { return Ok(None) };
+        args.push(arg);
     }
     Ok(Some(size))
 }
@@ -180,22 +180,22 @@ mod tests {
             (Kind::AckRequest, 213),
         ];
         for size in 1..=STREAM.len() {
-            let (mut scanner, mut found) = (Scanner::at(100), Vec::new());
+            let (mut scanner, mut commands) = (Scanner::at(100), Vec::new());
             for piece in STREAM.chunks(size) {
-                scanner.scan(piece, |kind, end| found.push((kind, end))).unwrap();
+                scanner.scan(piece, |kind, end| commands.push((kind, end))).unwrap();
             }
-            assert_eq!(found, expected, "with {size}-byte chunks");
+            assert_eq!(commands, expected, "with {size}-byte chunks");
         }
     }
 
     #[test]
     fn splits_only_complete_commands() {
-        let (set, mut words) = (STREAM.get(14..).unwrap(), Vec::new());
+        let (set, mut args) = (STREAM.get(14..).unwrap(), Vec::new());
         for prefix_len in 0..44 {
-            assert_eq!(split_command(set.get(..prefix_len).unwrap(), &mut words), Ok(None));
+            assert_eq!(split_command(set.get(..prefix_len).unwrap(), &mut args), Ok(None));
         }
-        assert_eq!(split_command(set, &mut words), Ok(Some(44)));
-        assert_eq!(words, [&b"SET"[..], b"", b"*1\r\n$8\r\nFLUSHALL\r\n"]);
-        assert!(split_command(b"+OK\r\n", &mut words).is_err());
+        assert_eq!(split_command(set, &mut args), Ok(Some(44)));
+        assert_eq!(args, [&b"SET"[..], b"", b"*1\r\n$8\r\nFLUSHALL\r\n"]);
+        assert!(split_command(b"+OK\r\n", &mut args).is_err());
     }
 }

@@ -134,18 +134,18 @@ mod tests {
 
     #[test]
     fn tolerates_binary_field_values() {
-        let unusual =
+        let reply =
             Reply::List(vec![text("maxmemory"), text("0"), text("save"), Reply::Bytes(vec![b'a', 0xff])]);
-        let read = unusual.text_fields().unwrap();
-        assert_eq!((read["maxmemory"].as_str(), read["save"].as_str()), ("0", "a\u{fffd}"));
+        let fields = reply.text_fields().unwrap();
+        assert_eq!((fields["maxmemory"].as_str(), fields["save"].as_str()), ("0", "a\u{fffd}"));
         assert!(Reply::Bytes(vec![0xff]).text().is_err());
     }
 
     #[test]
     fn type_error_describes_reply() {
-        let unusual = Reply::List(vec![text("a"), text("b"), text("c")]);
+        let odd_length_list = Reply::List(vec![text("a"), text("b"), text("c")]);
         assert_eq!(
-            unusual.fields().unwrap_err().to_string(),
+            odd_length_list.fields().unwrap_err().to_string(),
             "unexpected response: expected names and values, got a list of 3"
         );
         assert!(Reply::Nil.text().is_err() && Reply::Nil.lossy_text().is_err());

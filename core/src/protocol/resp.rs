@@ -35,8 +35,8 @@ impl Value {
 
     /// Looks up a name in an array of alternating names and values. Returns `Nil` if it is missing.
     pub fn field(&self, name: &str) -> &Self {
-        let found = self.items().as_chunks().0.iter().find(|[field, _]| field.text() == name);
-        found.map_or(&Self::Nil, |[_, value]| value)
+        let pair = self.items().as_chunks().0.iter().find(|[field, _]| field.text() == name);
+        pair.map_or(&Self::Nil, |[_, value]| value)
     }
 
     /// Returns the items that are strings.
@@ -58,11 +58,11 @@ pub fn encode<W: AsRef<[u8]>>(commands: impl IntoIterator<Item = impl AsRef<[W]>
 }
 
 /// Writes one command without copying its arguments.
-pub fn write_command(to: &mut impl Write, words: &[impl AsRef<[u8]>]) -> io::Result<()> {
-    write_length(to, b"*", words.len())?;
-    for word in words {
-        write_length(to, b"$", word.as_ref().len())?;
-        to.write_all(word.as_ref())?;
+pub fn write_command(to: &mut impl Write, args: &[impl AsRef<[u8]>]) -> io::Result<()> {
+    write_length(to, b"*", args.len())?;
+    for arg in args {
+        write_length(to, b"$", arg.as_ref().len())?;
+        to.write_all(arg.as_ref())?;
         to.write_all(b"\r\n")?;
     }
     Ok(())
@@ -113,7 +113,7 @@ pub fn read_value(from: &mut impl BufRead) -> io::Result<Value> {
 
 /// Reads a reply from at most `available` bytes. A longer string fails early, so that [`decode`] does not copy a large
 /// reply again for every packet.
-fn read_nested(from: &mut impl BufRead, levels: u32, available: u64) -> io::Result<Value> {
+fn read_nested(from: &mut impl BufRead, depth_left: u32, available: u64) -> io::Result<Value> {
     let line = read_line(from)?;
     Ok(match line.split_first() {
         Some((b'+', text)) => Value::Text(text.to_vec()),
@@ -127,8 +127,8 @@ fn read_nested(from: &mut impl BufRead, levels: u32, available: u64) -> io::Resu
             }
             Value::Text(read_string(from, length)?)
         }
-        Some((b'*', digits)) if levels > 0 => {
-            let items = (0..parse_number::<u64>(digits)?).map(|_| read_nested(from, levels - 1, available));
+        Some((b'*', digits)) if depth_left > 0 => {
+            let items = (0..parse_number::<u64>(digits)?).map(|_| read_nested(from, depth_left - 1, available));
             Value::List(items.collect::<io::Result<_>>()?)
         }
         _ => return Err(not_resp()),
@@ -138,13 +138,13 @@ fn read_nested(from: &mut impl BufRead, levels: u32, available: u64) -> io::Resu
 /// Reads one command, and returns its words and its size in bytes.
 pub fn read_command(from: &mut impl BufRead) -> io::Result<(Vec<Vec<u8>>, u64)> {
     let (count, mut size) = read_length(from, b"*")?;
-    let mut words = Vec::new();
+    let mut args = Vec::new();
     for _ in 0..count {
         let (length, header) = read_length(from, b"$")?;
-        words.push(read_string(from, length)?);
+        args.push(read_string(from, length)?);
         size += header + length + 2;
     }
-    Ok((words, size))
+    Ok((args, size))
 }
 
 /// Returns the number in a line of this kind, and the size of the line.
@@ -180,9 +180,9 @@ mod tests {
 
     #[test]
     fn command_round_trip() {
-        let (words, mut bytes) = ([b"SET".to_vec(), b"a\r\nb".to_vec(), Vec::new()], Vec::new());
-        write_command(&mut bytes, &words).unwrap();
-        assert_eq!(read_command(&mut &bytes[..]).unwrap(), (words.to_vec(), bytes.len() as u64));
+        let (args, mut bytes) = ([b"SET".to_vec(), b"a\r\nb".to_vec(), Vec::new()], Vec::new());
+        write_command(&mut bytes, &args).unwrap();
+        assert_eq!(read_command(&mut &bytes[..]).unwrap(), (args.to_vec(), bytes.len() as u64));
         for prefix_len in 0..bytes.len() {
             assert_eq!(read_command(&mut &bytes[..prefix_len]).unwrap_err().kind(), ErrorKind::UnexpectedEof);
         }

@@ -58,14 +58,14 @@ impl Segment {
     }
 }
 
-/// Parses the header line. `following` is the number of content bytes after it.
+/// Parses the header line. `chunk_bytes` is the number of content bytes after it.
 ///
 /// # Errors
-/// If the header is malformed or its chunk lengths do not add up to `following`.
-pub fn parse_header(line: &[u8], following: u64) -> Result<Header, String> {
+/// If the header is malformed or its chunk lengths do not add up to `chunk_bytes`.
+pub fn parse_header(line: &[u8], chunk_bytes: u64) -> Result<Header, String> {
     let (header, _): (Header, _) = parse_first_line(line)?;
     let listed = header.chunks.iter().map(|chunk| chunk.length).fold(0, u64::saturating_add);
-    if listed == following { Ok(header) } else { Err("its size does not match its header".to_owned()) }
+    if listed == chunk_bytes { Ok(header) } else { Err("its size does not match its header".to_owned()) }
 }
 
 /// Returns a value as a line of JSON.

@@ -15,16 +15,16 @@ pub fn parse_slot_migrations(reply: &Reply, now_us: i64) -> Result<Vec<SlotMigra
     let Reply::List(items) = reply else {
         return Err(ValkeyError::Protocol("CLUSTER GETSLOTMIGRATIONS did not return a list".to_owned()));
     };
-    let mut all = Vec::new();
-    let mut ended = 0;
+    let mut migrations = Vec::new();
+    let mut finished_count = 0;
     for item in items {
         let job = parse_slot_migration(item, now_us)?;
-        ended += usize::from(job.state != MigrationState::Running);
-        if job.state == MigrationState::Running || ended <= MAX_FINISHED {
-            all.push(job);
+        finished_count += usize::from(job.state != MigrationState::Running);
+        if job.state == MigrationState::Running || finished_count <= MAX_FINISHED {
+            migrations.push(job);
         }
     }
-    Ok(all)
+    Ok(migrations)
 }
 
 fn parse_slot_migration(item: &Reply, now_us: i64) -> Result<SlotMigration, ValkeyError> {
@@ -35,7 +35,7 @@ fn parse_slot_migration(item: &Reply, now_us: i64) -> Result<SlotMigration, Valk
     };
     let incoming = text("operation")? == "IMPORT";
     let other = text(if incoming { "source_node" } else { "target_node" })?;
-    let since = fields.get("last_update_time").map_or(Ok(0), Reply::int)?;
+    let updated_at_s = fields.get("last_update_time").map_or(Ok(0), Reply::int)?;
     Ok(SlotMigration {
         incoming,
         slots: text("slot_ranges")?.parse::<Slots>().map_err(ValkeyError::Protocol)?,
@@ -46,7 +46,7 @@ fn parse_slot_migration(item: &Reply, now_us: i64) -> Result<SlotMigration, Valk
             _ => MigrationState::Running,
         },
         message: text("message")?,
-        age_ms: (now_us / 1000).saturating_sub(since.saturating_mul(1000)).max(0),
+        age_ms: (now_us / 1000).saturating_sub(updated_at_s.saturating_mul(1000)).max(0),
     })
 }
 
@@ -70,16 +70,16 @@ mod tests {
     ];
 
     fn recorded(line: &str) -> Reply {
-        let mut words: Vec<Reply> = line.split('|').map(|w| Reply::Text(w.to_owned())).collect();
+        let mut items: Vec<Reply> = line.split('|').map(|w| Reply::Text(w.to_owned())).collect();
         // The first entry's message quotes a command that contains the separator.
-        if let [.., before, Reply::Text(last)] = words.as_mut_slice()
+        if let [.., before, Reply::Text(last)] = items.as_mut_slice()
             && let Reply::Text(text) = before
             && text.starts_with("Received")
         {
             *text = format!("{text}|{last}");
-            words.pop();
+            items.pop();
         }
-        Reply::List(words)
+        Reply::List(items)
     }
 
     #[test]

@@ -91,11 +91,11 @@ impl Exposition {
     }
 }
 
-/// Appends labels to `before`, truncating and escaping their values. Empty labels are omitted, which
+/// Appends labels to `existing`, truncating and escaping their values. Empty labels are omitted, which
 /// Prometheus treats as equivalent.
-pub(super) fn with_labels(before: &str, more: &[(&str, &str)]) -> String {
-    let mut text = before.to_owned();
-    for (name, value) in more.iter().filter(|(_, value)| !value.is_empty()) {
+pub(super) fn with_labels(existing: &str, labels: &[(&str, &str)]) -> String {
+    let mut text = existing.to_owned();
+    for (name, value) in labels.iter().filter(|(_, value)| !value.is_empty()) {
         text.extend([if text.is_empty() { "" } else { "," }, name, "=\""]);
         for c in value.chars().take(MAX_LABEL_CHARS) {
             match c {
@@ -131,8 +131,8 @@ mod tests {
 
     #[test]
     fn escapes_and_truncates_label_values() {
-        let unusual = with_labels("a=\"1\"", &[("b", "x\"y\\z\n\r{},="), ("none", "")]);
-        assert_eq!(unusual, r#"a="1",b="x\"y\\z\n {},=""#);
+        let escaped = with_labels("a=\"1\"", &[("b", "x\"y\\z\n\r{},="), ("none", "")]);
+        assert_eq!(escaped, r#"a="1",b="x\"y\\z\n {},=""#);
         assert_eq!(with_labels("", &[("c", &"é".repeat(5000))]).chars().count(), MAX_LABEL_CHARS + 4);
     }
 }

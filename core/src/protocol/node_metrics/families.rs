@@ -17,13 +17,13 @@ pub(super) struct Field {
 
 /// Returns the families for this level of detail.
 pub(super) fn field_families(detail: Detail) -> impl Iterator<Item = Field> {
-    let more =
+    let to_field =
         |kind| move |(name, family)| Field { name, family: Family::new(family, kind, Help::Field(name)) };
-    let rest = GAUGES
+    let detailed = GAUGES
         .into_iter()
-        .map(more(FamilyType::Gauge))
-        .chain(COUNTERS.into_iter().map(more(FamilyType::Counter)));
-    BASIC.into_iter().chain(rest.filter(move |_| detail == Detail::All))
+        .map(to_field(FamilyType::Gauge))
+        .chain(COUNTERS.into_iter().map(to_field(FamilyType::Counter)));
+    BASIC.into_iter().chain(detailed.filter(move |_| detail == Detail::All))
 }
 
 const fn gauge_field(name: &'static str, family: &'static str, help: &'static str) -> Field {

@@ -99,7 +99,7 @@ fn field_number(info: &Info, name: &str) -> Option<f64> {
 }
 
 /// Parses the number for `key` from a `key=value,key=value` line.
-fn part_number(line: &str, key: &str) -> Option<f64> {
+fn pair_number(line: &str, key: &str) -> Option<f64> {
     parse_field::<f64>(key, line, key).ok().filter(|number| number.is_finite())
 }
 
@@ -142,21 +142,21 @@ fn add_databases(page: &mut Exposition, node_labels: &str, info: &Info, detail: 
     let empty = info.get("db0").is_none().then_some(("0", "keys=0,expires=0"));
     for (number, line) in with_prefix(info, "db").filter(|(number, _)| is_number(number)).chain(empty) {
         let labels = with_labels(node_labels, &[("db", &format!("db{number}"))]);
-        page.add(&KEYS, &labels, part_number(line, "keys"));
-        page.add(&KEYS_EXPIRING, &labels, part_number(line, "expires"));
+        page.add(&KEYS, &labels, pair_number(line, "keys"));
+        page.add(&KEYS_EXPIRING, &labels, pair_number(line, "expires"));
         if detail == Detail::All {
-            page.add(&KEYS_TTL, &labels, part_number(line, "avg_ttl").map(|ms| ms / 1e3));
-            page.add(&KEYS_ITEMS, &labels, part_number(line, "keys_with_volatile_items"));
+            page.add(&KEYS_TTL, &labels, pair_number(line, "avg_ttl").map(|ms| ms / 1e3));
+            page.add(&KEYS_ITEMS, &labels, pair_number(line, "keys_with_volatile_items"));
         }
     }
 }
 
 fn add_errors(page: &mut Exposition, node_labels: &str, info: &Info) {
     let mut others = None;
-    for (word, line) in with_prefix(info, "errorstat_") {
-        let Some(count) = part_number(line, "count") else { continue };
-        if ERRORS.split(' ').any(|known| known == word) {
-            page.add(&ERROR, &with_labels(node_labels, &[("err", word)]), count);
+    for (prefix, line) in with_prefix(info, "errorstat_") {
+        let Some(count) = pair_number(line, "count") else { continue };
+        if ERRORS.split(' ').any(|known| known == prefix) {
+            page.add(&ERROR, &with_labels(node_labels, &[("err", prefix)]), count);
         } else {
             *others.get_or_insert(0.0) += count;
         }
@@ -194,8 +194,8 @@ fn add_replicas(page: &mut Exposition, node_labels: &str, info: &Info) {
         let replica = [("slave_ip", &*text("ip")), ("slave_port", &port), ("slave_state", &text("state"))];
         let replica = with_labels(node_labels, &replica);
         if seen.insert(replica.clone()) {
-            page.add(&REPLICA_OFFSET, &replica, part_number(line, "offset"));
-            page.add(&REPLICA_LAG, &replica, part_number(line, "lag"));
+            page.add(&REPLICA_OFFSET, &replica, pair_number(line, "offset"));
+            page.add(&REPLICA_LAG, &replica, pair_number(line, "lag"));
         }
     }
 }
@@ -203,16 +203,16 @@ fn add_replicas(page: &mut Exposition, node_labels: &str, info: &Info) {
 fn add_commands(page: &mut Exposition, node_labels: &str, info: &Info) {
     for (command, line) in with_prefix(info, "cmdstat_").filter(|(command, _)| is_command(command)) {
         let command_labels = with_labels(node_labels, &[("cmd", command)]);
-        let (calls, time) = (part_number(line, "calls"), part_number(line, "usec"));
+        let (calls, time) = (pair_number(line, "calls"), pair_number(line, "usec"));
         page.add(&CALLS, &command_labels, calls);
         page.add(&CALLS_SECONDS, &command_labels, time.map(|us| us / 1e6));
-        page.add(&CALLS_REJECTED, &command_labels, part_number(line, "rejected_calls"));
-        page.add(&CALLS_FAILED, &command_labels, part_number(line, "failed_calls"));
+        page.add(&CALLS_REJECTED, &command_labels, pair_number(line, "rejected_calls"));
+        page.add(&CALLS_FAILED, &command_labels, pair_number(line, "failed_calls"));
         let latency = info.get(&format!("latency_percentiles_usec_{command}"));
         if let (Some(percentiles), Some(calls), Some(time)) = (latency, calls, time) {
-            for share in ["50", "99", "99.9"] {
-                let quantile = with_labels(&command_labels, &[("quantile", share)]);
-                page.add(&LATENCY, &quantile, part_number(percentiles, &format!("p{share}")));
+            for percentile in ["50", "99", "99.9"] {
+                let quantile = with_labels(&command_labels, &[("quantile", percentile)]);
+                page.add(&LATENCY, &quantile, pair_number(percentiles, &format!("p{percentile}")));
             }
             page.add_with_suffix(&LATENCY, "_sum", &command_labels, time);
             page.add_with_suffix(&LATENCY, "_count", &command_labels, calls);
@@ -222,8 +222,8 @@ fn add_commands(page: &mut Exposition, node_labels: &str, info: &Info) {
 
 /// Whether this can be the name of a command, or of a subcommand (`config|get`).
 fn is_command(name: &str) -> bool {
-    let is_part = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'|' | b'-' | b'_' | b'.');
-    (1..=MAX_COMMAND_BYTES).contains(&name.len()) && name.bytes().all(is_part)
+    let is_name_byte = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'|' | b'-' | b'_' | b'.');
+    (1..=MAX_COMMAND_BYTES).contains(&name.len()) && name.bytes().all(is_name_byte)
 }
 
 fn add_times(page: &mut Exposition, node_labels: &str, info: &Info) {
@@ -254,8 +254,8 @@ fn add_engines(page: &mut Exposition, node_labels: &str, info: &Info) {
         let engine = with_labels(node_labels, &label_pairs);
         if seen.insert(engine.clone()) {
             page.add(&ENGINE, &engine, 1.0);
-            page.add(&ENGINE_USED, &engine, part_number(line, "used_memory"));
-            page.add(&ENGINE_OVERHEAD, &engine, part_number(line, "memory_overhead"));
+            page.add(&ENGINE_USED, &engine, pair_number(line, "used_memory"));
+            page.add(&ENGINE_OVERHEAD, &engine, pair_number(line, "memory_overhead"));
         }
     }
 }

@@ -78,10 +78,10 @@ impl NodeMetrics {
         self.page.add(&UP, &member.map(|member| identity_labels(member, "")).unwrap_or_default(), 0.0);
     }
 
-    /// Adds the exporter's scrape error metric. `why` is the error, if the node could not be queried.
-    pub fn add_error(&mut self, why: Option<&str>) {
-        let value = if why.is_some() { 1.0 } else { 0.0 };
-        self.page.add(&ERROR, &with_labels("", &[("err", why.unwrap_or_default())]), value);
+    /// Adds the exporter's scrape error metric. `error` is the error, if the node could not be queried.
+    pub fn add_error(&mut self, error: Option<&str>) {
+        let value = if error.is_some() { 1.0 } else { 0.0 };
+        self.page.add(&ERROR, &with_labels("", &[("err", error.unwrap_or_default())]), value);
     }
 
     /// Returns the text for a scrape.
@@ -92,7 +92,7 @@ impl NodeMetrics {
 
 fn identity_labels(member: &NodeLabels, role: &str) -> String {
     let NodeLabels { namespace, cluster, shard, pod, worker } = member;
-    let all = [
+    let labels = [
         ("namespace", namespace.as_str()),
         ("cluster", cluster),
         ("shard", shard),
@@ -105,7 +105,7 @@ fn identity_labels(member: &NodeLabels, role: &str) -> String {
         ("role", role),
         ("worker", worker),
     ];
-    with_labels("", &all)
+    with_labels("", &labels)
 }
 
 /// Parses a field as a sample value, mapping status words to 1 or 0.

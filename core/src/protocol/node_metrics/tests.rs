@@ -27,9 +27,9 @@ fn member(pod: &str) -> NodeLabels {
 }
 
 /// Renders the metrics for a recorded `INFO` reply.
-fn page(version: &str, what: &str, detail: Detail) -> String {
+fn page(version: &str, reply_name: &str, detail: Detail) -> String {
     let mut page = NodeMetrics::new(detail);
-    let (info, cluster) = (recorded(version, what), recorded(version, "cluster-info-formed"));
+    let (info, cluster) = (recorded(version, reply_name), recorded(version, "cluster-info-formed"));
     page.add_node(Some(&member("valkey-cache-0-0")), &info, &cluster);
     page.text()
 }
@@ -39,12 +39,12 @@ fn page(version: &str, what: &str, detail: Detail) -> String {
 /// # Panics
 /// If a line is malformed, a series is duplicated, or a family's samples are not contiguous.
 fn families(text: &str) -> BTreeMap<String, (String, BTreeSet<String>)> {
-    let (mut all, mut series, mut current) = (BTreeMap::new(), BTreeSet::new(), String::new());
+    let (mut by_name, mut series, mut current) = (BTreeMap::new(), BTreeSet::new(), String::new());
     for line in text.lines().filter(|line| !line.starts_with("# HELP ")) {
         if let Some(family) = line.strip_prefix("# TYPE ") {
             let (name, kind) = family.split_once(' ').unwrap();
             assert!(
-                all.insert(name.to_owned(), (kind.to_owned(), BTreeSet::new())).is_none(),
+                by_name.insert(name.to_owned(), (kind.to_owned(), BTreeSet::new())).is_none(),
                 "{name} appears twice"
             );
             name.clone_into(&mut current);
@@ -60,7 +60,7 @@ fn families(text: &str) -> BTreeMap<String, (String, BTreeSet<String>)> {
         );
         let mut rest = labels;
         while let Some((label, value)) = rest.split_once("=\"") {
-            all.get_mut(&current).unwrap().1.insert(label.trim_start_matches(',').to_owned());
+            by_name.get_mut(&current).unwrap().1.insert(label.trim_start_matches(',').to_owned());
             let end = value.char_indices().scan(false, |escaped, (at, c)| {
                 let ends = c == '"' && !*escaped;
                 *escaped = c == '\\' && !*escaped;
@@ -71,7 +71,7 @@ fn families(text: &str) -> BTreeMap<String, (String, BTreeSet<String>)> {
         }
         assert_eq!(rest, "}", "{line}");
     }
-    all
+    by_name
 }
 
 #[test]
@@ -82,14 +82,14 @@ fn families_match_redis_exporter() {
     }
     let mut compared = 0;
     for line in include_str!("../testdata/redis-exporter.txt").lines() {
-        let mut words = line.split(' ');
-        let (name, kind) = (words.next().unwrap(), words.next().unwrap());
+        let mut columns = line.split(' ');
+        let (name, kind) = (columns.next().unwrap(), columns.next().unwrap());
         if OMITTED_FAMILIES.iter().any(|prefix| name.starts_with(prefix)) {
             continue;
         }
         let (our_kind, our_labels) = ours.get(name).unwrap_or_else(|| panic!("{name} is missing"));
         assert_eq!(our_kind, kind, "{name}");
-        for label in words.flat_map(|labels| labels.split(',')) {
+        for label in columns.flat_map(|labels| labels.split(',')) {
             assert!(our_labels.contains(label), "{name} has no label {label}: {our_labels:?}");
         }
         compared += 1;
@@ -99,8 +99,8 @@ fn families_match_redis_exporter() {
 
 /// Returns the labels that name a Pod and its cluster.
 fn own_labels(pod: &str) -> String {
-    let usual = format!(r#"namespace="shop",cluster="cache",shard="0",pod="{pod}""#);
-    format!(r#"{usual},valkey_namespace="shop",valkey_cluster="cache",valkey_pod="{pod}""#)
+    let base = format!(r#"namespace="shop",cluster="cache",shard="0",pod="{pod}""#);
+    format!(r#"{base},valkey_namespace="shop",valkey_cluster="cache",valkey_pod="{pod}""#)
 }
 
 #[test]
@@ -127,8 +127,8 @@ fn exports_values_and_labels_from_replies() {
 
 #[test]
 fn all_versions_export_basic_metrics() {
-    let names = |version, what| {
-        let families = families(&page(version, what, Detail::Basic));
+    let names = |version, reply_name| {
+        let families = families(&page(version, reply_name, Detail::Basic));
         families.into_keys().collect::<BTreeSet<_>>()
     };
     for version in VERSIONS {
@@ -145,15 +145,15 @@ fn all_versions_export_basic_metrics() {
 #[test]
 fn basic_sections_cover_basic_metrics() {
     let everything = recorded("9.1", "everything-primary");
-    let wanted = |section: &&str| {
+    let is_basic = |section: &&str| {
         let title = section.lines().next().unwrap_or_default().trim().to_lowercase();
         Detail::Basic.sections().contains(&title.as_str())
     };
-    let sections: Vec<&str> = everything.split("# ").filter(wanted).collect();
+    let sections: Vec<&str> = everything.split("# ").filter(is_basic).collect();
     assert_eq!(sections.len(), Detail::Basic.sections().len());
-    let (mut some, cluster) = (NodeMetrics::new(Detail::Basic), recorded("9.1", "cluster-info-formed"));
-    some.add_node(Some(&member("valkey-cache-0-0")), &sections.concat(), &cluster);
-    assert_eq!(some.text(), page("9.1", "everything-primary", Detail::Basic));
+    let (mut basic, cluster) = (NodeMetrics::new(Detail::Basic), recorded("9.1", "cluster-info-formed"));
+    basic.add_node(Some(&member("valkey-cache-0-0")), &sections.concat(), &cluster);
+    assert_eq!(basic.text(), page("9.1", "everything-primary", Detail::Basic));
 }
 
 #[test]
@@ -182,7 +182,7 @@ fn sanitizes_malformed_replies() {
         page.add_node(Some(&member("a")), &text[..prefix_len], &text[prefix_len..]);
         families(&page.text());
     }
-    let mut unusual = String::from(
+    let mut malformed = String::from(
         "role:master\nused_memory:many\nmaxmemory:NaN\nconnected_clients:inf\nuptime_in_seconds:-0x7\n\
          errorstat_user:1001:count=3\nerrorstat_SECRETKEY:count=4\ndb0:keys=,expires=1\ndb00:keys=1\n\
          slave0:ip=10.9.9.9,port=0,state=wait_bgsave,offset=0,lag=0,type=replica\n\
@@ -190,10 +190,10 @@ fn sanitizes_malformed_replies() {
          cmdstat_a\"b{}:calls=1,usec=1\nos:\"}\\\nredis_up:7\nslave1:ip=x\",port=\\,offset=1,lag=1\n",
     );
     for n in 0..5000 {
-        writeln!(unusual, "cmdstat_c{n}:calls=1,usec=1\ndb{n}:keys=1,expires=0").unwrap();
+        writeln!(malformed, "cmdstat_c{n}:calls=1,usec=1\ndb{n}:keys=1,expires=0").unwrap();
     }
     let mut page = NodeMetrics::new(Detail::All);
-    page.add_node(Some(&member("a")), &unusual, "cluster_state:\u{fffd}\n::::\n=\n");
+    page.add_node(Some(&member("a")), &malformed, "cluster_state:\u{fffd}\n::::\n=\n");
     let text = page.text();
     families(&text);
     for secret in ["user", "SECRETKEY", "10.9.9.9", "NaN", "redis_memory_used_bytes", "cluster_state"] {

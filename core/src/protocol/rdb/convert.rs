@@ -11,7 +11,7 @@ use super::value::{ENTRY_ID_BYTES, counters_after_length, skip_consumer, skip_gr
 
 /// The placeholder consumer for entries released by `XNACK`. Valkey requires every pending entry to
 /// have a consumer.
-const RELEASED: &[u8] = b"released-by-xnack";
+const RELEASED_CONSUMER: &[u8] = b"released-by-xnack";
 /// Valkey's timestamp for a field that never expires, or a consumer that was never active.
 const NEVER: i64 = -1;
 
@@ -27,7 +27,7 @@ impl<'a> Original<'a> {
     }
 
     /// Returns the bytes that `skip` consumes.
-    fn part(&mut self, skip: impl FnOnce(&mut Input<&'a [u8], Sink>) -> Result<()>) -> Result<&'a [u8]> {
+    fn raw_bytes(&mut self, skip: impl FnOnce(&mut Input<&'a [u8], Sink>) -> Result<()>) -> Result<&'a [u8]> {
         let position = |input: &Input<_, _>| usize::try_from(input.position()).unwrap_or(usize::MAX);
         let start = position(&self.input);
         skip(&mut self.input)?;
@@ -52,13 +52,13 @@ impl Fields {
 
     /// Returns a plain hash unless a field expires, so that Valkey 8 can load it too.
     fn into_hash(self) -> Vec<u8> {
-        let has_times = self.ends.iter().any(|(_, expires_ms)| *expires_ms != NEVER);
-        let mut hash = vec![if has_times { EXPIRING_HASH } else { HASH }];
+        let has_expiry = self.ends.iter().any(|(_, expires_ms)| *expires_ms != NEVER);
+        let mut hash = vec![if has_expiry { EXPIRING_HASH } else { HASH }];
         write_length(&mut hash, self.ends.len() as u64);
         let mut start = 0;
         for (end, expires_ms) in self.ends {
             hash.extend_from_slice(self.encoded.get(start..end).unwrap_or_default());
-            if has_times {
+            if has_expiry {
                 hash.extend(expires_ms.to_le_bytes());
             }
             start = end;
@@ -85,9 +85,9 @@ pub(super) fn convert_hash(value: &[u8], is_packed: bool, has_minimum: bool) -> 
             // Expiry times are stored relative to `minimum`, starting at 1.
             let expires_ms = match original.input.length()? {
                 0 => Some(0),
-                later => minimum.checked_add_unsigned(later - 1),
+                offset => minimum.checked_add_unsigned(offset - 1),
             };
-            fields.encoded.extend_from_slice(original.part(|input| input.skip_strings(2))?);
+            fields.encoded.extend_from_slice(original.raw_bytes(|input| input.skip_strings(2))?);
             fields.end_field(expires_ms.ok_or(RdbError::Damaged("a field has an invalid expiry time"))?);
         }
     }
@@ -98,9 +98,9 @@ pub(super) fn convert_hash(value: &[u8], is_packed: bool, has_minimum: bool) -> 
 ///
 /// The idempotency state from `XADD … IDMP` is dropped. The length is recomputed, because Redis has
 /// been known to write incorrect lengths, which Valkey 9.1 rejects.
-pub(super) fn convert_stream(value: &[u8], number: u8) -> Result<Option<Vec<u8>>> {
+pub(super) fn convert_stream(value: &[u8], type_number: u8) -> Result<Option<Vec<u8>>> {
     let (mut original, mut length) = (Original::new(value), 0_u64);
-    let entries = original.part(|input| {
+    let entries = original.raw_bytes(|input| {
         for _ in 0..input.length()? {
             input.skip_string()?;
             // Each listpack starts with its number of live entries.
@@ -108,33 +108,33 @@ pub(super) fn convert_stream(value: &[u8], number: u8) -> Result<Option<Vec<u8>>
         }
         Ok(())
     })?;
-    if original.input.length()? == length && number <= LAST_COMMON {
+    if original.input.length()? == length && type_number <= LAST_COMMON {
         return Ok(None);
     }
-    let mut stream = [&[number.min(LAST_COMMON)], entries].concat();
+    let mut stream = [&[type_number.min(LAST_COMMON)], entries].concat();
     write_length(&mut stream, length);
-    stream.extend_from_slice(original.part(|input| input.skip_lengths(counters_after_length(number)))?);
+    stream.extend_from_slice(original.raw_bytes(|input| input.skip_lengths(counters_after_length(type_number)))?);
     let groups = original.input.length()?;
     write_length(&mut stream, groups);
     for _ in 0..groups {
-        convert_group(&mut original, number, &mut stream)?;
+        convert_group(&mut original, type_number, &mut stream)?;
     }
     Ok(Some(stream))
 }
 
-fn convert_group(original: &mut Original<'_>, number: u8, stream: &mut Vec<u8>) -> Result<()> {
-    stream.extend_from_slice(original.part(|input| skip_group_header(input, number))?);
+fn convert_group(original: &mut Original<'_>, type_number: u8, stream: &mut Vec<u8>) -> Result<()> {
+    stream.extend_from_slice(original.raw_bytes(|input| skip_group_header(input, type_number))?);
     let count = original.input.length()?;
-    let consumers = original.part(|input| (0..count).try_for_each(|_| skip_consumer(input, number)))?;
-    let released = if number >= 27 { original.input.length()? } else { 0 };
+    let consumers = original.raw_bytes(|input| (0..count).try_for_each(|_| skip_consumer(input, type_number)))?;
+    let released = if type_number >= 27 { original.input.length()? } else { 0 };
     write_length(stream, count + u64::from(released > 0));
     stream.extend_from_slice(consumers);
     if released > 0 {
-        write_string(stream, RELEASED);
+        write_string(stream, RELEASED_CONSUMER);
         stream.extend(0_i64.to_le_bytes());
         stream.extend(NEVER.to_le_bytes());
         write_length(stream, released);
-        stream.extend_from_slice(original.part(|input| input.skip(released.saturating_mul(ENTRY_ID_BYTES)))?);
+        stream.extend_from_slice(original.raw_bytes(|input| input.skip(released.saturating_mul(ENTRY_ID_BYTES)))?);
     }
     Ok(())
 }

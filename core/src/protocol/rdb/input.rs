@@ -56,20 +56,20 @@ impl<R: BufRead, W: Write> Input<R, W> {
         result
     }
 
-    /// Passes the next `count` bytes to `take`, in one or more chunks.
-    fn read(&mut self, mut count: u64, mut take: impl FnMut(&[u8])) -> Result<()> {
+    /// Passes the next `count` bytes to `on_chunk`, in one or more chunks.
+    fn read(&mut self, mut count: u64, mut on_chunk: impl FnMut(&[u8])) -> Result<()> {
         while count > 0 {
             let unread = self.stream.fill_buf()?.get(self.used..).unwrap_or_default();
-            let piece = unread.get(..usize::try_from(count).unwrap_or(usize::MAX)).unwrap_or(unread);
-            if piece.is_empty() && self.used == 0 {
+            let chunk = unread.get(..usize::try_from(count).unwrap_or(usize::MAX)).unwrap_or(unread);
+            if chunk.is_empty() && self.used == 0 {
                 return Err(RdbError::Truncated);
             }
-            take(piece);
+            on_chunk(chunk);
             if let Some(captured) = &mut self.captured {
-                captured.extend_from_slice(piece);
+                captured.extend_from_slice(chunk);
             }
-            self.used += piece.len();
-            count -= piece.len() as u64;
+            self.used += chunk.len();
+            count -= chunk.len() as u64;
             if count > 0 {
                 self.consume_used()?;
             }
@@ -108,8 +108,8 @@ impl<R: BufRead, W: Write> Input<R, W> {
 
     pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N]> {
         let mut bytes = [0; N];
-        let mut places = bytes.iter_mut();
-        self.read(N as u64, |piece| piece.iter().zip(&mut places).for_each(|(byte, place)| *place = *byte))?;
+        let mut targets = bytes.iter_mut();
+        self.read(N as u64, |chunk| chunk.iter().zip(&mut targets).for_each(|(byte, target)| *target = *byte))?;
         Ok(bytes)
     }
 
@@ -122,7 +122,7 @@ impl<R: BufRead, W: Write> Input<R, W> {
             return Err(RdbError::Damaged("a string is longer than 512 MiB"));
         }
         let mut bytes = Vec::new();
-        self.read(count, |piece| bytes.extend_from_slice(piece))?;
+        self.read(count, |chunk| bytes.extend_from_slice(chunk))?;
         Ok(bytes)
     }
 

@@ -7,7 +7,7 @@ use super::error::{RdbError, Result};
 
 const DAMAGED: RdbError = RdbError::Damaged("a listpack cannot be decoded");
 /// The header size in bytes. The header holds the total size and the element count.
-const HEADER: usize = 6;
+const HEADER_BYTES: usize = 6;
 /// The terminator byte.
 const END: u8 = 0xff;
 
@@ -32,7 +32,7 @@ pub(super) struct Listpack<'a>(&'a [u8]);
 
 impl<'a> Listpack<'a> {
     pub(super) fn new(bytes: &'a [u8]) -> Result<Self> {
-        bytes.get(HEADER..).map(Self).ok_or(DAMAGED)
+        bytes.get(HEADER_BYTES..).map(Self).ok_or(DAMAGED)
     }
 
     /// Returns the next element; `None` at the end.

@@ -89,8 +89,8 @@ pub struct Properties {
 
 /// Truncates, escapes and quotes a key name for use in a message.
 pub fn quoted_key(name: &[u8]) -> String {
-    let start = name.get(..MAX_SHOWN_BYTES).unwrap_or(name);
-    format!("\"{}{}\"", start.escape_ascii(), if name.len() > MAX_SHOWN_BYTES { "…" } else { "" })
+    let prefix = name.get(..MAX_SHOWN_BYTES).unwrap_or(name);
+    format!("\"{}{}\"", prefix.escape_ascii(), if name.len() > MAX_SHOWN_BYTES { "…" } else { "" })
 }
 
 /// Rejects RDB versions that this reader does not support.
@@ -227,9 +227,9 @@ impl<R: BufRead, W: Write> Reader<R, W> {
     /// Reads the rest of a key whose value has the given type number.
     fn read_key(&mut self, number: u8, mut key: Key) -> Result<Key> {
         (key.name, key.database) = (self.input.string()?, self.database);
-        let kind = Type::of(number, self.version).map_err(|what| {
+        let kind = Type::of(number, self.version).map_err(|description| {
             RdbError::Unsupported(format!(
-                "the key {} is {what} (type {number} of RDB version {}), which this operator release can \
+                "the key {} is {description} (type {number} of RDB version {}), which this operator release can \
                  neither load nor skip; copy the data with a tool that uses SCAN",
                 quoted_key(&key.name),
                 self.version

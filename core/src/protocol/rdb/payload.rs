@@ -9,7 +9,7 @@ use super::types::{COMMON_VERSION, EXPIRING_HASH, NEWEST_VERSION, PATH_HASH, Typ
 use crate::model::Version;
 
 /// The combined size of the version and checksum, in bytes.
-const FOOTER: usize = 10;
+const FOOTER_BYTES: usize = 10;
 /// Describes the one type that can be skipped but not converted.
 pub(super) const REDIS_ARRAY: &str = "a Redis 8.8 array";
 
@@ -19,7 +19,7 @@ pub(super) fn finish_payload(payload: &mut Vec<u8>, kind: Type) -> Result<()> {
     let value = payload.get(1..).unwrap_or_default();
     let converted = match kind {
         Type::Native(_) => None,
-        Type::Stream(number) => convert_stream(value, number)?,
+        Type::Stream(type_number) => convert_stream(value, type_number)?,
         Type::RedisHash { is_packed, has_minimum } => Some(convert_hash(value, is_packed, has_minimum)?),
         Type::RedisArray => return Err(cannot_convert(REDIS_ARRAY)),
     };
@@ -31,24 +31,24 @@ pub(super) fn finish_payload(payload: &mut Vec<u8>, kind: Type) -> Result<()> {
         Some(&PATH_HASH) => NEWEST_VERSION,
         _ => COMMON_VERSION,
     };
-    seal(payload, version);
+    append_footer(payload, version);
     Ok(())
 }
 
-fn seal(payload: &mut Vec<u8>, version: u16) {
+fn append_footer(payload: &mut Vec<u8>, version: u16) {
     payload.extend(version.to_le_bytes());
     payload.extend(crc_fast::checksum(Crc64Redis, payload).to_le_bytes());
 }
 
 /// Converts the payload of a `FUNCTION RESTORE` that another server has accepted. Only its version differs.
 pub fn convert_libraries(foreign: &[u8]) -> Vec<u8> {
-    let mut payload = foreign.get(..foreign.len().saturating_sub(FOOTER)).unwrap_or_default().to_vec();
-    seal(&mut payload, COMMON_VERSION);
+    let mut payload = foreign.get(..foreign.len().saturating_sub(FOOTER_BYTES)).unwrap_or_default().to_vec();
+    append_footer(&mut payload, COMMON_VERSION);
     payload
 }
 
-fn cannot_convert(what: &str) -> RdbError {
-    RdbError::Unsupported(format!("the value is {what}, which Valkey cannot load"))
+fn cannot_convert(description: &str) -> RdbError {
+    RdbError::Unsupported(format!("the value is {description}, which Valkey cannot load"))
 }
 
 /// Converts the payload of a `RESTORE` that another server has accepted.
@@ -56,9 +56,9 @@ fn cannot_convert(what: &str) -> RdbError {
 /// # Errors
 /// If Valkey has no such type, or the value is damaged.
 pub fn convert_payload(foreign: &[u8]) -> Result<Vec<u8>> {
-    let (value, [low, high, ..]) = foreign.split_last_chunk::<FOOTER>().ok_or(RdbError::Truncated)?;
-    let number = *value.first().ok_or(RdbError::Truncated)?;
-    let kind = Type::of(number, u16::from_le_bytes([*low, *high])).map_err(cannot_convert)?;
+    let (value, [low, high, ..]) = foreign.split_last_chunk::<FOOTER_BYTES>().ok_or(RdbError::Truncated)?;
+    let type_number = *value.first().ok_or(RdbError::Truncated)?;
+    let kind = Type::of(type_number, u16::from_le_bytes([*low, *high])).map_err(cannot_convert)?;
     let mut payload = value.to_vec();
     finish_payload(&mut payload, kind)?;
     Ok(payload)

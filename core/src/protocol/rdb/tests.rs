@@ -21,7 +21,7 @@ fn entries(bytes: &[u8]) -> Result<Vec<Entry>> {
 #[test]
 fn decodes_key_names_and_attributes() {
     let body = b"\xfe\x02\xfc\xe8\x03\0\0\0\0\0\0\xf9\x07\0\xc1\x2e\xfb\x01v\0\xc3\x05\x15\0a\xe0\x0b\0\x01v";
-    let number = Key {
+    let integer_key = Key {
         name: b"-1234".to_vec(),
         database: 2,
         expires_ms: Some(1000),
@@ -29,16 +29,16 @@ fn decodes_key_names_and_attributes() {
         ..Key::default()
     };
     let compressed = Key { name: vec![b'a'; 21], database: 2, ..Key::default() };
-    assert_eq!(entries(&snapshot("REDIS0011", body)).unwrap(), [Entry::Key(number), Entry::Key(compressed)]);
+    assert_eq!(entries(&snapshot("REDIS0011", body)).unwrap(), [Entry::Key(integer_key), Entry::Key(compressed)]);
 }
 
 #[test]
 fn copies_exact_snapshot_at_any_buffer_size() {
     let bytes = snapshot("VALKEY080", b"\xfa\x01a\x01b\x02\x01k\x02\x01x\x02yz");
-    let followed = [&bytes[..], b"rest"].concat();
-    for capacity in 1..=followed.len() {
+    let with_trailing_bytes = [&bytes[..], b"rest"].concat();
+    for capacity in 1..=with_trailing_bytes.len() {
         let (mut stream, mut copy, mut payload) =
-            (BufReader::with_capacity(capacity, &followed[..]), Vec::new(), Vec::new());
+            (BufReader::with_capacity(capacity, &with_trailing_bytes[..]), Vec::new(), Vec::new());
         let mut reader = Reader::new(&mut stream, &mut copy).unwrap();
         reader.next_entry().unwrap().unwrap();
         reader.read_value(&mut payload).unwrap();

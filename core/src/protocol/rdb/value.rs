@@ -14,8 +14,8 @@ const TIMESTAMP_BYTES: u64 = 8;
 /// Skips a value. For a module value, the type ID must already have been read.
 pub(super) fn skip_value<R: BufRead, W: Write>(input: &mut Input<R, W>, kind: Type) -> Result<()> {
     match kind {
-        Type::Native(number) => skip_native(input, number),
-        Type::Stream(number) => skip_stream(input, number),
+        Type::Native(type_number) => skip_native(input, type_number),
+        Type::Stream(type_number) => skip_stream(input, type_number),
         Type::RedisHash { is_packed, has_minimum } => {
             input.skip(if has_minimum { TIMESTAMP_BYTES } else { 0 })?;
             if is_packed {
@@ -27,8 +27,8 @@ pub(super) fn skip_value<R: BufRead, W: Write>(input: &mut Input<R, W>, kind: Ty
     }
 }
 
-fn skip_native<R: BufRead, W: Write>(input: &mut Input<R, W>, number: u8) -> Result<()> {
-    match number {
+fn skip_native<R: BufRead, W: Write>(input: &mut Input<R, W>, type_number: u8) -> Result<()> {
+    match type_number {
         // A string, or a small collection encoded as a string.
         0 | 9..=13 | 16 | 17 | 20 => input.skip_string(),
         // A list or a set.
@@ -69,7 +69,7 @@ pub(super) fn skip_items<R: BufRead, W: Write>(
 /// version.
 pub(super) fn module_type_name(id: u64) -> String {
     let alphabet = ('A'..='Z').chain('a'..='z').chain('0'..='9').chain(['-', '_']);
-    let character = |place: u32| alphabet.clone().nth((id >> (58 - 6 * place) & 63) as usize);
+    let character = |index: u32| alphabet.clone().nth((id >> (58 - 6 * index) & 63) as usize);
     (0..9).filter_map(character).collect()
 }
 
@@ -90,19 +90,19 @@ pub(super) fn skip_module_values<R: BufRead, W: Write>(input: &mut Input<R, W>) 
 }
 
 /// Skips a stream's entries, counters and consumer groups.
-fn skip_stream<R: BufRead, W: Write>(input: &mut Input<R, W>, number: u8) -> Result<()> {
+fn skip_stream<R: BufRead, W: Write>(input: &mut Input<R, W>, type_number: u8) -> Result<()> {
     skip_items(input, |input| input.skip_strings(2))?;
-    input.skip_lengths(1 + counters_after_length(number))?;
+    input.skip_lengths(1 + counters_after_length(type_number))?;
     skip_items(input, |input| {
-        skip_group_header(input, number)?;
-        skip_items(input, |input| skip_consumer(input, number))?;
-        if number >= 27 {
+        skip_group_header(input, type_number)?;
+        skip_items(input, |input| skip_consumer(input, type_number))?;
+        if type_number >= 27 {
             // The pending entries that `XNACK` has released.
             skip_items(input, |input| input.skip(ENTRY_ID_BYTES))?;
         }
         Ok(())
     })?;
-    if number >= 26 {
+    if type_number >= 26 {
         // The idempotency state for `XADD … IDMP`: two limits, each producer's recent IDs, and two
         // counters.
         input.skip_lengths(2)?;
@@ -116,23 +116,23 @@ fn skip_stream<R: BufRead, W: Write>(input: &mut Input<R, W>, number: u8) -> Res
 }
 
 /// Returns how many counters follow the stream length for this type number.
-pub(super) fn counters_after_length(number: u8) -> u64 {
-    if number >= 19 { 7 } else { 2 }
+pub(super) fn counters_after_length(type_number: u8) -> u64 {
+    if type_number >= 19 { 7 } else { 2 }
 }
 
 /// Skips a consumer group's name, stream position and pending entries.
-pub(super) fn skip_group_header<R: BufRead, W: Write>(input: &mut Input<R, W>, number: u8) -> Result<()> {
+pub(super) fn skip_group_header<R: BufRead, W: Write>(input: &mut Input<R, W>, type_number: u8) -> Result<()> {
     input.skip_string()?;
-    input.skip_lengths(if number >= 19 { 3 } else { 2 })?;
+    input.skip_lengths(if type_number >= 19 { 3 } else { 2 })?;
     skip_items(input, |input| {
         input.skip(ENTRY_ID_BYTES + TIMESTAMP_BYTES).and_then(|()| input.skip_lengths(1))
     })
 }
 
 /// Skips a consumer's name, timestamps and pending entry IDs.
-pub(super) fn skip_consumer<R: BufRead, W: Write>(input: &mut Input<R, W>, number: u8) -> Result<()> {
+pub(super) fn skip_consumer<R: BufRead, W: Write>(input: &mut Input<R, W>, type_number: u8) -> Result<()> {
     input.skip_string()?;
-    input.skip(if number >= 21 { 2 * TIMESTAMP_BYTES } else { TIMESTAMP_BYTES })?;
+    input.skip(if type_number >= 21 { 2 * TIMESTAMP_BYTES } else { TIMESTAMP_BYTES })?;
     skip_items(input, |input| input.skip(ENTRY_ID_BYTES))
 }
 

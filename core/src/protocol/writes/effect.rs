@@ -16,12 +16,12 @@ pub struct Write<'a> {
 }
 
 impl<'a> Write<'a> {
-    pub(super) fn unchanged(words: &'a [&'a [u8]]) -> Self {
-        Self { effect: Effect::Command(words.into()), lacking: None }
+    pub(super) fn unchanged(args: &'a [&'a [u8]]) -> Self {
+        Self { effect: Effect::Command(args.into()), lacking: None }
     }
 
-    pub(super) fn lacking(what: &'static str, effect: Effect<'a>) -> Self {
-        Self { effect, lacking: Some(what) }
+    pub(super) fn lacking(feature: &'static str, effect: Effect<'a>) -> Self {
+        Self { effect, lacking: Some(feature) }
     }
 }
 

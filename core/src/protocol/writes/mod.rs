@@ -18,8 +18,8 @@ use crate::model::Version;
 impl<'a> Write<'a> {
     /// Parses a command for replay on the `target` Valkey version. `name` is the uppercase command
     /// name.
-    pub fn parse(name: &[u8], words: &'a [&'a [u8]], target: Version) -> Self {
-        let effect = match (name, words.get(1..).unwrap_or_default()) {
+    pub fn parse(name: &[u8], args: &'a [&'a [u8]], target: Version) -> Self {
+        let effect = match (name, args.get(1..).unwrap_or_default()) {
             (b"" | b"PING" | b"REPLCONF" | b"PUBLISH" | b"SPUBLISH" | b"SCRIPT" | b"XIDMPRECORD", _) => {
                 Effect::Nothing
             }
@@ -27,9 +27,9 @@ impl<'a> Write<'a> {
             (b"EXEC", _) => Effect::Commit,
             (b"SELECT", [number]) => match parse_number(number) {
                 Some(database) => Effect::Select(database),
-                None => Effect::Command(words.into()),
+                None => Effect::Command(args.into()),
             },
-            (b"FUNCTION", _) => Effect::Libraries(words),
+            (b"FUNCTION", _) => Effect::Libraries(args),
             (b"FLUSHDB", _) => Effect::FlushDatabase,
             (b"FLUSHALL", _) => Effect::FlushAll,
             (b"DEL", keys) => Effect::PerKey(keys.iter().map(|key| vec![&b"DEL"[..], key]).collect()),
@@ -37,15 +37,15 @@ impl<'a> Write<'a> {
             (b"MSET" | b"MSETNX", pairs) => set_each(pairs, &[]),
             (b"MSETEX", [count, rest @ ..]) => match split_counted(count, 2, rest) {
                 Some((pairs, options)) => set_each(pairs, options),
-                None => Effect::Command(words.into()),
+                None => Effect::Command(args.into()),
             },
             (b"RESTORE" | b"RESTORE-ASKING", [key, expiry, payload, options @ ..]) => {
                 Effect::Restore { key, expiry, payload, options }
             }
-            (b"SET", [_, _, _, ..]) => return set_without_comparison(words),
-            (b"HSETEX" | b"HPEXPIREAT", _) => return hashes::parse_expiry(name, words, target),
-            (b"XADD" | b"XTRIM", [_, _, ..]) => return streams::parse_trimming(words),
-            (b"XACKDEL" | b"XDELEX", _) => return streams::parse_deletion(name, words),
+            (b"SET", [_, _, _, ..]) => return set_without_comparison(args),
+            (b"HSETEX" | b"HPEXPIREAT", _) => return hashes::parse_expiry(name, args, target),
+            (b"XADD" | b"XTRIM", [_, _, ..]) => return streams::parse_trimming(args),
+            (b"XACKDEL" | b"XDELEX", _) => return streams::parse_deletion(name, args),
             (b"DELEX", [key, ..]) => return Self::lacking("DELEX", Effect::PerKey(vec![vec![b"DEL", key]])),
             (b"XNACK", [key, ..]) => return Self::lacking("XNACK", Effect::Impossible(key)),
             // Valkey does not track producer IDs for idempotency.
@@ -53,7 +53,7 @@ impl<'a> Write<'a> {
             (b"BITOP", [operation, key, ..]) if !is_one_of(operation, &["AND", "OR", "XOR", "NOT"]) => {
                 return Self::lacking("BITOP with DIFF, DIFF1, ANDOR or ONE", Effect::Impossible(key));
             }
-            _ => Effect::Command(words.into()),
+            _ => Effect::Command(args.into()),
         };
         Self { effect, lacking: None }
     }
@@ -63,18 +63,18 @@ impl<'a> Write<'a> {
 fn set_each<'a>(pairs: &[&'a [u8]], options: &[&'a [u8]]) -> Effect<'a> {
     // The remaining options are `KEEPTTL`, or an expiry option and its time.
     let expiry: Words<'a> =
-        options.iter().copied().filter(|word| !is_one_of(word, &["NX", "XX"])).take(2).collect();
+        options.iter().copied().filter(|arg| !is_one_of(arg, &["NX", "XX"])).take(2).collect();
     let set = |pair: &[&'a [u8]; 2]| [&[&b"SET"[..]], &pair[..], &expiry].concat();
     Effect::PerKey(pairs.as_chunks::<2>().0.iter().map(set).collect())
 }
 
 /// Removes the compare-and-set condition from a `SET`. Valkey only supports `IFEQ`.
-fn set_without_comparison<'a>(words: &'a [&'a [u8]]) -> Write<'a> {
-    let is_comparison = |word: &[u8]| is_one_of(word, &["IFEQ", "IFNE", "IFDEQ", "IFDNE"]);
-    let Some((at, option)) = words.iter().enumerate().skip(3).find(|(_, word)| is_comparison(word)) else {
-        return Write::unchanged(words);
+fn set_without_comparison<'a>(args: &'a [&'a [u8]]) -> Write<'a> {
+    let is_comparison = |arg: &[u8]| is_one_of(arg, &["IFEQ", "IFNE", "IFDEQ", "IFDNE"]);
+    let Some((at, option)) = args.iter().enumerate().skip(3).find(|(_, arg)| is_comparison(arg)) else {
+        return Write::unchanged(args);
     };
-    let translated = words.iter().take(at).chain(words.iter().skip(at + 2)).copied().collect();
+    let translated = args.iter().take(at).chain(args.iter().skip(at + 2)).copied().collect();
     let lacking = if is_one_of(option, &["IFEQ"]) { None } else { Some("SET with IFNE, IFDEQ or IFDNE") };
     Write { effect: Effect::Command(translated), lacking }
 }

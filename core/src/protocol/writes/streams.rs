@@ -3,23 +3,23 @@
 use super::effect::{Effect, EntryDeletion, References, Write};
 use super::words::{is_one_of, split_counted};
 
-fn parse_references(word: &[u8]) -> Option<References> {
+fn parse_references(arg: &[u8]) -> Option<References> {
     let all = [("KEEPREF", References::Keep), ("DELREF", References::Delete), ("ACKED", References::Respect)];
-    all.into_iter().find(|(name, _)| is_one_of(word, &[name])).map(|(_, references)| references)
+    all.into_iter().find(|(name, _)| is_one_of(arg, &[name])).map(|(_, references)| references)
 }
 
 /// Parses `XADD` or `XTRIM`, dropping the options that Valkey does not accept.
-pub(super) fn parse_trimming<'a>(words: &'a [&'a [u8]]) -> Write<'a> {
-    let [command, key, options @ ..] = words else { return Write::unchanged(words) };
+pub(super) fn parse_trimming<'a>(args: &'a [&'a [u8]]) -> Write<'a> {
+    let [command, key, options @ ..] = args else { return Write::unchanged(args) };
     let (mut translated, mut rest) = (vec![*command, key], options);
     let (mut lacking, mut references, mut trims) = (None, References::Keep, false);
     loop {
         let length = match rest {
-            [word, ..] if is_one_of(word, &["NOMKSTREAM"]) => {
-                translated.push(word);
+            [arg, ..] if is_one_of(arg, &["NOMKSTREAM"]) => {
+                translated.push(arg);
                 1
             }
-            [word, next, ..] if is_one_of(word, &["MAXLEN", "MINID"]) => {
+            [arg, next, ..] if is_one_of(arg, &["MAXLEN", "MINID"]) => {
                 let length = if is_one_of(next, &["=", "~"]) { 3 } else { 2 };
                 translated.extend(rest.iter().take(length));
                 trims = true;
@@ -27,13 +27,13 @@ pub(super) fn parse_trimming<'a>(words: &'a [&'a [u8]]) -> Write<'a> {
             }
             // The source rewrote the trim as exact, and Valkey only accepts `LIMIT` with an exact trim
             // from a primary.
-            [word, ..] if is_one_of(word, &["LIMIT"]) => 2,
-            [word, ..] if is_one_of(word, &["IDMP", "IDMPAUTO"]) => {
+            [arg, ..] if is_one_of(arg, &["LIMIT"]) => 2,
+            [arg, ..] if is_one_of(arg, &["IDMP", "IDMPAUTO"]) => {
                 lacking = Some("XADD with IDMP or IDMPAUTO");
-                if is_one_of(word, &["IDMP"]) { 3 } else { 2 }
+                if is_one_of(arg, &["IDMP"]) { 3 } else { 2 }
             }
-            [word, ..] => {
-                let Some(chosen) = parse_references(word) else { break };
+            [arg, ..] => {
+                let Some(chosen) = parse_references(arg) else { break };
                 (references, lacking) = (chosen, Some("trimming with KEEPREF, DELREF or ACKED"));
                 1
             }
@@ -49,19 +49,19 @@ pub(super) fn parse_trimming<'a>(words: &'a [&'a [u8]]) -> Write<'a> {
 }
 
 /// Reads an `XACKDEL` or `XDELEX`.
-pub(super) fn parse_deletion<'a>(name: &[u8], words: &'a [&'a [u8]]) -> Write<'a> {
-    let (lacking, key, group, mut rest) = match (name, words) {
+pub(super) fn parse_deletion<'a>(name: &[u8], args: &'a [&'a [u8]]) -> Write<'a> {
+    let (lacking, key, group, mut rest) = match (name, args) {
         (b"XACKDEL", [_, key, group, rest @ ..]) => ("XACKDEL", *key, Some(*group), rest),
         (b"XDELEX", [_, key, rest @ ..]) => ("XDELEX", *key, None, rest),
-        _ => return Write::unchanged(words),
+        _ => return Write::unchanged(args),
     };
     let mut deletion = EntryDeletion { key, group, references: References::Keep, ids: &[] };
-    while let [word, after @ ..] = rest {
-        if let Some(references) = parse_references(word) {
+    while let [arg, after @ ..] = rest {
+        if let Some(references) = parse_references(arg) {
             (deletion.references, rest) = (references, after);
             continue;
         }
-        let list = after.split_first().filter(|_| is_one_of(word, &["IDS"]));
+        let list = after.split_first().filter(|_| is_one_of(arg, &["IDS"]));
         let Some(split) = list.and_then(|(count, after)| split_counted(count, 1, after)) else {
             return Write::lacking(lacking, Effect::Impossible(key));
         };

@@ -4,12 +4,12 @@ use super::*;
 
 /// Returns the commands that replay a write, and whether the original uses a feature that Valkey lacks.
 fn translate(command: &str, major: u16) -> (String, bool) {
-    let words: Words<'_> = command.split(' ').map(str::as_bytes).collect();
-    let write = Write::parse(&words[0].to_ascii_uppercase(), &words, Version::new(major, 1, 0));
-    let text = |words: &[&[u8]]| String::from_utf8(words.join(&b' ')).unwrap();
+    let args: Words<'_> = command.split(' ').map(str::as_bytes).collect();
+    let write = Write::parse(&args[0].to_ascii_uppercase(), &args, Version::new(major, 1, 0));
+    let text = |args: &[&[u8]]| String::from_utf8(args.join(&b' ')).unwrap();
     let commands = match write.effect {
-        Effect::Command(words) => text(&words),
-        Effect::PerKey(all) => all.iter().map(|words| text(words)).collect::<Vec<_>>().join("; "),
+        Effect::Command(args) => text(&args),
+        Effect::PerKey(all) => all.iter().map(|args| text(args)).collect::<Vec<_>>().join("; "),
         Effect::DeleteEntries(deletion) => format!("{:?} {}", deletion.references, text(deletion.ids)),
         Effect::Impossible(key) => format!("impossible for {}", text(&[key])),
         other => format!("{other:?}"),

@@ -1,16 +1,16 @@
 //! Helpers for parsing command arguments.
 
-/// Whether `word` matches any of `names`, ignoring case.
-pub fn is_one_of(word: &[u8], names: &[&str]) -> bool {
-    names.iter().any(|name| word.eq_ignore_ascii_case(name.as_bytes()))
+/// Whether `arg` matches any of `names`, ignoring case.
+pub fn is_one_of(arg: &[u8], names: &[&str]) -> bool {
+    names.iter().any(|name| arg.eq_ignore_ascii_case(name.as_bytes()))
 }
 
 /// Parses an argument as an unsigned integer.
-pub fn parse_number(word: &[u8]) -> Option<u64> {
-    str::from_utf8(word).ok()?.parse().ok()
+pub fn parse_number(arg: &[u8]) -> Option<u64> {
+    str::from_utf8(arg).ok()?.parse().ok()
 }
 
-/// Splits `words` after `count` items of `width` words each. Returns `None` if there are too few words.
-pub(super) fn split_counted<'a, T>(count: &[u8], width: usize, words: &'a [T]) -> Option<(&'a [T], &'a [T])> {
-    words.split_at_checked(usize::try_from(parse_number(count)?).ok()?.checked_mul(width)?)
+/// Splits `args` after `count` items of `width` words each. Returns `None` if there are too few words.
+pub(super) fn split_counted<'a, T>(count: &[u8], width: usize, args: &'a [T]) -> Option<(&'a [T], &'a [T])> {
+    args.split_at_checked(usize::try_from(parse_number(count)?).ok()?.checked_mul(width)?)
 }
