@@ -192,7 +192,7 @@ pub enum Command {
     Completion,
 }
 
-/// The commands of `backup`.
+/// `backup` subcommands.
 #[derive(Subcommand, Clone, Debug)]
 pub enum BackupCommand {
     /// Take a backup now and print its name.
@@ -336,7 +336,7 @@ impl PlanArguments {
     }
 }
 
-/// A command that requests a change and waits for its end.
+/// Arguments for commands that request a change and wait for it to finish.
 #[derive(Args, Clone, Debug)]
 pub struct RequestArguments {
     /// Cluster name.

@@ -17,7 +17,7 @@ use crate::logins::AppUser;
 /// A client pause with more time remaining than this was not started by the operator. In milliseconds.
 const FOREIGN_PAUSE_MS: u64 = valkey_cluster_core::model::pacing::LONGEST_PAUSE_MS;
 
-/// The result of a dry run. `Why` is the API server's message, or a problem with its fix.
+/// The result of a dry run. `Why` is the API server's message, or an `Advice` (problem and fix).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CheckResult<Why = String> {
     /// The request would succeed.

@@ -19,7 +19,7 @@ use crate::namespace_cache::NamespaceCache;
 pub struct Login {
     /// The user; `None` for `default` without a password.
     pub user: Option<String>,
-    /// Its password.
+    /// The user's password.
     pub password: String,
 }
 
@@ -32,11 +32,11 @@ impl Login {
 
 /// A user that an application could log in as.
 pub struct AppUser {
-    /// Its name.
+    /// The username.
     pub name: String,
-    /// Its credentials, or why the password is unknown.
+    /// The credentials, or why the password is unknown.
     pub login: Known<Login>,
-    /// The prefix of the keys that it can read and write; `None` if it has no simple prefix pattern.
+    /// The prefix of the keys that the user can read and write; `None` without a simple prefix pattern.
     pub key_prefix: Option<String>,
 }
 

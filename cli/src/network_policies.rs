@@ -34,9 +34,9 @@ pub struct PolicyFacts {
 
 /// A peer that may connect.
 pub struct AllowedPeer {
-    /// The peer.
+    /// The selectors or IP block from the policy rule.
     pub peer: NetworkPolicyPeer,
-    /// Whether any application matches it. An `ipBlock` counts as matched.
+    /// Whether any application Pod matches the peer. An `ipBlock` counts as matched.
     pub is_matched: Known<bool>,
 }
 

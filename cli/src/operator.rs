@@ -24,7 +24,7 @@ const DEFAULT_LEASE_DURATION_S: i32 = 15;
 
 /// The objects that show whether a namespace has an active operator.
 pub struct OperatorState {
-    /// The namespace.
+    /// The managed namespace, which may differ from the one that the operator runs in.
     pub namespace: String,
     /// All Deployments of this operator, in any namespace.
     pub deployments: Known<Vec<Deployment>>,

@@ -17,7 +17,7 @@ const ADVICE_VERBS: &[&str] = &[
 /// One problem that the status reports.
 #[derive(Clone, Debug)]
 pub struct Problem {
-    /// The reason of its condition.
+    /// The reason code of the condition that reports the problem.
     pub reason: StatusReason,
     /// Whether this is an actual failure rather than a risk.
     pub is_failure: bool,

@@ -18,15 +18,15 @@ pub const INTERVAL: Duration = Duration::from_secs(3);
 /// The load of one slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SlotLoad {
-    /// The slot.
+    /// The slot number.
     pub slot: u16,
-    /// Its owner.
+    /// The shard that owns the slot.
     pub shard: Shard,
-    /// The CPU time of its commands, in nanoseconds per second.
+    /// CPU time spent on the slot's commands, in nanoseconds per second.
     pub cpu: u64,
-    /// Its traffic in both directions, in bytes per second.
+    /// Network traffic in both directions, in bytes per second.
     pub traffic: u64,
-    /// Its key count.
+    /// Number of keys in the slot.
     pub keys: u64,
 }
 

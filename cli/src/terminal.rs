@@ -8,7 +8,7 @@ use k8s_openapi::jiff::Timestamp;
 use crate::render::Style;
 use crate::render::text::wrap_sentence;
 
-/// Standard output.
+/// Standard output, with the state needed to redraw it in place.
 pub struct Screen {
     terminal: Option<Term>,
     /// Number of terminal rows that the previous frame used.

@@ -48,7 +48,7 @@ pub struct Installation {
     pub pods: Known<Vec<Pod>>,
     /// Permissions that the operator needs and does not have.
     pub missing_permissions: Known<Vec<String>>,
-    /// The workers.
+    /// The worker nodes.
     pub workers: Known<Vec<Node>>,
 }
 
@@ -58,18 +58,18 @@ pub struct ClusterFacts {
     pub cluster: ValkeyCluster,
     /// Why no operator is managing the cluster; `None` if an operator is active.
     pub inactive: Option<String>,
-    /// Its Pods.
+    /// The member Pods.
     pub pods: Known<Vec<Pod>>,
-    /// The number of ready endpoints behind its Service.
+    /// The number of ready endpoints behind the client Service.
     pub endpoints: Known<usize>,
-    /// The primaries listed in its status.
+    /// The primaries listed in the status.
     pub primaries: Vec<Primary>,
     /// Whether one more Pod would be admitted.
     pub new_pod: CheckResult,
     /// Whether a member could be evicted; `None` if the cluster is not Ready, since evictions are
     /// blocked then anyway.
     pub eviction: Option<EvictionResult>,
-    /// The certificate in its Secret; `None` without TLS.
+    /// The certificate in the TLS Secret; `None` without TLS.
     pub certificate: Option<Result<Certificate, CertificateError>>,
     /// Whether the API server enforces `spec.deletionProtection`; `None` if protection is not enabled.
     pub is_protected: Option<Known<bool>>,
@@ -81,13 +81,13 @@ pub struct ClusterFacts {
     pub member_needs: Vec<CheckResult<Advice>>,
     /// One result per prerequisite of `spec.restore`; empty once the data is loaded.
     pub restore_needs: Vec<CheckResult<Advice>>,
-    /// Its Services.
+    /// The cluster's Services.
     pub services: Known<Vec<Service>>,
     /// The name of a required Service that is missing, and whether it could be created.
     pub missing_service: Option<(String, CheckResult)>,
-    /// How network policies affect it.
+    /// How network policies affect the member Pods.
     pub policies: PolicyFacts,
-    /// Findings about third-party objects that select its Pods.
+    /// Findings about third-party objects that select the member Pods.
     pub foreign_selectors: Vec<Finding>,
     /// The results of the client connection tests; `None` while the cluster cannot serve clients.
     pub client_path: Option<ClientPath>,
@@ -97,7 +97,7 @@ pub struct ClusterFacts {
 pub struct Certificate {
     /// The earliest expiry of the certificate and its CAs.
     pub expires: Timestamp,
-    /// Its DNS names.
+    /// The DNS names that the certificate covers.
     pub names: Vec<String>,
 }
 
@@ -114,11 +114,11 @@ pub enum CertificateError {
 pub struct Primary {
     /// Index of the shard.
     pub shard: i32,
-    /// Name of its Pod.
+    /// Name of the primary's Pod.
     pub pod: String,
-    /// Its memory usage, if it could be queried.
+    /// Memory usage; `None` if the node could not be queried.
     pub memory: Option<Memory>,
-    /// Whether it accepts a write.
+    /// The result of the test write.
     pub write: WriteResult,
 }
 

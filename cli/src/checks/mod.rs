@@ -35,9 +35,9 @@ pub enum Level {
 pub struct Finding {
     /// What was checked: `operator`, or a cluster.
     pub about: String,
-    /// Result.
+    /// The severity of the finding.
     pub level: Level,
-    /// What was found.
+    /// The message to show.
     pub text: String,
     /// Next steps, one per line; empty if there are none.
     #[serde(skip_serializing_if = "String::is_empty")]

@@ -18,8 +18,8 @@ const TICK: Duration = Duration::from_secs(1);
 /// standby takes over within this time.
 const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Redraws the status on every change until `check_done` returns a result. On timeout, prints what it was
-/// waiting for and returns `false`. The status is only trusted while an operator is active.
+/// Redraws the status on every change until `check_done` returns `Some(succeeded)`. On timeout, prints
+/// `waiting_for` and returns `false`. The status is only trusted while an operator is active.
 ///
 /// # Errors
 /// If the cluster was deleted, or cannot be read any more.

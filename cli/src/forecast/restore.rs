@@ -24,7 +24,7 @@ const IGNORED_NOTE: &str = "spec.restore has no effect: it only applies when a c
 pub(super) struct RestoreForecast {
     /// A note for the user.
     pub(super) note: Option<String>,
-    /// What only the restore Pod can check.
+    /// A precondition that only the restore Pod can check.
     pub(super) unchecked: Option<String>,
     /// Whether shards are still empty, which makes their measured sizes meaningless.
     pub(super) hides_sizes: bool,

@@ -56,7 +56,7 @@ pub fn needs_load(old: &ValkeyCluster, new: &ValkeyCluster) -> bool {
     old.spec.balance.is_some() && may_move_slots(old, new)
 }
 
-/// Returns what the operator would do with the slots of `old`, whose spec is `before`.
+/// Forecasts the slot moves when the spec of `old` changes from `before` to `after`.
 pub(super) fn forecast_slots(
     old: &ValkeyCluster,
     (before, after): (&Desired, &Desired),

@@ -33,7 +33,7 @@ pub struct QuotaVerdict {
     pub notes: Vec<String>,
 }
 
-/// Checks a change against the quotas. If it `replaces_pods` Pods, each new Pod starts before the old one
+/// Checks a change against the quotas. With `replaces_pods`, each new Pod starts before the old one
 /// stops.
 ///
 /// Ignores scoped quotas and `LimitRange` defaults. The Pod dry run covers both.

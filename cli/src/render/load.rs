@@ -137,7 +137,7 @@ pub(super) fn list_keys_command(cluster: &ValkeyCluster, shard: Shard, slot: u16
     format!("kubectl valkey cli {name} -n {namespace} --shard {shard} -- cluster getkeysinslot {slot} 10")
 }
 
-/// Returns why the operator sees no imbalance.
+/// Returns the entries that explain why the operator reports no imbalance.
 fn tolerated_entries(facts: &LoadFacts) -> Vec<Entry> {
     let verdict = |tone, message: String| vec![Entry::new(tone, VERDICT, message)];
     let Some((shard, load)) = facts.load.busiest(&facts.owners).filter(|_| facts.is_current()) else {

@@ -17,7 +17,7 @@ pub(crate) fn own_rewind(cluster: &ValkeyCluster) -> Option<&RewindStatus> {
         .filter(|rewind| Some(&rewind.uid) == cluster.metadata.uid.as_ref())
 }
 
-/// Says how to get the discarded writes back, for as long as that is possible.
+/// Returns the command that undoes the last rewind, while the discarded writes can still be restored.
 pub(super) fn describe_undo(cluster: &ValkeyCluster) -> Option<String> {
     let time = own_rewind(cluster)?.undo_to.as_ref()?;
     if Journal::of(cluster.status.as_ref()?)?.excludes(time.parse::<Timestamp>().ok()?) {

@@ -14,7 +14,7 @@ const HANGING_INDENT: usize = 2;
 /// Minimum text width for word wrapping. Below this, wrapping is left to the terminal.
 const MIN_WRAP_WIDTH: usize = 30;
 
-/// A sentence with a label.
+/// One labelled line of output, such as `Problem` followed by a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
     tone: Tone,

@@ -172,7 +172,7 @@ fn retries_overloaded_server() {
 }
 
 /// Configures a credential plugin that prints `status`, replacing `RUN` with its invocation count. It
-/// logs its inputs to the file `plugin_invocations`.
+/// logs its inputs to the file `runs`.
 fn use_credential_plugin(env: &TestEnv, status: &Value) {
     env.write("runs", "");
     env.write("credential", &json!({ "kind": "ExecCredential", "status": status }).to_string());

@@ -196,7 +196,7 @@ fn explains_unknown_load() {
 }
 
 /// Fetches the load from a mock server that sends its response in small chunks. The server keeps the
-/// stream open, unless it truncates the body by `missing_bytes` bytes.
+/// stream open, unless it truncates the body by `missing_bytes`.
 async fn read_reply(code: &str, body: &str, missing_bytes: usize) -> Result<LoadFacts, LoadError> {
     let reply = format!("HTTP/1.0 {code}\r\ncontent-length: {}\r\n\r\n{body}", body.len() + missing_bytes);
     let (client, mut server) = tokio::io::duplex(1000);

@@ -194,7 +194,7 @@ pub(crate) fn default_reply(head: &str, stream: &mut Tls) {
     reply(head, stream, 200, &body);
 }
 
-/// Starts an HTTP proxy that tunnels every request to the local port `upstream_port`. Returns its address and
+/// Starts an HTTP proxy that tunnels every request to `upstream_port` on localhost. Returns its address and
 /// request log.
 pub(crate) fn http_proxy(upstream_port: u16) -> (String, RequestLog) {
     proxy(upstream_port, |socket| {

@@ -22,7 +22,7 @@ struct Cluster {
     origin: Origin,
     /// The backup that the cluster's data descends from, unless data was lost since.
     parent: Option<String>,
-    /// The newest backup in its status.
+    /// The newest backup in the cluster's status.
     newest_in_status: Option<String>,
     /// Whether keys were deleted since the last backup without the operator's knowledge.
     is_flushed: bool,

@@ -19,7 +19,7 @@ const SHARDS: usize = 3;
 const COUNTER_SLOTS: u16 = 6;
 
 type Counters = BTreeMap<u16, u64>;
-/// Sets a counter, or deletes it.
+/// A write to a slot's counter: the new value, or `None` for a deletion.
 type Command = (u16, Option<u64>);
 
 #[derive(Default)]

@@ -17,7 +17,7 @@ const MIB: u64 = 1 << 20;
 struct Shape {
     shards: u16,
     limit: u64,
-    /// The value in `spec.config`.
+    /// The `maxmemory` set in `spec.config`, if any.
     maxmemory: Option<u64>,
 }
 
@@ -33,7 +33,7 @@ fn even_layout(shards: u16) -> Vec<Slots> {
     (0..shards).map(|shard| Slots::share(shard, shards)).collect()
 }
 
-/// Runs up to two Pods on shards with the `current` slots, and returns the layout that is loaded.
+/// Simulates up to two restore Pods on shards with the `current` slots, and returns the layout that is loaded.
 fn loaded_layout(shape: Shape, current: &[Slots], data: &SourceData) -> Result<Vec<Slots>, TooLarge> {
     let config = shape.maxmemory.iter().map(|size| ("maxmemory".to_owned(), size.to_string()));
     let budget = MemoryBudget::new(shape.limit, &config.collect::<BTreeMap<_, _>>());

@@ -49,7 +49,8 @@ const APPLY_ORDER: [&str; 15] = [
     "deployment",
     "poddisruptionbudget",
 ];
-/// Selects the deletion policy, which is a separate manifest because Kubernetes 1.29 rejects it.
+/// Helm arguments that render only the deletion policy, which is a separate manifest because
+/// Kubernetes 1.29 rejects it.
 const PROTECTION_ARGS: [&str; 2] = [
     "--api-versions=admissionregistration.k8s.io/v1/ValidatingAdmissionPolicy",
     "--show-only=templates/deletion-protection.yaml",
