@@ -7,9 +7,9 @@ use serde::Serialize;
 use serde_json::Value;
 
 /// Fields that must match exactly, because any addition changes their meaning.
-const EXACT: [&str; 4] = ["selector", "podSelector", "ingress", "egress"];
+const EXACT_FIELDS: [&str; 4] = ["selector", "podSelector", "ingress", "egress"];
 /// Lists to which other tools may add entries.
-const SHARED: [&str; 2] = ["ports", "ownerReferences"];
+const SHARED_LISTS: [&str; 2] = ["ports", "ownerReferences"];
 
 /// Whether any desired field differs in the live object. Ignores API server defaults and harmless
 /// additions by other tools: labels, annotations, owners, ports and extra fields.
@@ -39,10 +39,10 @@ fn is_subset(desired: &Value, live: &Value) -> bool {
 
 fn is_field_unchanged(key: &str, desired: &Value, live: &Value) -> bool {
     match (desired, live) {
-        (Value::Object(_) | Value::Array(_), _) if EXACT.contains(&key) => {
+        (Value::Object(_) | Value::Array(_), _) if EXACT_FIELDS.contains(&key) => {
             as_stored(desired) == as_stored(live)
         }
-        (Value::Array(desired), Value::Array(live)) if SHARED.contains(&key) => {
+        (Value::Array(desired), Value::Array(live)) if SHARED_LISTS.contains(&key) => {
             desired.iter().all(|entry| live.iter().any(|other| is_subset(entry, other)))
         }
         _ => is_subset(desired, live),
@@ -76,16 +76,16 @@ mod tests {
     #[test]
     fn compares_only_desired_fields() {
         let desired = json!({"a": 1, "labels": {"x": "1"}, "list": [{"name": "p"}], "none": {}});
-        let live = |v: Value| has_drifted(&desired, &v);
+        let is_drift = |v: Value| has_drifted(&desired, &v);
         let same = json!({"a": 1, "labels": {"x": "1", "other": "2"}, "list": [{"name": "p", "protocol": "TCP"}], "more": 3});
-        assert!(!live(same));
-        assert!(live(json!({"a": 2, "labels": {"x": "1"}, "list": [{"name": "p"}]})), "changed value");
-        assert!(live(json!({"a": 1, "labels": {}, "list": [{"name": "p"}]})), "removed label");
-        assert!(live(json!({"a": 1, "labels": {"x": "1"}, "list": []})), "removed entry");
+        assert!(!is_drift(same));
+        assert!(is_drift(json!({"a": 2, "labels": {"x": "1"}, "list": [{"name": "p"}]})), "changed value");
+        assert!(is_drift(json!({"a": 1, "labels": {}, "list": [{"name": "p"}]})), "removed label");
+        assert!(is_drift(json!({"a": 1, "labels": {"x": "1"}, "list": []})), "removed entry");
         assert!(!has_drifted(&json!({"flag": false}), &json!({})), "an omitted field should equal false");
         assert!(has_drifted(&json!({"flag": false}), &json!({"flag": true})));
         assert!(
-            live(json!({"a": 1, "labels": {"x": "1"}, "list": [{"name": "p"}, {"name": "q"}]})),
+            is_drift(json!({"a": 1, "labels": {"x": "1"}, "list": [{"name": "p"}, {"name": "q"}]})),
             "extra entry"
         );
     }
@@ -108,7 +108,7 @@ mod tests {
 
     #[test]
     fn ignores_extra_ports_and_owners() {
-        for list in SHARED {
+        for list in SHARED_LISTS {
             let desired = json!({ list: [{"name": "a", "port": 1}] });
             assert!(!has_drifted(&desired, &json!({ list: [{"name": "b"}, {"name": "a", "port": 1}] })));
             assert!(has_drifted(&desired, &json!({ list: [{"name": "b"}, {"name": "a", "port": 2}] })));

@@ -20,9 +20,9 @@ use crate::model::generated_secret::{GeneratedSecret, SecretChange};
 /// Secret key for the current password, which applications use.
 pub const PASSWORD: &str = "password";
 /// Secret key for the pre-rotation password, which stays valid until the key is removed.
-const PREVIOUS: &str = "previous-password";
+const PREVIOUS_PASSWORD: &str = "previous-password";
 /// Secret key for a new password that has not reached all nodes yet.
-const NEXT: &str = "next-password";
+const NEXT_PASSWORD: &str = "next-password";
 const CA: &str = "ca.crt";
 
 /// Returns the DNS name that applications inside Kubernetes connect to.
@@ -38,8 +38,8 @@ pub fn client_host(desired: &Desired) -> String {
 
 /// Returns the digests of all valid passwords, or `None` if the current one has been removed.
 pub fn valid_passwords(secret: &Secret) -> Option<Vec<Digest>> {
-    digest_of(secret, PASSWORD).or_else(|| digest_of(secret, NEXT))?;
-    Some([PREVIOUS, PASSWORD, NEXT].into_iter().filter_map(|key| digest_of(secret, key)).collect())
+    digest_of(secret, PASSWORD).or_else(|| digest_of(secret, NEXT_PASSWORD))?;
+    Some([PREVIOUS_PASSWORD, PASSWORD, NEXT_PASSWORD].into_iter().filter_map(|key| digest_of(secret, key)).collect())
 }
 
 fn digest_of(secret: &Secret, key: &str) -> Option<Digest> {
@@ -65,7 +65,7 @@ impl Binding<'_> {
         }
         GeneratedSecret::Present {
             rotation: live.annotations().get(ROTATED).cloned().unwrap_or_default(),
-            next: digest_of(live, NEXT),
+            next: digest_of(live, NEXT_PASSWORD),
             is_outdated: self.refreshed(live.clone()) != *live,
         }
     }
@@ -93,13 +93,13 @@ impl Binding<'_> {
         match change {
             SecretChange::Refresh => {}
             SecretChange::StartRotation if next.is_none() && rotation != request => {
-                secret = with_password(secret, NEXT);
+                secret = with_password(secret, NEXT_PASSWORD);
             }
             SecretChange::FinishRotation(digest) if next.as_ref() == Some(digest) => {
                 let data = secret.data.as_mut()?;
-                let new = data.remove(NEXT)?;
+                let new = data.remove(NEXT_PASSWORD)?;
                 if let Some(old) = data.insert(PASSWORD.to_owned(), new) {
-                    data.insert(PREVIOUS.to_owned(), old);
+                    data.insert(PREVIOUS_PASSWORD.to_owned(), old);
                 }
             }
             SecretChange::Create | SecretChange::StartRotation | SecretChange::FinishRotation(_) => {

@@ -30,16 +30,16 @@ pub fn decode_added(encoded: &str) -> Metadata {
 /// Adds labels and annotations to an object. Existing entries are not overwritten, except for the
 /// version label.
 pub(super) fn add_metadata(to: &mut ObjectMeta, added: &Metadata) {
-    let into = |map: &mut Option<BTreeMap<String, String>>, more: &BTreeMap<String, String>| {
-        for (key, value) in more {
+    let add_missing = |map: &mut Option<BTreeMap<String, String>>, entries: &BTreeMap<String, String>| {
+        for (key, value) in entries {
             map.get_or_insert_default().entry(key.clone()).or_insert_with(|| value.clone());
         }
     };
     if let Some(version) = added.labels.get(VERSION) {
         to.labels.get_or_insert_default().insert(VERSION.to_owned(), version.clone());
     }
-    into(&mut to.labels, &added.labels);
-    into(&mut to.annotations, &added.annotations);
+    add_missing(&mut to.labels, &added.labels);
+    add_missing(&mut to.annotations, &added.annotations);
     let encoded = encode_added(added);
     if !encoded.is_empty() {
         to.annotations.get_or_insert_default().insert(ADDED_METADATA.to_owned(), encoded);
@@ -53,18 +53,18 @@ pub fn metadata_patch(
     desired: &Metadata,
     operator_labels: &BTreeMap<String, String>,
 ) -> Value {
-    let change = |before: &BTreeMap<String, String>, desired: &BTreeMap<String, String>| {
+    let patch_for = |before: &BTreeMap<String, String>, desired: &BTreeMap<String, String>| {
         let removed = before.keys().map(|k| (k.clone(), Value::Null));
         let set = desired.iter().map(|(k, v)| (k.clone(), Value::from(v.as_str())));
         removed.chain(set).collect::<Map<String, Value>>()
     };
-    let mut annotations = change(&before.annotations, &desired.annotations);
+    let mut annotations = patch_for(&before.annotations, &desired.annotations);
     let encoded = encode_added(desired);
     annotations.insert(
         ADDED_METADATA.to_owned(),
         if encoded.is_empty() { Value::Null } else { Value::from(encoded) },
     );
-    let mut labels = change(&before.labels, &desired.labels);
+    let mut labels = patch_for(&before.labels, &desired.labels);
     labels.extend(operator_labels.iter().map(|(key, value)| (key.clone(), Value::from(value.as_str()))));
     json!({ "labels": labels, "annotations": annotations })
 }

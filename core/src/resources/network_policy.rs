@@ -166,8 +166,8 @@ fn namespace_selector(name: &str) -> LabelSelector {
     label_selector([("kubernetes.io/metadata.name", name)])
 }
 
-fn label_selector<const N: usize>(all: [(&str, &str); N]) -> LabelSelector {
-    let map: BTreeMap<String, String> = all.map(|(k, v)| (k.to_owned(), v.to_owned())).into();
+fn label_selector<const N: usize>(labels: [(&str, &str); N]) -> LabelSelector {
+    let map: BTreeMap<String, String> = labels.map(|(k, v)| (k.to_owned(), v.to_owned())).into();
     LabelSelector { match_labels: Some(map), match_expressions: None }
 }
 

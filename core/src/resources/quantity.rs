@@ -19,8 +19,8 @@ pub fn parse_thousandths(text: &str) -> Option<i128> {
     let (multiplier, power) = suffix_scale(suffix)?;
     let power = power.checked_add(3)?.checked_sub(i32::try_from(fraction.len()).ok()?)?;
     let scaled = digits.checked_mul(multiplier)?;
-    let ten = |p: i32| 10_i128.checked_pow(p.unsigned_abs());
-    let value = if power >= 0 { scaled.checked_mul(ten(power)?)? } else { div_ceil(scaled, ten(power)?) };
+    let pow10 = |p: i32| 10_i128.checked_pow(p.unsigned_abs());
+    let value = if power >= 0 { scaled.checked_mul(pow10(power)?)? } else { div_ceil(scaled, pow10(power)?) };
     Some(if negative { -value } else { value })
 }
 
@@ -32,8 +32,8 @@ pub fn parse_whole_units(text: &str) -> Option<u64> {
 /// Returns bytes as a quantity, in the largest binary unit that gives a whole number.
 pub fn format_binary(bytes: u64) -> String {
     let units = [(30, "Gi"), (20, "Mi"), (10, "Ki")];
-    let fits = units.into_iter().find(|(shift, _)| bytes > 0 && bytes.trailing_zeros() >= *shift);
-    fits.map_or_else(|| bytes.to_string(), |(shift, unit)| format!("{}{unit}", bytes >> shift))
+    let exact_unit = units.into_iter().find(|(shift, _)| bytes > 0 && bytes.trailing_zeros() >= *shift);
+    exact_unit.map_or_else(|| bytes.to_string(), |(shift, unit)| format!("{}{unit}", bytes >> shift))
 }
 
 /// Formats a byte count with one decimal place, such as `4.8 GiB`.

@@ -24,7 +24,7 @@ const DIGITS: usize = 12;
 /// (null, or an empty map or list) unless the spec uses it, because only empty fields are excluded from
 /// the hash.
 #[derive(Serialize)]
-struct Fixed<'a> {
+struct RevisionInput<'a> {
     image: &'a str,
     image_pull_secrets: Vec<&'a str>,
     limits: BTreeMap<&'a str, String>,
@@ -49,7 +49,7 @@ pub fn pod_revision(desired: &Desired) -> Revision {
     let mut secrets: Vec<&str> = template.image_pull_secrets.iter().map(|s| s.name.as_str()).collect();
     secrets.sort_unstable();
     secrets.dedup();
-    let fixed = Fixed {
+    let input = RevisionInput {
         image: &template.image,
         image_pull_secrets: secrets,
         limits: normalized_amounts(template.resources.limits.as_ref()),
@@ -66,30 +66,30 @@ pub fn pod_revision(desired: &Desired) -> Revision {
         modules: template.modules.iter().map(|m| (m.path.as_str(), m.args.as_slice())).collect(),
     };
     let mut text = String::new();
-    write_canonical(&serde_json::to_value(&fixed).unwrap_or_default(), &mut text);
+    write_canonical(&serde_json::to_value(&input).unwrap_or_default(), &mut text);
     Revision::new(to_hex(&Sha256::digest(text.as_bytes())).get(..DIGITS).unwrap_or_default())
 }
 
-fn hashed_scheduling(given: &Scheduling) -> BTreeMap<&str, Value> {
+fn hashed_scheduling(scheduling: &Scheduling) -> BTreeMap<&str, Value> {
     let value = |v: serde_json::Result<Value>| v.unwrap_or_default();
     let all = [
-        ("nodeSelector", value(serde_json::to_value(&given.node_selector))),
-        ("tolerations", value(serde_json::to_value(&given.tolerations))),
-        ("affinity", value(serde_json::to_value(&given.affinity))),
-        ("topologySpreadConstraints", value(serde_json::to_value(&given.topology_spread_constraints))),
-        ("priorityClassName", value(serde_json::to_value(&given.priority_class_name))),
+        ("nodeSelector", value(serde_json::to_value(&scheduling.node_selector))),
+        ("tolerations", value(serde_json::to_value(&scheduling.tolerations))),
+        ("affinity", value(serde_json::to_value(&scheduling.affinity))),
+        ("topologySpreadConstraints", value(serde_json::to_value(&scheduling.topology_spread_constraints))),
+        ("priorityClassName", value(serde_json::to_value(&scheduling.priority_class_name))),
     ];
     all.into_iter().filter(|(_, v)| !is_empty(v)).collect()
 }
 
-fn hashed_exporter(given: &Exporter) -> BTreeMap<&str, Value> {
+fn hashed_exporter(exporter: &Exporter) -> BTreeMap<&str, Value> {
     let value = |v: serde_json::Result<Value>| v.unwrap_or_default();
     BTreeMap::from([
-        ("image", Value::from(given.image.as_str())),
-        ("args", Value::from(given.args.clone())),
-        ("limits", value(serde_json::to_value(normalized_amounts(given.resources.limits.as_ref())))),
-        ("requests", value(serde_json::to_value(normalized_amounts(given.resources.requests.as_ref())))),
-        ("securityContext", value(serde_json::to_value(&given.security_context))),
+        ("image", Value::from(exporter.image.as_str())),
+        ("args", Value::from(exporter.args.clone())),
+        ("limits", value(serde_json::to_value(normalized_amounts(exporter.resources.limits.as_ref())))),
+        ("requests", value(serde_json::to_value(normalized_amounts(exporter.resources.requests.as_ref())))),
+        ("securityContext", value(serde_json::to_value(&exporter.security_context))),
     ])
 }
 
@@ -101,10 +101,10 @@ pub fn to_hex(bytes: &[u8]) -> String {
 
 type Amounts = BTreeMap<String, k8s_openapi::apimachinery::pkg::api::resource::Quantity>;
 
-fn normalized_amounts(given: Option<&Amounts>) -> BTreeMap<&str, String> {
-    let number =
+fn normalized_amounts(amounts: Option<&Amounts>) -> BTreeMap<&str, String> {
+    let normalize =
         |text: &str| quantity::parse_thousandths(text).map_or_else(|| text.to_owned(), |m| format!("{m}m"));
-    given.into_iter().flatten().map(|(name, amount)| (name.as_str(), number(&amount.0))).collect()
+    amounts.into_iter().flatten().map(|(name, amount)| (name.as_str(), normalize(&amount.0))).collect()
 }
 
 /// Writes a value with sorted keys and without empty values, so that the hash does not depend on

@@ -177,19 +177,19 @@ impl Credentials {
     /// Returns a user-facing message if the Secret has neither a current nor a previous operator
     /// password.
     pub fn from_secret(secret: &Secret) -> Result<Self, String> {
-        let mut found = Self::default();
-        let mut take = |user| {
+        let mut credentials = Self::default();
+        let mut read_password = |user| {
             let password = usable_password(secret, user);
-            found.missing.extend(password.is_none().then_some(user));
+            credentials.missing.extend(password.is_none().then_some(user));
             password
         };
-        let operator = take(OPERATOR_USER);
-        found.replication = take(REPLICATION_USER).unwrap_or_default();
-        found.exporter = take(EXPORTER_USER).unwrap_or_default();
+        let operator = read_password(OPERATOR_USER);
+        credentials.replication = read_password(REPLICATION_USER).unwrap_or_default();
+        credentials.exporter = read_password(EXPORTER_USER).unwrap_or_default();
         let former = usable_password(secret, PREVIOUS_PASSWORD_KEY);
-        found.former = former.clone().filter(|f| operator.as_ref().is_some_and(|now| now != f));
-        found.operator = operator.or(former).ok_or_else(|| missing_password(secret))?;
-        Ok(found)
+        credentials.former = former.clone().filter(|f| operator.as_ref().is_some_and(|current| current != f));
+        credentials.operator = operator.or(former).ok_or_else(|| missing_password(secret))?;
+        Ok(credentials)
     }
 
     /// Generates new passwords for the users in `missing`, or for every user if `all` is set.
@@ -296,9 +296,9 @@ mod tests {
         for user in SYSTEM_USERS {
             let mut data = sample_credentials().secret_data(true);
             data.remove(user);
-            let found = Credentials::from_secret(&secret(data)).unwrap();
-            assert_eq!(found.missing, BTreeSet::from([user]));
-            let next = found.renewed(false, || "new0000000000000".to_owned());
+            let parsed = Credentials::from_secret(&secret(data)).unwrap();
+            assert_eq!(parsed.missing, BTreeSet::from([user]));
+            let next = parsed.renewed(false, || "new0000000000000".to_owned());
             assert!(next.missing.is_empty());
             let former = (user == OPERATOR_USER).then(|| sample_credentials().operator);
             assert_eq!(next.former, former, "{user}: only the operator's previous password should be kept");

@@ -34,7 +34,7 @@ pub const PRIMARY_FILE: &str = "primary.conf";
 pub const SOCKET: &str = "/dev/shm/valkey.sock";
 
 /// Marker line that precedes the `spec.config` settings at the end of the file.
-const FROM_SPEC: &str = "# From spec.config, as far as a running server does not change it.";
+const SPEC_SETTINGS_MARKER: &str = "# From spec.config, as far as a running server does not change it.";
 
 /// Renders the cluster's `valkey.conf`.
 pub fn valkey_conf(desired: &EffectiveSpec) -> String {
@@ -94,7 +94,7 @@ include {ACCESS_DIR}/{PRIMARY_FILE}
     }
     let mut settings = valkey_config::start_settings(desired).peekable();
     if settings.peek().is_some() {
-        let _ = write!(text, "\n{FROM_SPEC}\n");
+        let _ = write!(text, "\n{SPEC_SETTINGS_MARKER}\n");
     }
     for (key, value) in settings {
         let _ = writeln!(text, "{key} {}", quote_value(value));
@@ -104,7 +104,7 @@ include {ACCESS_DIR}/{PRIMARY_FILE}
 
 /// Parses the `spec.config` settings from the output of [`valkey_conf`].
 pub fn parse_spec_settings(text: &str) -> BTreeMap<String, String> {
-    let settings = text.split_once(FROM_SPEC).map_or("", |(_, rest)| rest);
+    let settings = text.split_once(SPEC_SETTINGS_MARKER).map_or("", |(_, rest)| rest);
     let pair = |line: &str| line.split_once(' ').map(|(key, value)| (key.to_owned(), unquote_value(value)));
     settings.lines().filter_map(pair).collect()
 }
@@ -130,8 +130,8 @@ pub fn memory_limit(desired: &Desired) -> Option<u64> {
 /// Returns the `valkey-server` argument that loads a module. It must be a single argument, or the
 /// server would parse a module flag such as `--use-coordinator` as a server setting.
 pub(super) fn load_module_argument(module: &Module) -> String {
-    let words: Vec<String> = [&module.path].into_iter().chain(&module.args).map(|w| quote_value(w)).collect();
-    format!("--loadmodule {}", words.join(" "))
+    let args: Vec<String> = [&module.path].into_iter().chain(&module.args).map(|w| quote_value(w)).collect();
+    format!("--loadmodule {}", args.join(" "))
 }
 
 /// Quotes and escapes a value, so that Valkey's config parser (`sdssplitargs`) reads it as one

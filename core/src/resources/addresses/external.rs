@@ -93,8 +93,8 @@ fn opens_default_user(secret: &Secret) -> bool {
 
 /// Whether any Pod may have started with an outdated ACL file and has not reported its users.
 fn has_unobserved_pod(running: Running<'_>) -> bool {
-    let is_seen = |pod: &Pod| running.nodes.get(&pod.uid).and_then(Observed::reported).is_some();
-    running.pods.values().any(|pod| may_run(pod) && !is_seen(pod))
+    let has_reported = |pod: &Pod| running.nodes.get(&pod.uid).and_then(Observed::reported).is_some();
+    running.pods.values().any(|pod| may_run(pod) && !has_reported(pod))
 }
 
 /// Whether the Pod is scheduled and has not exited, so it may already have mounted its configuration.
@@ -110,11 +110,11 @@ pub fn has_external_services(kubernetes: &KubernetesState) -> bool {
 /// Whether any node that redirects clients by hostname reports an external hostname for itself or a
 /// peer.
 fn has_external_names(key: &ClusterKey, nodes: &[&NodeReport]) -> bool {
-    let mut read_lists = BTreeSet::new();
+    let mut checked_lists = BTreeSet::new();
     nodes.iter().filter(|node| node.redirects_by_hostname()).any(|node| {
         let mut listed = node.peers.lines().values().filter_map(|peer| peer.endpoint.as_deref());
         node.endpoint().is_some_and(|own| is_external_name(key, &own.host))
-            || (read_lists.insert(node.peers.list_identity())
+            || (checked_lists.insert(node.peers.list_identity())
                 && listed.any(|other| is_external_name(key, &other.host)))
     })
 }

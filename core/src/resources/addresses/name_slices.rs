@@ -34,12 +34,12 @@ pub fn build_endpoint_slices(s: &Snapshot) -> Vec<EndpointSlice> {
 /// Returns the addresses that need a DNS record from the operator, by shard and index. After a switch
 /// to Pod addresses, these include existing Pods whose hostname differs from their Pod name.
 pub(crate) fn host_names(s: &Snapshot) -> BTreeMap<Shard, BTreeMap<u16, IpAddr>> {
-    let mut all: BTreeMap<Shard, BTreeMap<u16, IpAddr>> = BTreeMap::new();
+    let mut by_shard: BTreeMap<Shard, BTreeMap<u16, IpAddr>> = BTreeMap::new();
     let unnamed = s.kubernetes.pods.values().filter(|pod| pod.has_host_name && !pod.hostname_is_pod_name);
     for pod in unnamed.filter(|pod| pod.phase == Phase::Running && !s.desired.access.has_stable_addresses()) {
-        all.entry(pod.shard).or_default().extend(pod.ip.map(|ip| (pod.index, ip)));
+        by_shard.entry(pod.shard).or_default().extend(pod.ip.map(|ip| (pod.index, ip)));
     }
-    let mut nodes = s.valkey.nodes.values().filter_map(|seen| seen.reported());
+    let mut nodes = s.valkey.nodes.values().filter_map(|report| report.reported());
     if s.desired.host_names.is_none() && !nodes.any(|node| node.endpoint().is_some()) {
         return BTreeMap::new();
     }
@@ -49,10 +49,10 @@ pub(crate) fn host_names(s: &Snapshot) -> BTreeMap<Shard, BTreeMap<u16, IpAddr>>
         };
         let Some(route) = &service.route else { continue };
         if s.desired.access.has_stable_addresses() || route.holder.is_some() {
-            all.entry(*shard).or_default().extend(service.ip.map(|ip| (*index, ip)));
+            by_shard.entry(*shard).or_default().extend(service.ip.map(|ip| (*index, ip)));
         }
     }
-    all
+    by_shard
 }
 
 /// Returns a shard's slice, or `None` if it has no hostnames. A slice is limited to one IP family.

@@ -22,7 +22,7 @@ use crate::resources::metadata;
 
 /// Annotations that tell external-dns to create a DNS record for a load balancer. By default, 0.22 and
 /// later only read the first, and older versions only the second (kubernetes-sigs/external-dns#6424).
-const DNS_NAMES: [&str; 2] =
+const DNS_ANNOTATIONS: [&str; 2] =
     ["external-dns.kubernetes.io/hostname", "external-dns.alpha.kubernetes.io/hostname"];
 
 /// Name of the client port, in the Pods and in the Services.
@@ -207,7 +207,7 @@ fn annotations(
     let mut all = external.service_annotations.clone();
     if is_load_balancer {
         let name = external_name(&desired.key.name, target, &external.domain);
-        all.extend(DNS_NAMES.map(|key| (key.to_owned(), name.clone())));
+        all.extend(DNS_ANNOTATIONS.map(|key| (key.to_owned(), name.clone())));
     }
     all
 }
@@ -266,8 +266,8 @@ fn node_port(live: &Service) -> Option<u16> {
 }
 
 fn has_balancer_address(live: &Service) -> bool {
-    let points = live.status.as_ref().and_then(|status| status.load_balancer.as_ref()?.ingress.as_ref());
-    let mut addresses = points.into_iter().flatten().flat_map(|point| point.ip.iter().chain(&point.hostname));
+    let ingresses = live.status.as_ref().and_then(|status| status.load_balancer.as_ref()?.ingress.as_ref());
+    let mut addresses = ingresses.into_iter().flatten().flat_map(|ingress| ingress.ip.iter().chain(&ingress.hostname));
     addresses.any(|address| !address.is_empty())
 }
 

@@ -70,18 +70,18 @@ impl Reference {
 /// Returns the objects that a Pod references, excluding those that the operator creates.
 pub(super) fn pod_references(desired: &Desired, pod: &Pod) -> Vec<Reference> {
     let Some(spec) = &pod.spec else { return Vec::new() };
-    let mut all: Vec<Reference> = spec.volumes.iter().flatten().filter_map(volume_reference).collect();
+    let mut references: Vec<Reference> = spec.volumes.iter().flatten().filter_map(volume_reference).collect();
     for container in spec.containers.iter().chain(spec.init_containers.iter().flatten()) {
-        all.extend(env_references(container));
+        references.extend(env_references(container));
     }
     for secret in spec.image_pull_secrets.iter().flatten().filter(|secret| !secret.name.is_empty()) {
-        all.push(Reference::new(ReferenceKind::Secret, &secret.name).optional_if(Some(true)));
+        references.push(Reference::new(ReferenceKind::Secret, &secret.name).optional_if(Some(true)));
     }
     if let Some(account) = spec.service_account_name.as_ref().filter(|name| !name.is_empty()) {
-        all.push(Reference::new(ReferenceKind::ServiceAccount, account));
+        references.push(Reference::new(ReferenceKind::ServiceAccount, account));
     }
-    all.retain(|reference| !is_operator_managed(&desired.key.name, reference));
-    all
+    references.retain(|reference| !is_operator_managed(&desired.key.name, reference));
+    references
 }
 
 fn is_operator_managed(cluster: &str, Reference { kind, name, .. }: &Reference) -> bool {
@@ -108,35 +108,35 @@ fn volume_reference(volume: &Volume) -> Option<Reference> {
 
 fn env_references(container: &Container) -> Vec<Reference> {
     use ReferenceKind::{ConfigMap, Secret};
-    let mut all = Vec::new();
+    let mut references = Vec::new();
     for source in container.env.iter().flatten().filter_map(|variable| variable.value_from.as_ref()) {
         if let Some(key) = &source.secret_key_ref {
-            all.push(Reference::new(Secret, &key.name).with_keys(&[&key.key]).optional_if(key.optional));
+            references.push(Reference::new(Secret, &key.name).with_keys(&[&key.key]).optional_if(key.optional));
         }
         if let Some(key) = &source.config_map_key_ref {
-            all.push(Reference::new(ConfigMap, &key.name).with_keys(&[&key.key]).optional_if(key.optional));
+            references.push(Reference::new(ConfigMap, &key.name).with_keys(&[&key.key]).optional_if(key.optional));
         }
     }
     for source in container.env_from.iter().flatten() {
         if let Some(secret) = &source.secret_ref {
-            all.push(Reference::new(Secret, &secret.name).optional_if(secret.optional));
+            references.push(Reference::new(Secret, &secret.name).optional_if(secret.optional));
         }
         if let Some(map) = &source.config_map_ref {
-            all.push(Reference::new(ConfigMap, &map.name).optional_if(map.optional));
+            references.push(Reference::new(ConfigMap, &map.name).optional_if(map.optional));
         }
     }
-    all
+    references
 }
 
 /// Adds the Secret keys that a transfer reads. They are not listed in the Pod, which mounts whole
 /// Secrets.
 pub(super) fn with_transfer_keys(mut references: Vec<Reference>, work: &Work) -> Vec<Reference> {
-    for need in work.secrets() {
-        let is_same = |other: &&mut Reference| other.kind == ReferenceKind::Secret && other.name == need.name;
+    for required in work.secrets() {
+        let is_same = |other: &&mut Reference| other.kind == ReferenceKind::Secret && other.name == required.name;
         for reference in references.iter_mut().filter(is_same) {
-            reference.keys.extend(need.keys.iter().map(|any| any.iter().map(ToString::to_string).collect()));
+            reference.keys.extend(required.keys.iter().map(|alternatives| alternatives.iter().map(ToString::to_string).collect()));
             if work.storage().is_some() {
-                reference.absence = missing_storage_secret(&need);
+                reference.absence = missing_storage_secret(&required);
             }
         }
     }
@@ -144,9 +144,9 @@ pub(super) fn with_transfer_keys(mut references: Vec<Reference>, work: &Work) ->
 }
 
 /// Returns what to tell users if a Secret that the storage requires does not exist.
-pub(crate) fn missing_storage_secret(need: &RequiredSecret<'_>) -> Advice {
-    let name = need.name;
-    if need.purpose == SecretUse::Encryption {
+pub(crate) fn missing_storage_secret(required: &RequiredSecret<'_>) -> Advice {
+    let name = required.name;
+    if required.purpose == SecretUse::Encryption {
         return Advice::new(
             format!(
                 "the Secret {name} does not exist, and no encrypted backup can be made or read without its key"
@@ -156,24 +156,24 @@ pub(crate) fn missing_storage_secret(need: &RequiredSecret<'_>) -> Advice {
     }
     Advice::new(
         format!("the Secret {name} does not exist, and the storage cannot be used without it"),
-        format!("create it with {}", need.describe_keys()),
+        format!("create it with {}", required.describe_keys()),
     )
 }
 
 /// Returns the password and certificate sources that the operator reads and passes on to the nodes.
 pub(super) fn read_by_operator(desired: &Desired) -> Vec<Reference> {
-    let mut all = Vec::new();
+    let mut references = Vec::new();
     for user in desired.users.values() {
         if let Passwords::In { secret, keys } = &user.passwords {
-            all.push(Reference::new(ReferenceKind::Secret, secret).with_keys(keys));
+            references.push(Reference::new(ReferenceKind::Secret, secret).with_keys(keys));
         }
     }
     if let Some(secret) = desired.template.tls.as_ref().and_then(|tls| tls.secret.as_ref()) {
-        all.push(Reference::new(ReferenceKind::Secret, secret).with_keys(&TLS_KEYS));
+        references.push(Reference::new(ReferenceKind::Secret, secret).with_keys(&TLS_KEYS));
     }
     for source in &desired.template.client_certificates.authorities {
         let kind = if source.is_config_map { ReferenceKind::ConfigMap } else { ReferenceKind::Secret };
-        all.push(Reference::new(kind, &source.name).with_keys(&[&source.key]));
+        references.push(Reference::new(kind, &source.name).with_keys(&[&source.key]));
     }
-    all
+    references
 }

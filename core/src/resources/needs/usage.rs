@@ -55,21 +55,21 @@ impl Usage {
     }
 
     fn add(&mut self, resource: &str, thousandths: i128, times: usize) {
-        let more = thousandths.saturating_mul(i128::try_from(times).unwrap_or(i128::MAX));
+        let added = thousandths.saturating_mul(i128::try_from(times).unwrap_or(i128::MAX));
         let sum = self.0.entry(resource.to_owned()).or_default();
-        *sum = sum.saturating_add(more);
+        *sum = sum.saturating_add(added);
     }
 }
 
 /// Returns a container's requests and limits. A missing request defaults to the limit.
 fn container_usage(container: &Container) -> BTreeMap<String, i128> {
-    let mut all = BTreeMap::new();
-    let Some(resources) = &container.resources else { return all };
+    let mut usage = BTreeMap::new();
+    let Some(resources) = &container.resources else { return usage };
     let (limits, requests) = (&resources.limits, &resources.requests);
     for (prefix, amounts) in [("limits", limits), ("requests", limits), ("requests", requests)] {
         for (name, amount) in amounts.iter().flatten() {
-            all.insert(format!("{prefix}.{name}"), parse_thousandths(&amount.0).unwrap_or(0));
+            usage.insert(format!("{prefix}.{name}"), parse_thousandths(&amount.0).unwrap_or(0));
         }
     }
-    all
+    usage
 }

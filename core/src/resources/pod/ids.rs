@@ -8,11 +8,11 @@
 use std::collections::BTreeMap;
 
 /// Namespace annotation: the allowed user IDs.
-const USERS: &str = "openshift.io/sa.scc.uid-range";
+const UID_RANGE: &str = "openshift.io/sa.scc.uid-range";
 /// Namespace annotation: the allowed group IDs. Defaults to the user ID range.
-const GROUPS: &str = "openshift.io/sa.scc.supplemental-groups";
+const GID_RANGE: &str = "openshift.io/sa.scc.supplemental-groups";
 /// ID of the `valkey` user and group in the public Valkey images.
-const VALKEY: i64 = 999;
+const VALKEY_ID: i64 = 999;
 
 /// The IDs that a Pod uses unless the spec overrides them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,7 +27,7 @@ pub struct PodIds {
 
 impl Default for PodIds {
     fn default() -> Self {
-        Self { user: VALKEY, group: Some(VALKEY), fs_group: VALKEY }
+        Self { user: VALKEY_ID, group: Some(VALKEY_ID), fs_group: VALKEY_ID }
     }
 }
 
@@ -36,12 +36,12 @@ impl PodIds {
     /// image's IDs.
     pub fn in_namespace(annotations: &BTreeMap<String, String>) -> Self {
         // Ranges are separated by commas, and written as `first/count` or `first-last`.
-        let first = |key: &str| {
+        let first_id = |key: &str| {
             let text = annotations.get(key)?.split([',', '/', '-']).next()?;
             text.trim().parse::<i64>().ok().filter(|id| *id > 0)
         };
-        let Some(user) = first(USERS) else { return Self::default() };
-        Self { user, group: None, fs_group: first(GROUPS).unwrap_or(user) }
+        let Some(user) = first_id(UID_RANGE) else { return Self::default() };
+        Self { user, group: None, fs_group: first_id(GID_RANGE).unwrap_or(user) }
     }
 }
 
@@ -55,9 +55,9 @@ mod tests {
             PodIds::in_namespace(&all.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect())
         };
         let assigned = |user, fs_group| PodIds { user, group: None, fs_group };
-        assert_eq!(ids(&[(USERS, "1000650000/10000")]), assigned(1_000_650_000, 1_000_650_000));
-        assert_eq!(ids(&[(USERS, "5000-5999"), (GROUPS, "7000/10,9000/10")]), assigned(5000, 7000));
-        for other in [&[][..], &[(USERS, "")], &[(USERS, "0/10")], &[(GROUPS, "7000/10")]] {
+        assert_eq!(ids(&[(UID_RANGE, "1000650000/10000")]), assigned(1_000_650_000, 1_000_650_000));
+        assert_eq!(ids(&[(UID_RANGE, "5000-5999"), (GID_RANGE, "7000/10,9000/10")]), assigned(5000, 7000));
+        for other in [&[][..], &[(UID_RANGE, "")], &[(UID_RANGE, "0/10")], &[(GID_RANGE, "7000/10")]] {
             assert_eq!(ids(other), PodIds::default(), "{other:?}");
         }
     }

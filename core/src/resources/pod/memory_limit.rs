@@ -37,11 +37,11 @@ pub fn with_sufficient_limit(
     let Some(limit) = valkey_conf::memory_limit(&desired).filter(|_| !desired.purge) else {
         return (desired, None);
     };
-    let all = pods.values().filter_map(|p| Some((p, memory_of(&p.uid)?)));
-    let lowered = all
+    let usage = pods.values().filter_map(|p| Some((p, memory_of(&p.uid)?)));
+    let too_large = usage
         .map(|(p, m)| (p, m, lowest_sufficient_limit(&desired, m)))
         .filter(|(p, _, minimum)| *minimum > limit && p.memory_limit.is_none_or(|current| current > limit));
-    let Some((pod, memory, minimum)) = lowered.max_by_key(|(_, _, minimum)| *minimum) else {
+    let Some((pod, memory, minimum)) = too_large.max_by_key(|(_, _, minimum)| *minimum) else {
         return (desired, None);
     };
     let target = pod_revision(&desired);
@@ -136,20 +136,20 @@ mod tests {
         original: (Option<u64>, Option<u64>),
         used: u64,
     ) -> (Revision, Option<String>) {
-        let (adjusted, refused) = with_sufficient_limit(desired.clone(), &member(original), |_| {
+        let (adjusted, refusal) = with_sufficient_limit(desired.clone(), &member(original), |_| {
             Some(Memory { used, ..Memory::default() })
         });
-        (pod_revision(&adjusted), refused)
+        (pod_revision(&adjusted), refusal)
     }
 
     #[test]
     fn rejects_low_limit_and_suggests_minimum() {
         for before in [None, Some(2048 * MIB)] {
-            let (revision, refused) = apply_limit(&target(Some(64 * MIB)), (before, before), 332 * MIB);
+            let (revision, refusal) = apply_limit(&target(Some(64 * MIB)), (before, before), 332 * MIB);
             assert_eq!(revision, pod_revision(&target(before)), "the Pod revision should not change");
-            let refused = refused.unwrap();
-            for words in ["is 64 MiB", "shard 0 holds 332 MiB", "at least 511Mi"] {
-                assert!(refused.contains(words), "{words}: {refused}");
+            let refusal = refusal.unwrap();
+            for expected in ["is 64 MiB", "shard 0 holds 332 MiB", "at least 511Mi"] {
+                assert!(refusal.contains(expected), "{expected}: {refusal}");
             }
             assert_eq!(apply_limit(&target(Some(511 * MIB)), (before, before), 332 * MIB).1, None);
             assert!(apply_limit(&target(Some(510 * MIB)), (before, before), 332 * MIB).1.is_some());
@@ -169,15 +169,15 @@ mod tests {
             pod.revision = pod_revision(&guaranteed(1024 * MIB));
         }
         let full = |_: &PodUid| Some(Memory { used: 332 * MIB, ..Memory::default() });
-        let (adjusted, refused) = with_sufficient_limit(guaranteed(64 * MIB), &pods, full);
+        let (adjusted, refusal) = with_sufficient_limit(guaranteed(64 * MIB), &pods, full);
         assert_eq!(pod_revision(&adjusted), pod_revision(&guaranteed(1024 * MIB)));
-        assert!(refused.is_some());
+        assert!(refusal.is_some());
     }
 
     #[test]
     fn does_not_adopt_limit_range_default() {
-        let (revision, refused) = apply_limit(&target(Some(64 * MIB)), (None, Some(1024 * MIB)), 332 * MIB);
-        assert_eq!((revision, refused.is_some()), (pod_revision(&target(None)), true));
+        let (revision, refusal) = apply_limit(&target(Some(64 * MIB)), (None, Some(1024 * MIB)), 332 * MIB);
+        assert_eq!((revision, refusal.is_some()), (pod_revision(&target(None)), true));
     }
 
     #[test]
@@ -194,12 +194,12 @@ mod tests {
     #[test]
     fn cache_needs_no_write_headroom() {
         let desired = target(Some(400 * MIB));
-        let refused = |used| {
+        let refusal = |used| {
             let usage = |_: &PodUid| Some(Memory { used, evicts: true, ..Memory::default() });
             with_sufficient_limit(desired.clone(), &member((None, None)), usage).1
         };
-        assert_eq!(refused(332 * MIB), None);
-        assert!(refused(380 * MIB).unwrap().contains("lower spec.config.maxmemory first"));
+        assert_eq!(refusal(332 * MIB), None);
+        assert!(refusal(380 * MIB).unwrap().contains("lower spec.config.maxmemory first"));
     }
 
     #[test]

@@ -25,7 +25,7 @@ const MIN_GRACE_SECONDS: i64 = 30;
 
 /// A script that execs the binary `$0` with the remaining arguments, provided the hook can run in this
 /// container. The container runtime reports a missing shell, and the shell reports a missing binary.
-const START: &str = r#"if read -r _ < /proc/uptime && sleep 0; then exec "$0" "$@"; fi
+const START_SCRIPT: &str = r#"if read -r _ < /proc/uptime && sleep 0; then exec "$0" "$@"; fi
 echo "not started, since a deleted pod could lose its keys: its preStop hook needs sh and sleep in the image, and /proc/uptime" >&2
 exit 1
 "#;
@@ -47,7 +47,7 @@ exit 1
 /// - `BusyBox` without `FANCY_SLEEP` accepts only whole seconds.
 /// - On expiry, `timeout` returns 124 (coreutils) or 143 for SIGTERM (`BusyBox`, in Alpine images).
 /// - Reading /proc/uptime is the only way to get the time without forking.
-const SCRIPT: &str = r#"read -r now _ < /proc/uptime
+const WAIT_SCRIPT: &str = r#"read -r now _ < /proc/uptime
 end=$(( ${now%.*} + $1 ))
 ask=$(( ${now%.*} + 2 ))
 born=$(( ${now%.*} + 30 ))
@@ -105,7 +105,7 @@ done
 
 /// Wraps a container command in a check that the preStop hook can run.
 pub(crate) fn guarded_command(program_and_arguments: &[&str]) -> Vec<String> {
-    ["sh", "-c", START].iter().chain(program_and_arguments).map(|word| (*word).to_owned()).collect()
+    ["sh", "-c", START_SCRIPT].iter().chain(program_and_arguments).map(|word| (*word).to_owned()).collect()
 }
 
 /// Returns a Pod's grace period in seconds, given the value in the spec.
@@ -120,7 +120,7 @@ pub(crate) fn serving_seconds(requested: i64) -> i64 {
 
 /// Builds the preStop hook for the given grace period, in seconds.
 pub(crate) fn pre_stop_lifecycle(grace_seconds: i64) -> Lifecycle {
-    let script = [SCRIPT, HAND_OVER]
+    let script = [WAIT_SCRIPT, HAND_OVER]
         .concat()
         .replace("MARK", RELEASED)
         .replace("SOCKET", SOCKET)

@@ -42,23 +42,23 @@ const KARPENTER_ZONE_WEIGHT: i32 = WORKER_SPREAD_WEIGHT + 1;
 
 /// Returns the Pod's node selector.
 pub(crate) fn node_selector(desired: &Desired, plan: &PodPlan) -> BTreeMap<String, String> {
-    let mut all = BTreeMap::from([(OS.to_owned(), LINUX.to_owned())]);
-    all.extend(desired.template.scheduling.node_selector.clone());
-    all.extend(plan.constraints.zone.as_ref().map(|z| (ZONE.to_owned(), z.to_string())));
-    all
+    let mut selector = BTreeMap::from([(OS.to_owned(), LINUX.to_owned())]);
+    selector.extend(desired.template.scheduling.node_selector.clone());
+    selector.extend(plan.constraints.zone.as_ref().map(|z| (ZONE.to_owned(), z.to_string())));
+    selector
 }
 
 /// Returns the spec's affinity with the operator's terms added.
 pub(crate) fn pod_affinity(desired: &Desired, plan: &PodPlan) -> Affinity {
     let scheduling = &desired.template.scheduling;
-    let mut all = scheduling.affinity.clone().unwrap_or_default();
-    add_anti_affinity(desired, plan, all.pod_anti_affinity.get_or_insert_with(PodAntiAffinity::default));
-    if all.pod_anti_affinity == Some(PodAntiAffinity::default()) {
-        all.pod_anti_affinity = None;
+    let mut affinity = scheduling.affinity.clone().unwrap_or_default();
+    add_anti_affinity(desired, plan, affinity.pod_anti_affinity.get_or_insert_with(PodAntiAffinity::default));
+    if affinity.pod_anti_affinity == Some(PodAntiAffinity::default()) {
+        affinity.pod_anti_affinity = None;
     }
     if let Some(hostname) = &plan.worker_hostname {
-        let nodes = all.node_affinity.get_or_insert_with(NodeAffinity::default);
-        let preferred = nodes.preferred_during_scheduling_ignored_during_execution.get_or_insert_default();
+        let node_affinity = affinity.node_affinity.get_or_insert_with(NodeAffinity::default);
+        let preferred = node_affinity.preferred_during_scheduling_ignored_during_execution.get_or_insert_default();
         preferred.push(PreferredSchedulingTerm {
             weight: CHOSEN_WORKER_WEIGHT,
             preference: NodeSelectorTerm {
@@ -69,10 +69,10 @@ pub(crate) fn pod_affinity(desired: &Desired, plan: &PodPlan) -> Affinity {
     }
     if !plan.constraints.excluded_zones.is_empty() {
         let zones = plan.constraints.excluded_zones.iter().map(ToString::to_string).collect();
-        let nodes = all.node_affinity.get_or_insert_with(NodeAffinity::default);
-        add_required_term(nodes, &node_requirement(ZONE, "NotIn", zones));
+        let node_affinity = affinity.node_affinity.get_or_insert_with(NodeAffinity::default);
+        add_required_term(node_affinity, &node_requirement(ZONE, "NotIn", zones));
     }
-    all
+    affinity
 }
 
 fn node_requirement(key: &str, operator: &str, values: Vec<String>) -> NodeSelectorRequirement {
@@ -81,8 +81,8 @@ fn node_requirement(key: &str, operator: &str, values: Vec<String>) -> NodeSelec
 
 /// Adds the requirement to every term: terms are alternatives, and all expressions within a term
 /// must match.
-fn add_required_term(nodes: &mut NodeAffinity, requirement: &NodeSelectorRequirement) {
-    let required = nodes
+fn add_required_term(node_affinity: &mut NodeAffinity, requirement: &NodeSelectorRequirement) {
+    let required = node_affinity
         .required_during_scheduling_ignored_during_execution
         .get_or_insert_with(|| NodeSelector { node_selector_terms: Vec::new() });
     if required.node_selector_terms.is_empty() {
@@ -94,7 +94,7 @@ fn add_required_term(nodes: &mut NodeAffinity, requirement: &NodeSelectorRequire
 }
 
 /// Adds the terms that keep the copies of a shard apart.
-fn add_anti_affinity(desired: &Desired, plan: &PodPlan, all: &mut PodAntiAffinity) {
+fn add_anti_affinity(desired: &Desired, plan: &PodPlan, anti_affinity: &mut PodAntiAffinity) {
     let scheduling = &desired.template.scheduling;
     let term = |key: &str, labels: BTreeMap<String, String>| PodAffinityTerm {
         topology_key: key.to_owned(),
@@ -102,7 +102,7 @@ fn add_anti_affinity(desired: &Desired, plan: &PodPlan, all: &mut PodAntiAffinit
         ..PodAffinityTerm::default()
     };
     let mut prefer = |weight: i32, key: &str| {
-        let terms = all.preferred_during_scheduling_ignored_during_execution.get_or_insert_default();
+        let terms = anti_affinity.preferred_during_scheduling_ignored_during_execution.get_or_insert_default();
         terms.push(WeightedPodAffinityTerm {
             weight,
             pod_affinity_term: term(key, shard_labels(desired, plan)),
@@ -115,7 +115,7 @@ fn add_anti_affinity(desired: &Desired, plan: &PodPlan, all: &mut PodAntiAffinit
         prefer(if plan.worker_hostname.is_some() { ZONE_SPREAD_WEIGHT } else { KARPENTER_ZONE_WEIGHT }, ZONE);
     }
     if scheduling.node.shard == SpreadMode::Required {
-        let terms = all.required_during_scheduling_ignored_during_execution.get_or_insert_default();
+        let terms = anti_affinity.required_during_scheduling_ignored_during_execution.get_or_insert_default();
         terms.push(term(HOSTNAME, counted_copy_labels(desired, plan)));
     }
 }
@@ -124,10 +124,10 @@ fn add_anti_affinity(desired: &Desired, plan: &PodPlan, all: &mut PodAntiAffinit
 pub(crate) fn spread_constraints(desired: &Desired, plan: &PodPlan) -> Vec<TopologySpreadConstraint> {
     let Scheduling { node, zone, topology_spread_constraints, .. } = &desired.template.scheduling;
     let all_pods = || BTreeMap::from([(CLUSTER_UID.to_owned(), desired.key.uid.clone())]);
-    let mut all = topology_spread_constraints.clone();
+    let mut constraints = topology_spread_constraints.clone();
     let mut spread_evenly = |mode: SpreadMode, key: &str, labels: BTreeMap<String, String>| {
         if mode == SpreadMode::Required {
-            all.push(TopologySpreadConstraint {
+            constraints.push(TopologySpreadConstraint {
                 max_skew: 1,
                 topology_key: key.to_owned(),
                 when_unsatisfiable: "DoNotSchedule".to_owned(),
@@ -141,7 +141,7 @@ pub(crate) fn spread_constraints(desired: &Desired, plan: &PodPlan) -> Vec<Topol
     spread_evenly(zone.shard, ZONE, counted_copy_labels(desired, plan));
     spread_evenly(node.pods, HOSTNAME, all_pods());
     spread_evenly(zone.pods, ZONE, all_pods());
-    all
+    constraints
 }
 
 fn shard_labels(desired: &Desired, plan: &PodPlan) -> BTreeMap<String, String> {

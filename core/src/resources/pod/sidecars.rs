@@ -53,9 +53,9 @@ pub(crate) fn sidecar_containers(desired: &Desired) -> Vec<Container> {
 }
 
 fn exporter_container(desired: &Desired, config: &Exporter) -> Container {
-    let value = |name: &str, value: &str| EnvVar {
+    let env_var = |name: &str, env_var: &str| EnvVar {
         name: name.to_owned(),
-        value: Some(value.to_owned()),
+        value: Some(env_var.to_owned()),
         value_from: None,
     };
     let password = SecretKeySelector {
@@ -74,10 +74,10 @@ fn exporter_container(desired: &Desired, config: &Exporter) -> Container {
     let tls = desired.template.tls.is_some();
     let scheme = if tls { "rediss" } else { "redis" };
     // The exporter connects over loopback, which the certificate does not cover.
-    let skip_verification = tls.then(|| value("REDIS_EXPORTER_SKIP_TLS_VERIFICATION", "true"));
+    let skip_verification = tls.then(|| env_var("REDIS_EXPORTER_SKIP_TLS_VERIFICATION", "true"));
     let env = vec![
-        value("REDIS_ADDR", &format!("{scheme}://127.0.0.1:{CLIENT_PORT}")),
-        value("REDIS_USER", EXPORTER_USER),
+        env_var("REDIS_ADDR", &format!("{scheme}://127.0.0.1:{CLIENT_PORT}")),
+        env_var("REDIS_USER", EXPORTER_USER),
         EnvVar {
             name: "REDIS_PASSWORD".to_owned(),
             value: None,
@@ -130,11 +130,11 @@ fn merged_security_context(
     built_in: SecurityContext,
     overrides: Option<&SecurityContext>,
 ) -> SecurityContext {
-    let (Ok(Value::Object(mut all)), Some(Ok(Value::Object(extra)))) =
+    let (Ok(Value::Object(mut merged)), Some(Ok(Value::Object(extra)))) =
         (serde_json::to_value(&built_in), overrides.map(serde_json::to_value))
     else {
         return built_in;
     };
-    all.extend(extra.into_iter().filter(|(_, v)| !v.is_null()));
-    serde_json::from_value(Value::Object(all)).unwrap_or(built_in)
+    merged.extend(extra.into_iter().filter(|(_, v)| !v.is_null()));
+    serde_json::from_value(Value::Object(merged)).unwrap_or(built_in)
 }

@@ -246,7 +246,7 @@ fn transfer_volumes(task: &Task) -> Vec<Volume> {
         volumes.push(claim_volume(claim));
     }
     volumes.extend(
-        task.work.secrets().iter().map(|need| secret_volume(secret_directory(need.purpose), need.name)),
+        task.work.secrets().iter().map(|secret| secret_volume(secret_directory(secret.purpose), secret.name)),
     );
     volumes
 }

@@ -96,8 +96,8 @@ impl Resources {
 }
 
 /// Returns memory in bytes, rounded up as the kubelet does, and any other resource in milli-units.
-fn amount(all: &Amounts, name: &str) -> Option<i128> {
-    let thousandths = parse_thousandths(all.get(name)?)?;
+fn amount(amounts: &Amounts, name: &str) -> Option<i128> {
+    let thousandths = parse_thousandths(amounts.get(name)?)?;
     Some(if name == MEMORY { thousandths.saturating_add(999) / 1000 } else { thousandths })
 }
 
@@ -106,8 +106,8 @@ pub fn resize_obstacle(before: &Resources, desired: &Desired) -> Option<&'static
     let before = before.with_default_requests();
     let after = Resources::from(&desired.template.resources).with_default_requests();
     let names = before.requests.keys().chain(after.requests.keys());
-    let fixed = names.filter(|name| !RESIZABLE.contains(&name.as_str()));
-    if fixed
+    let non_resizable = names.filter(|name| !RESIZABLE.contains(&name.as_str()));
+    if non_resizable
         .flat_map(|name| before.pairs(&after, name))
         .any(|(old_amount, new_amount)| old_amount != new_amount)
     {

@@ -18,8 +18,8 @@ pub fn held_images<'a>(
     running: &ShardImages<'a>,
     stable: Option<&'a str>,
 ) -> ShardImages<'a> {
-    let new = desired.template.image.as_str();
-    let Some(limit) = desired.canary_shards.filter(|_| stable != Some(new)) else {
+    let new_image = desired.template.image.as_str();
+    let Some(limit) = desired.canary_shards.filter(|_| stable != Some(new_image)) else {
         return ShardImages::new();
     };
     let mut held = running.clone();
@@ -28,8 +28,8 @@ pub fn held_images<'a>(
             held.entry(shard).or_insert(stable);
         }
     }
-    held.retain(|_, image| *image != new);
-    let updated = desired.shards().filter(|shard| running.get(shard) == Some(&new)).count();
+    held.retain(|_, image| *image != new_image);
+    let updated = desired.shards().filter(|shard| running.get(shard) == Some(&new_image)).count();
     for _ in updated..usize::from(limit) {
         held.pop_first();
     }

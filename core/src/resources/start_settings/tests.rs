@@ -65,8 +65,8 @@ fn entries(settings: &[(&str, &str)]) -> Vec<(String, String)> {
 
 #[test]
 fn initial_file_has_known_startup_settings() {
-    let none = Cluster { pods: BTreeMap::new(), nodes: BTreeMap::new(), applied: AppliedValues::new() };
-    let running = Running { pods: &none.pods, nodes: &none.nodes, applied: &none.applied };
+    let empty = Cluster { pods: BTreeMap::new(), nodes: BTreeMap::new(), applied: AppliedValues::new() };
+    let running = Running { pods: &empty.pods, nodes: &empty.nodes, applied: &empty.applied };
     let desired_state =
         desired_state(&[("databases", "4"), ("io-threads", "2"), ("tcp-backlog", "many"), ("timeout", "5")]);
     let resolved = with_start_settings(desired_state.clone(), None, running);
@@ -164,10 +164,10 @@ fn learns_immutable_settings_from_errors() {
     let mut cluster = Cluster::new("10.0.0", &[("new-thing", "1")]);
     let updated = [("new-thing", "2")];
     assert_eq!(cluster.file_after(&[], &updated), entries(&[]));
-    let words =
+    let error =
         "ERR CONFIG SET failed (possibly related to argument 'new-thing') - can't set immutable config";
-    let answer = ("2".to_owned(), acl::encode_refusal(words));
-    cluster.applied.insert((NodeId::new("a"), "new-thing".to_owned()), answer);
+    let stored_reply = ("2".to_owned(), acl::encode_refusal(error));
+    cluster.applied.insert((NodeId::new("a"), "new-thing".to_owned()), stored_reply);
     assert_eq!(cluster.file_after(&[], &updated), entries(&updated));
 }
 

@@ -145,11 +145,11 @@ pub fn read_desired_certificates(
     now: Moment,
 ) -> Result<(CertificateStore, CertificateSet), String> {
     let name = secret.metadata.name.as_deref().unwrap_or_default();
-    let read = read_and_check(secret, now).and_then(|(store, cert_set)| {
+    let result = read_and_check(secret, now).and_then(|(store, cert_set)| {
         host_domain.map_or(Ok(()), |domain| check_names(&store, &cert_set.leaf, domain))?;
         Ok((store, cert_set))
     });
-    read.map_err(|why| format!("the Secret {name} cannot be used for TLS: {why}"))
+    result.map_err(|error| format!("the Secret {name} cannot be used for TLS: {error}"))
 }
 
 /// Adds extra client CAs from a PEM or SPIFFE bundle, and returns the new fingerprints. Valkey has a
@@ -164,8 +164,8 @@ pub fn add_client_authorities(
 ) -> Result<BTreeSet<Fingerprint>, String> {
     let kind = if source.is_config_map { "ConfigMap" } else { "Secret" };
     let pem = if text.trim_start().starts_with('{') { spiffe_bundle(text) } else { Ok(text.to_owned()) };
-    let added = pem.and_then(|pem| store.add_authorities(&pem)).map_err(|why| {
-        format!("{} in the {kind} {} cannot be used for clientAuth.ca: {why}", source.key, source.name)
+    let added = pem.and_then(|pem| store.add_authorities(&pem)).map_err(|error| {
+        format!("{} in the {kind} {} cannot be used for clientAuth.ca: {error}", source.key, source.name)
     })?;
     let new = added.difference(&cert_set.authorities).cloned().collect();
     cert_set.authorities.extend(added);
@@ -189,8 +189,8 @@ fn read_and_check(secret: &Secret, now: Moment) -> Result<(CertificateStore, Cer
     let (ca, chain, key) =
         (secret_entry(secret, CA)?, secret_entry(secret, CERTIFICATE)?, secret_entry(secret, KEY)?);
     let mut store = CertificateStore::default();
-    let authorities = store.add_authorities(&ca).map_err(|why| format!("{CA}: {why}"))?;
-    let leaf = store.add_leaf(&chain, &key).map_err(|why| format!("{CERTIFICATE} or {KEY}: {why}"))?;
+    let authorities = store.add_authorities(&ca).map_err(|error| format!("{CA}: {error}"))?;
+    let leaf = store.add_leaf(&chain, &key).map_err(|error| format!("{CERTIFICATE} or {KEY}: {error}"))?;
     let cert_set = CertificateSet { authorities, leaf };
     check_certificates(&store, &cert_set, now)?;
     Ok((store, cert_set))
@@ -216,7 +216,7 @@ fn check_certificates(
     let leaf = store.leaves.get(&cert_set.leaf).ok_or("tls.crt is missing")?;
     let first = leaf.chain.first().ok_or("tls.crt has no certificate")?;
     let provider = Arc::new(ring::default_provider());
-    check_kind(first)?;
+    check_is_v3_leaf(first)?;
     check_key(leaf, &provider)?;
     check_validity(first, now)?;
     let mut roots = RootCertStore::empty();
@@ -232,18 +232,18 @@ fn check_certificates(
         ));
     }
     // Intermediate certificates may be in either `tls.crt` or `ca.crt`.
-    let listed = cert_set.authorities.iter().filter_map(|id| store.authorities.get(id)).map(|a| &a.der);
-    let intermediates = leaf.chain.iter().skip(1).chain(listed.filter(|der| !is_self_signed(der)));
+    let ca_certificates = cert_set.authorities.iter().filter_map(|id| store.authorities.get(id)).map(|a| &a.der);
+    let intermediates = leaf.chain.iter().skip(1).chain(ca_certificates.filter(|der| !is_self_signed(der)));
     let intermediates: Vec<CertificateDer<'static>> = intermediates.cloned().collect();
     let at = UnixTime::since_unix_epoch(Duration::from_millis(u64::try_from(now.0).unwrap_or_default()));
     let parsed = ParsedCertificate::try_from(first).map_err(|_| unsupported_message(CERTIFICATE))?;
-    let known = provider.signature_verification_algorithms.all;
-    verify_server_cert_signed_by_trust_anchor(&parsed, &roots, &intermediates, at, known)
+    let algorithms = provider.signature_verification_algorithms.all;
+    verify_server_cert_signed_by_trust_anchor(&parsed, &roots, &intermediates, at, algorithms)
         .map_err(|e| describe_verification_error(&e, "a server (server auth)"))?;
-    let clients = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider)
+    let client_verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider)
         .build()
         .map_err(|_| unsupported_message(CA))?;
-    clients
+    client_verifier
         .verify_client_cert(first, &intermediates, at)
         .map_err(|e| describe_verification_error(&e, "a client (client auth)"))?;
     Ok(())
@@ -292,7 +292,7 @@ fn check_wildcard(
 
 /// Rejects version 1 and CA certificates, which `openssl` generates unless extensions are specified.
 /// Most other TLS libraries reject them as server certificates.
-fn check_kind(der: &CertificateDer<'_>) -> Result<(), String> {
+fn check_is_v3_leaf(der: &CertificateDer<'_>) -> Result<(), String> {
     let Some(certificate) = parse_x509(der) else { return Ok(()) };
     if certificate.version() != X509Version::V3 {
         return Err(format!(
@@ -347,7 +347,7 @@ fn check_validity(certificate: &CertificateDer<'_>, now: Moment) -> Result<(), S
     Ok(())
 }
 
-fn describe_verification_error(error: &Error, end: &str) -> String {
+fn describe_verification_error(error: &Error, role: &str) -> String {
     match error {
         Error::InvalidCertificate(CertificateError::UnknownIssuer) => format!(
             "{CERTIFICATE} was not signed by a CA in {CA}: add the CA to {CA}, and any intermediate \
@@ -356,7 +356,7 @@ fn describe_verification_error(error: &Error, end: &str) -> String {
         Error::InvalidCertificate(
             CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. },
         ) => format!(
-            "{CERTIFICATE} is not valid for {end}: nodes act as both server and client; issue it with the \
+            "{CERTIFICATE} is not valid for {role}: nodes act as both server and client; issue it with the \
              usages server auth and client auth"
         ),
         Error::InvalidCertificate(CertificateError::Expired | CertificateError::ExpiredContext { .. }) => {
@@ -380,16 +380,16 @@ fn unsupported_message(entry: &str) -> String {
 fn parse_pem_certificates(text: &str) -> Result<Vec<(CertificateDer<'static>, String)>, String> {
     const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
     const END: &str = "-----END CERTIFICATE-----";
-    let mut found = Vec::new();
+    let mut certificates = Vec::new();
     for block in text.split(BEGIN).skip(1) {
         let body = block.split(END).next().filter(|b| b.len() < block.len()).ok_or("it is truncated")?;
         let pem = format!("{BEGIN}{}{END}\n", body.replace('\r', ""));
         let der =
             CertificateDer::from_pem_slice(pem.as_bytes()).map_err(|_| "it is not a PEM certificate")?;
         parse_x509(&der).ok_or("it is not an X.509 certificate")?;
-        found.push((der, pem));
+        certificates.push((der, pem));
     }
-    if found.is_empty() { Err("it is not a PEM certificate".to_owned()) } else { Ok(found) }
+    if certificates.is_empty() { Err("it is not a PEM certificate".to_owned()) } else { Ok(certificates) }
 }
 
 fn fingerprint_of<'a>(ders: impl IntoIterator<Item = &'a CertificateDer<'static>>) -> Fingerprint {

@@ -51,16 +51,16 @@ pub fn auth_clients_user(login: CertificateLogin) -> &'static str {
 }
 
 fn ca_file(cert_set: &CertificateSet) -> String {
-    let list: Vec<&str> = cert_set.authorities.iter().map(Fingerprint::as_str).collect();
-    let hash = to_hex(&Sha256::digest(list.concat().as_bytes()));
+    let fingerprints: Vec<&str> = cert_set.authorities.iter().map(Fingerprint::as_str).collect();
+    let hash = to_hex(&Sha256::digest(fingerprints.concat().as_bytes()));
     format!("ca-{}.crt", hash.get(..24).unwrap_or_default())
 }
 
 /// Returns a short hash that identifies these certificates.
 pub fn short_fingerprint(cert_set: &CertificateSet) -> Fingerprint {
-    let list: Vec<&str> =
+    let fingerprints: Vec<&str> =
         cert_set.authorities.iter().chain([&cert_set.leaf]).map(Fingerprint::as_str).collect();
-    Fingerprint::new(to_hex(&Sha256::digest(list.concat().as_bytes())).get(..12).unwrap_or_default())
+    Fingerprint::new(to_hex(&Sha256::digest(fingerprints.concat().as_bytes())).get(..12).unwrap_or_default())
 }
 
 /// Builds the Secret that Pods mount, or returns `None` if `store` lacks a certificate. Like the
@@ -98,9 +98,9 @@ pub fn build_certificate_secret(
 /// Returns a user-facing message if the Secret was modified and cannot be parsed.
 pub fn read_published(secret: &Secret) -> Result<(CertificateStore, PublishedCertificates), String> {
     let name = secret.metadata.name.as_deref().unwrap_or_default();
-    parse_files(secret).map_err(|why| {
+    parse_files(secret).map_err(|error| {
         format!(
-            "the operator-managed Secret {name} was modified ({why}); delete it so that the operator \
+            "the operator-managed Secret {name} was modified ({error}); delete it so that the operator \
              recreates it"
         )
     })
@@ -124,14 +124,14 @@ fn parse_files(secret: &Secret) -> Result<(CertificateStore, PublishedCertificat
     }
     let authorities = ca_bundles.remove(&ca).ok_or_else(|| format!("{ca} is missing"))?;
     let leaf = leaves.remove(&cert).ok_or_else(|| format!("{cert} is missing"))?;
-    let now = CertificateSet { authorities, leaf };
+    let current = CertificateSet { authorities, leaf };
     // At most one CA file and one certificate remain, and they belong to the previous set.
     let (other_ca, other_leaf) = (ca_bundles.into_values().next(), leaves.into_values().next());
-    let before = (other_ca.is_some() || other_leaf.is_some()).then(|| CertificateSet {
-        authorities: other_ca.unwrap_or_else(|| now.authorities.clone()),
-        leaf: other_leaf.unwrap_or_else(|| now.leaf.clone()),
+    let previous = (other_ca.is_some() || other_leaf.is_some()).then(|| CertificateSet {
+        authorities: other_ca.unwrap_or_else(|| current.authorities.clone()),
+        leaf: other_leaf.unwrap_or_else(|| current.leaf.clone()),
     });
-    Ok((store, PublishedCertificates { current: now, previous: before }))
+    Ok((store, PublishedCertificates { current: current, previous: previous }))
 }
 
 fn file_text(data: &BTreeMap<String, ByteString>, file: &str) -> Result<String, String> {
@@ -201,7 +201,7 @@ mod tests {
             ),
             None
         );
-        let why = read_published(&Secret::default()).unwrap_err();
-        assert!(why.contains("delete it so that the operator recreates it"), "{why}");
+        let error = read_published(&Secret::default()).unwrap_err();
+        assert!(error.contains("delete it so that the operator recreates it"), "{error}");
     }
 }

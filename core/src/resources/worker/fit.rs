@@ -73,12 +73,12 @@ fn describe_selector(required: &NodeSelector) -> String {
         format!("{} {} {values}", r.key, r.operator).trim_end().to_owned()
     };
     let term = |t: &NodeSelectorTerm| {
-        let all = t.match_expressions.iter().flatten().chain(t.match_fields.iter().flatten());
-        let all: Vec<String> = all.map(requirement).collect();
-        if all.is_empty() {
+        let requirements = t.match_expressions.iter().flatten().chain(t.match_fields.iter().flatten());
+        let requirements: Vec<String> = requirements.map(requirement).collect();
+        if requirements.is_empty() {
             "nothing (an empty term matches no worker)".to_owned()
         } else {
-            all.join(" and ")
+            requirements.join(" and ")
         }
     };
     let text = required.node_selector_terms.iter().map(term).collect::<Vec<_>>().join(", or ");
@@ -92,11 +92,11 @@ const MAX_SELECTOR_LENGTH: usize = 300;
 fn matches_term(n: &Node, term: &NodeSelectorTerm) -> bool {
     let expressions = term.match_expressions.iter().flatten();
     let fields = term.match_fields.iter().flatten();
-    let mut all = expressions
+    let mut results = expressions
         .map(|r| meets_requirement(n.labels().get(&r.key).map(String::as_str), r))
         .chain(fields.map(|r| r.key == "metadata.name" && meets_requirement(Some(n.name_any().as_str()), r)))
         .peekable();
-    all.peek().is_some() && all.all(|holds| holds)
+    results.peek().is_some() && results.all(|holds| holds)
 }
 
 fn meets_requirement(value: Option<&str>, r: &NodeSelectorRequirement) -> bool {
@@ -123,7 +123,7 @@ fn compare_numbers(value: Option<&str>, r: &NodeSelectorRequirement) -> Option<O
 pub(super) fn member_capacity(n: &Node, member_resources: &ResourceRequirements) -> Option<usize> {
     let allocatable = n.status.as_ref()?.allocatable.as_ref()?;
 
-    let fits = |name: &str| {
+    let capacity_by = |name: &str| {
         let available = quantity::parse_thousandths(&allocatable.get(name)?.0)?;
         usize::try_from(available / requested_thousandths(member_resources, name)?).ok()
     };
@@ -131,7 +131,7 @@ pub(super) fn member_capacity(n: &Node, member_resources: &ResourceRequirements)
         .get("pods")
         .and_then(|q| quantity::parse_whole_units(&q.0))
         .and_then(|n| usize::try_from(n).ok());
-    [fits("cpu"), fits("memory"), pods].into_iter().flatten().min()
+    [capacity_by("cpu"), capacity_by("memory"), pods].into_iter().flatten().min()
 }
 
 /// Returns a member's resource request in milli-units, or `None` if it is zero or unset. As in
@@ -243,11 +243,11 @@ mod tests {
 
     #[test]
     fn computes_member_capacity() {
-        let room = |requests: serde_json::Value| {
+        let capacity = |requests: serde_json::Value| {
             member_capacity(&node(), &serde_json::from_value(json!({ "requests": requests })).unwrap())
         };
-        assert_eq!(room(json!({})), Some(110));
-        assert_eq!(room(json!({ "cpu": "500m", "memory": "3Gi" })), Some(2));
-        assert_eq!(room(json!({ "cpu": "8" })), Some(0));
+        assert_eq!(capacity(json!({})), Some(110));
+        assert_eq!(capacity(json!({ "cpu": "500m", "memory": "3Gi" })), Some(2));
+        assert_eq!(capacity(json!({ "cpu": "8" })), Some(0));
     }
 }

@@ -15,7 +15,7 @@ pub use fit::runs_linux;
 /// Taints that mark a worker for removal, set by a cordon, the Cluster Autoscaler, Karpenter, or a user
 /// who declares it out of service. Scale-down candidates (`DeletionCandidateOfClusterAutoscaler`) are
 /// not included.
-const DRAINING: &[&str] = &[
+const DRAINING_TAINTS: &[&str] = &[
     "node.kubernetes.io/unschedulable",
     "ToBeDeletedByClusterAutoscaler",
     "karpenter.sh/disrupted",
@@ -23,7 +23,7 @@ const DRAINING: &[&str] = &[
 ];
 
 /// Taints that only make a worker less suitable.
-const AVOIDED: &[&str] = &["DeletionCandidateOfClusterAutoscaler"];
+const AVOIDED_TAINTS: &[&str] = &["DeletionCandidateOfClusterAutoscaler"];
 
 /// Label on workers created by Karpenter, including in EKS Auto Mode.
 const NODE_POOL: &str = "karpenter.sh/nodepool";
@@ -43,12 +43,12 @@ pub fn worker_from_node(n: &Node, template: &Template) -> Worker {
     let scheduling = &template.scheduling;
     let labels: &BTreeMap<String, String> = n.labels();
     let spec = n.spec.clone().unwrap_or_default();
-    let state = ready_condition(n);
-    let ready = state.is_some_and(|c| c.status == "True");
+    let condition = ready_condition(n);
+    let ready = condition.is_some_and(|c| c.status == "True");
     // The node controller writes Unknown when the kubelet has not reported for its grace period.
-    let lost = state.filter(|c| c.status == "Unknown");
+    let unknown_condition = condition.filter(|c| c.status == "Unknown");
     let changed_at =
-        state.and_then(|c| c.last_transition_time.as_ref()).map(|t| Moment(t.0.as_millisecond()));
+        condition.and_then(|c| c.last_transition_time.as_ref()).map(|t| Moment(t.0.as_millisecond()));
     let cordoned = spec.unschedulable.unwrap_or(false);
     let untolerated =
         spec.taints.iter().flatten().filter(|taint| !is_tolerated(taint, &scheduling.tolerations));
@@ -61,10 +61,10 @@ pub fn worker_from_node(n: &Node, template: &Template) -> Worker {
         hostname: labels.get("kubernetes.io/hostname").cloned().unwrap_or_else(|| n.name_any()),
         zone: labels.get(ZONE).map(Zone::new),
         schedulable: ready && blocking_taints.is_empty() && !cordoned && excluded_by.is_none(),
-        draining: cordoned || spec.taints.iter().flatten().any(|t| DRAINING.contains(&t.key.as_str())),
+        draining: cordoned || spec.taints.iter().flatten().any(|t| DRAINING_TAINTS.contains(&t.key.as_str())),
         ready_since: changed_at.filter(|_| ready),
-        unreachable_since: lost.map(|_| changed_at.unwrap_or_default()),
-        avoid: spec.taints.iter().flatten().any(|t| AVOIDED.contains(&t.key.as_str())) || has_soft_taint,
+        unreachable_since: unknown_condition.map(|_| changed_at.unwrap_or_default()),
+        avoid: spec.taints.iter().flatten().any(|t| AVOIDED_TAINTS.contains(&t.key.as_str())) || has_soft_taint,
         is_karpenter_managed: labels.contains_key(NODE_POOL),
         capacity: fit::member_capacity(n, &template.resources),
         out_of_service: spec.taints.iter().flatten().any(|t| t.key == OUT_OF_SERVICE),
@@ -83,10 +83,10 @@ fn tolerates_taint(toleration: &Toleration, taint: &Taint) -> bool {
         pattern.as_deref().is_none_or(|g| g.is_empty() || g == actual)
     };
     let exists = toleration.operator.as_deref() == Some("Exists");
-    let value = toleration.value.as_deref().unwrap_or_default() == taint.value.as_deref().unwrap_or_default();
+    let value_matches = toleration.value.as_deref().unwrap_or_default() == taint.value.as_deref().unwrap_or_default();
     let has_key = toleration.key.as_deref().is_some_and(|k| !k.is_empty());
     (has_key || exists)
         && field_matches(&toleration.key, &taint.key)
         && field_matches(&toleration.effect, &taint.effect)
-        && (exists || value)
+        && (exists || value_matches)
 }

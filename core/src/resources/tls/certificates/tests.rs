@@ -64,11 +64,11 @@ fn accepts_intermediates_in_either_file() {
         NOW,
     )
     .unwrap();
-    let why = read_desired_certificates(&secret(&intermediate.pem, &issued.pem, &issued.key), None, NOW)
+    let error = read_desired_certificates(&secret(&intermediate.pem, &issued.pem, &issued.key), None, NOW)
         .unwrap_err();
-    assert!(why.contains("add the root"), "{why}");
-    let why = read_desired_certificates(&secret(&root.pem, &issued.pem, &issued.key), None, NOW).unwrap_err();
-    assert!(why.contains("was not signed by a CA in ca.crt"), "{why}");
+    assert!(error.contains("add the root"), "{error}");
+    let error = read_desired_certificates(&secret(&root.pem, &issued.pem, &issued.key), None, NOW).unwrap_err();
+    assert!(error.contains("was not signed by a CA in ca.crt"), "{error}");
 }
 
 #[test]
@@ -91,7 +91,7 @@ fn rejects_invalid_certificates_with_remedy() {
         .key
         .replace("BEGIN PRIVATE", "BEGIN ENCRYPTED PRIVATE")
         .replace("END PRIVATE", "END ENCRYPTED PRIVATE");
-    for (ca_crt, crt, key, part) in [
+    for (ca_crt, crt, key, expected) in [
         ("", good.pem.as_str(), good.key.as_str(), "it has no ca.crt; add the CA"),
         (&ca.pem, "", &good.key, "it has no tls.crt"),
         (&ca.pem, &good.pem, "", "it has no tls.key"),
@@ -119,8 +119,8 @@ fn rejects_invalid_certificates_with_remedy() {
         ),
         (&old.pem, &from_expired_ca.pem, &from_expired_ca.key, "no self-signed CA that is still valid"),
     ] {
-        let why = read_desired_certificates(&secret(ca_crt, crt, key), None, NOW).unwrap_err();
-        assert!(why.starts_with("the Secret certs cannot be used for TLS: ") && why.contains(part), "{why}");
+        let error = read_desired_certificates(&secret(ca_crt, crt, key), None, NOW).unwrap_err();
+        assert!(error.starts_with("the Secret certs cannot be used for TLS: ") && error.contains(expected), "{error}");
     }
 }
 
@@ -131,8 +131,8 @@ fn requires_wildcard_for_hostnames() {
     let read =
         |domain| read_desired_certificates(&secret(&ca.pem, &issued.pem, &issued.key), Some(domain), NOW);
     assert!(read("valkey-c.ns.svc").is_ok() && read("VALKEY-c.ns.svc").is_ok());
-    let why = read("internal-c-nodes.ns.svc.cluster.local").unwrap_err();
-    assert!(why.contains("is missing the DNS name *.internal-c-nodes.ns.svc.cluster.local"), "{why}");
+    let error = read("internal-c-nodes.ns.svc.cluster.local").unwrap_err();
+    assert!(error.contains("is missing the DNS name *.internal-c-nodes.ns.svc.cluster.local"), "{error}");
 }
 
 #[test]
@@ -153,7 +153,7 @@ fn adds_client_cas() {
     }
     for text in ["", "{}", "{"] {
         let (mut store, mut cert_set) = load();
-        let why = add_client_authorities((&mut store, &mut cert_set), &source, text).unwrap_err();
-        assert!(why.starts_with("bundle.spiffe in the ConfigMap spire cannot be used"), "{why}");
+        let error = add_client_authorities((&mut store, &mut cert_set), &source, text).unwrap_err();
+        assert!(error.starts_with("bundle.spiffe in the ConfigMap spire cannot be used"), "{error}");
     }
 }
