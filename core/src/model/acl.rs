@@ -70,7 +70,7 @@ pub enum Passwords {
 pub struct SystemUserHashes {
     /// Password of the operator's user.
     pub operator: Digest,
-    /// Whether the operator also has its previous password, which some nodes may still require.
+    /// Whether the Secret also holds the operator's previous password, which some nodes may still require.
     pub former: bool,
     /// Password of the replication user.
     pub replication: Digest,
@@ -101,7 +101,7 @@ pub fn applied_key(user: &str) -> String {
 /// A user's rules in `ACL SETUSER` syntax, with the expected `ACL LIST` line if it can be computed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AclRules {
-    /// The rules, one per element.
+    /// The `ACL SETUSER` arguments, one rule per element.
     pub words: Vec<String>,
     line: Option<String>,
 }

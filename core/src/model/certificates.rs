@@ -64,7 +64,7 @@ pub struct CertificateSet {
 /// The certificates in the Secret that the Pods mount.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct PublishedCertificates {
-    /// The certificates that every node has to load.
+    /// The certificates that every node must load.
     pub current: CertificateSet,
     /// The certificates that some node may still use. Their files are kept until no node uses them.
     pub previous: Option<CertificateSet>,

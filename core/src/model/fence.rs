@@ -130,7 +130,7 @@ pub struct Fence {
     pub replicated_slot: Option<u16>,
 }
 
-/// What this process should do with a node's fence. Without an order, the fence is disarmed.
+/// What this process should do with a node's fence. A fence with no `FenceOrder` is disarmed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FenceOrder {
     /// Arms the fence and keeps renewing it. A late renewal also resets it.

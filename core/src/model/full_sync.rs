@@ -40,7 +40,7 @@ impl FullSyncs {
 /// Whether a fork guard lets a full sync start.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum SyncPermission {
-    /// Allows no sync, and only guards a fork that is started by other means. An earlier order's
+    /// Allows no sync, and only guards a fork that is started by other means. An earlier request's
     /// unused permission remains, with its exclusions.
     GuardOnly,
     /// Allows one full sync.

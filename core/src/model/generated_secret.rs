@@ -17,7 +17,7 @@ pub enum GeneratedSecret {
         rotation: String,
         /// The new password, pending until all nodes accept it.
         next: Option<Digest>,
-        /// Whether its address, CA or owner has to be updated.
+        /// Whether the Secret's address, CA or owner must be updated.
         is_outdated: bool,
     },
 }

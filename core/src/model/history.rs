@@ -98,7 +98,7 @@ pub struct ObservationHistory {
     pub slots_unowned_since: Option<Moment>,
     /// Tracks whether reconciliation is making progress.
     pub progress: Progress,
-    /// Changes that keep being undone.
+    /// Steps whose effect keeps being reverted.
     pub repeats: Repeats,
     /// Workers that a member could not move to because its Pod was not scheduled there.
     pub refused_workers: BTreeMap<WorkerName, RefusedWorker>,
@@ -183,9 +183,9 @@ pub struct RoleChange {
 /// The last observation of a replica in sync.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SyncRecord {
-    /// The primary that it was in sync with.
+    /// The primary that the replica was in sync with.
     pub primary: NodeId,
-    /// Its replication offset at that time, in bytes.
+    /// The replica's replication offset at that time, in bytes.
     pub offset: u64,
 }
 

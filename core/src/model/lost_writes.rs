@@ -98,11 +98,11 @@ pub struct Absence {
     pub shard: Shard,
     /// Whether the member was the primary when it became unresponsive.
     pub was_primary: bool,
-    /// The slots that it owned at that time. They may since have moved to other shards.
+    /// The slots that the member owned when it became unresponsive. They may since have moved to other shards.
     pub slots: Slots,
-    /// Its key change counter at that time, if known.
+    /// The member's key change counter when it became unresponsive, if known.
     pub changes: Option<u64>,
-    /// Its write history, saved if it returned while the shard had no responsive primary to compare
+    /// The member's write history, saved if it returned while the shard had no responsive primary to compare
     /// with. The member may exit before a primary responds.
     pub uncompared: Option<WriteHistory>,
     /// Whether the member has returned and its writes have been compared with the primary's.

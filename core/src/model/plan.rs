@@ -376,7 +376,7 @@ pub struct StepResult {
     pub outcome: Outcome,
 }
 
-/// How the API server words a rejection by a `ResourceQuota`, which has no status code of its own.
+/// The API server's error text for a rejection by a `ResourceQuota`, which has no status code of its own.
 pub const EXCEEDED_QUOTA: &str = "exceeded quota";
 
 /// Retry backoff for failed steps. It is kept in memory only, since losing it merely causes an earlier

@@ -35,7 +35,7 @@ pub struct Pod {
     pub phase: Phase,
     /// Whether `deletionTimestamp` is set.
     pub terminating: bool,
-    /// When its grace period ends; `None` unless it is terminating.
+    /// When the grace period ends; `None` unless the Pod is terminating.
     pub grace_ends: Option<Moment>,
     /// Whether the worker is shutting down or the `DisruptionTarget` condition is true. The Pod will
     /// terminate soon, possibly without a `deletionTimestamp`.
@@ -55,9 +55,9 @@ pub struct Pod {
     /// Whether the Pod has an exporter. The exporter keeps using the password that was current when the
     /// Pod was created.
     pub has_exporter: bool,
-    /// The certificates that its kubelet was last notified of.
+    /// The certificates that the Pod's kubelet was last notified of.
     pub notified_certificates: Option<Fingerprint>,
-    /// The value of its role label; a replica has none.
+    /// The value of the role label; a replica has none.
     pub role_label: Option<RoleLabel>,
     /// The placement requested when the Pod was created.
     pub placement: PodPlacement,
@@ -77,7 +77,7 @@ pub struct Pod {
     /// Whether labels that identify the member are missing or changed. No decision depends on them,
     /// because name and owner contain the same information.
     pub mislabelled: bool,
-    /// Whether one of its containers is not ready, such as a crashing exporter. Services then
+    /// Whether one of the Pod's containers is not ready, such as a crashing exporter. Services then
     /// exclude the whole Pod, whatever the readiness gate says.
     pub unready: bool,
     /// Whether the `Ready` condition is not true. The condition lags behind the readiness gate, and

@@ -52,7 +52,7 @@ pub struct Resources {
 /// The resources of a Pod's `server` container: as specified, as requested and as applied.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct PodResources {
-    /// The `spec.resources` behind the Pod's revision (`valkey.io/resources`). Releases up to 0.3.0 did
+    /// The `spec.resources` that the Pod's revision was computed from (`valkey.io/resources`). Releases up to 0.3.0 did
     /// not record them.
     pub recorded: Option<Resources>,
     /// The resources in the Pod spec, including defaults from Kubernetes or a `LimitRange`.

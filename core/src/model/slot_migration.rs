@@ -83,7 +83,7 @@ pub struct Memory {
 impl Memory {
     /// Whether the node rejects writes because its memory is full.
     ///
-    /// A node that was full `was_full` counts as full until 10% is free. A node that has rejected writes
+    /// If `was_full` is set, the node counts as full until 10% is free. A node that has rejected writes
     /// counts as full until 5% is free. Client buffers count towards the limit and fluctuate
     /// constantly, so such a node would soon reject writes again.
     pub fn is_full(&self, was_full: bool) -> bool {

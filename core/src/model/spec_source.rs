@@ -31,7 +31,7 @@ impl SpecSource {
 /// How much of a Pod template is known to produce a working Pod.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ProvenTemplate {
-    /// None of it.
+    /// No part of the template.
     Nothing,
     /// All except the image, in a shard that a canary holds back.
     AllButImage,

@@ -10,9 +10,9 @@ pub struct Worker {
     pub name: WorkerName,
     /// The `kubernetes.io/hostname` label, used in Pod node affinity.
     pub hostname: String,
-    /// Its zone, if it is labelled with one.
+    /// The worker's zone label, if any.
     pub zone: Option<Zone>,
-    /// Whether new members can run on it: it is Ready, not cordoned, has no taint that the members
+    /// Whether new members can run on the worker: it is Ready, not cordoned, has no taint that the members
     /// do not tolerate, and meets the spec's node selector and affinity.
     pub schedulable: bool,
     /// Whether the worker is cordoned, or tainted for removal by an autoscaler.
@@ -29,7 +29,7 @@ pub struct Worker {
     pub avoid: bool,
     /// Whether Karpenter created the worker.
     pub is_karpenter_managed: bool,
-    /// How many members its allocatable resources could hold if nothing else ran on it; `None` if
+    /// How many members the worker's allocatable resources could hold if nothing else ran on it; `None` if
     /// unknown.
     pub capacity: Option<usize>,
     /// The spec field and required value that rule out this worker; `None` if the spec allows it.

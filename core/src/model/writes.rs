@@ -25,11 +25,11 @@ pub struct WriteState {
 /// Why a primary does not accept writes (`processCommand` of Valkey 8.0 to 9.1).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum WriteRefusal {
-    /// `MISCONF`: it cannot write its append-only file.
+    /// `MISCONF`: the node cannot write its append-only file.
     FailingAof,
-    /// `MISCONF`: it cannot write its snapshots.
+    /// `MISCONF`: the node cannot write its snapshots.
     FailedSnapshot,
-    /// `NOREPLICAS`: it has too few healthy replicas.
+    /// `NOREPLICAS`: the node has too few healthy replicas.
     TooFewReplicas {
         /// The value of [`MIN_REPLICAS`].
         wanted: u64,

@@ -13,11 +13,11 @@ const UNRELATED_TO_DATA: [&str; 14] = [
 pub struct Application {
     /// The client ID, which increases with each new connection.
     pub id: u64,
-    /// Its source address.
+    /// The client's IP address.
     pub source: IpAddr,
-    /// Whether it has subscribed to a channel.
+    /// Whether the client has subscribed to a channel.
     pub is_subscriber: bool,
-    /// Whether it has sent `READONLY`.
+    /// Whether the client has sent `READONLY`.
     pub is_reader: bool,
 }
 

@@ -33,27 +33,27 @@ pub struct NodeLine {
     pub port: u16,
     /// The port of the cluster bus; 0 if unknown.
     pub bus_port: u16,
-    /// The host name that it announces.
+    /// The announced hostname.
     pub hostname: Option<String>,
     /// The node's flags. Unknown flags are ignored.
     pub flags: BTreeSet<Flag>,
-    /// The primary from which it replicates.
+    /// The node's primary, if it is a replica.
     pub primary: Option<NodeId>,
     /// The config epoch. A replica is listed with its primary's epoch.
     pub epoch: u64,
-    /// Whether the bus link from the queried node to it is open, or being opened.
+    /// Whether the bus link from the queried node to this node is open, or being opened.
     pub connected: bool,
     /// When the outstanding ping was sent, in milliseconds on the queried node's clock; 0 if there is
     /// none.
     pub ping_sent: i64,
-    /// The slots that it owns.
+    /// The node's slots.
     pub slots: Slots,
-    /// Its open slots, which are being migrated key by key. Only in the queried node's own line.
+    /// The slots being migrated key by key. Only in the queried node's own line.
     pub open_slots: Vec<OpenSlot>,
 }
 
 impl NodeLine {
-    /// Whether it has this flag.
+    /// Whether the node has this flag.
     pub fn has_flag(&self, flag: Flag) -> bool {
         self.flags.contains(&flag)
     }
@@ -89,15 +89,15 @@ pub enum Flag {
     Primary,
     /// `slave`.
     Replica,
-    /// `fail?`: it does not reply to the queried node.
+    /// `fail?`: the node does not reply to the queried node.
     Suspected,
-    /// `fail`: it does not reply to a majority of the primaries.
+    /// `fail`: the node does not reply to a majority of the primaries.
     Failed,
     /// The handshake is in progress, so the node ID is a placeholder.
     Handshake,
-    /// Its address is unknown.
+    /// The node's address is unknown.
     NoAddress,
-    /// It does not take part in elections as a candidate.
+    /// The node does not stand for election.
     NoFailover,
 }
 

@@ -24,9 +24,9 @@ pub enum Replication {
     },
     /// `role:slave`.
     Replica {
-        /// The address of its primary.
+        /// The primary's address.
         host: String,
-        /// Its link to the primary.
+        /// The replication link.
         link: ReplicationLink,
         /// Seconds since the link went down; `None` while it is up, and −1 if it has never been up.
         down_seconds: Option<i64>,
@@ -46,15 +46,15 @@ impl Replication {
 /// A replica as its primary sees it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ReplicaLine {
-    /// Its address.
+    /// The replica's IP address.
     pub ip: IpAddr,
-    /// Its client port.
+    /// The replica's client port.
     pub port: u16,
     /// `state=online`: the full sync was sent, and the replica receives writes.
     pub online: bool,
     /// The acknowledged replication offset, in bytes.
     pub offset: u64,
-    /// Seconds since its last acknowledgement.
+    /// Seconds since the last acknowledgement.
     pub lag: i64,
 }
 

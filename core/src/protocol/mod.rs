@@ -36,7 +36,7 @@ pub(crate) mod testdata {
     /// The Valkey versions of the recorded replies.
     pub(crate) const VERSIONS: [&str; 3] = ["8.0", "8.1", "9.1"];
 
-    /// Returns a recorded reply, `testdata/<line>-<what>.txt`.
+    /// Returns a recorded reply, `testdata/<version>-<reply_name>.txt`.
     pub(crate) fn recorded(version: &str, reply_name: &str) -> String {
         let path = format!("{}/src/protocol/testdata/{version}-{reply_name}.txt", env!("CARGO_MANIFEST_DIR"));
         std::fs::read_to_string(&path).unwrap_or_else(|e| panic!("{path}: {e}"))

@@ -135,7 +135,7 @@ fn read_nested(from: &mut impl BufRead, depth_left: u32, available: u64) -> io::
     })
 }
 
-/// Reads one command, and returns its words and its size in bytes.
+/// Reads one command, and returns its arguments and its size in bytes.
 pub fn read_command(from: &mut impl BufRead) -> io::Result<(Vec<Vec<u8>>, u64)> {
     let (count, mut size) = read_length(from, b"*")?;
     let mut args = Vec::new();

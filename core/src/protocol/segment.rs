@@ -30,7 +30,7 @@ pub struct Envelope {
 /// The content of a segment.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Segment {
-    /// Its header.
+    /// The parsed header.
     pub header: Header,
     content: Vec<u8>,
     header_size: usize,

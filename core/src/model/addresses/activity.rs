@@ -23,7 +23,7 @@ pub struct ClientSample {
 /// When a node's client counters last changed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Activity {
-    /// When the operator began to watch the node.
+    /// When the operator started monitoring the node.
     pub since: Moment,
     /// The node's last rejection of a client came after this time.
     pub rejected_after: Option<Moment>,

@@ -193,7 +193,7 @@ pub struct KnownAddress {
     pub ip: Option<IpAddr>,
     /// The node port.
     pub node_port: Option<u16>,
-    /// Whether to wait for the IP and port if they are still allocated. The API server releases them
+    /// Whether to wait for the IP and port to be released if they are still allocated. The API server releases them
     /// only after the deletion is visible (`afterDelete` in its Service storage).
     pub is_awaited: bool,
 }

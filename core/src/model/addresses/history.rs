@@ -72,9 +72,9 @@ pub struct Announced {
 /// A node that was seen as a primary.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PrimaryRecord {
-    /// When it was last seen with slots.
+    /// When the node was last seen owning slots.
     pub until: Moment,
-    /// How many `MOVED` replies it had sent at the last observation.
+    /// The node's `MOVED` reply count at the last observation.
     pub redirects: u64,
     /// When `redirects` last changed. Never earlier than `until`.
     pub redirected_at: Moment,

@@ -26,7 +26,7 @@ pub enum Addresses {
     Pod,
 }
 
-/// Where the operator has pointed a Service.
+/// The Pod that the operator routes a Service to.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Route {
     /// The shard and the index of the Pod that the Service selects.
@@ -47,7 +47,7 @@ impl fmt::Display for Route {
 pub struct Holder {
     /// The node ID.
     pub node: NodeId,
-    /// The address at which other nodes and the operator reach it.
+    /// The Pod IP, which peers and the operator connect to.
     pub pod_ip: IpAddr,
 }
 

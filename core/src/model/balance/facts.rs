@@ -20,9 +20,9 @@ pub struct LoadFacts {
     pub load: Load,
     /// The slot owners once all running migrations have finished.
     pub owners: Layout,
-    /// How many more bytes each shard can receive.
+    /// Each shard's memory headroom, in bytes.
     pub room: BTreeMap<Shard, u64>,
-    /// How many bytes a new shard can receive.
+    /// The memory headroom of a new shard, in bytes.
     pub room_of_new_shard: u64,
     /// The minimum shard load that can trigger rebalancing, in the same unit as the weights.
     pub floor: u64,

@@ -37,9 +37,9 @@ pub struct Reading {
     pub is_primary: bool,
     /// Time left in the write pause, in milliseconds. Valkey 8.0 does not report it.
     pub paused_ms: u64,
-    /// Whether an outgoing slot migration is running or queued. Only read if the guard requests it.
+    /// Whether an outgoing slot migration is running or queued. Only read if the guard needs it.
     pub is_exporting: bool,
-    /// Bytes queued by paused clients. Only read if the guard requests it.
+    /// Bytes queued by paused clients. Only read if the guard needs it.
     pub queued: u64,
 }
 
@@ -73,6 +73,6 @@ pub enum Action {
     Disarm,
     /// Disconnects the fork's receivers and cancels slot migrations, so that the node terminates its child.
     AbortFork,
-    /// Reports that the guard's latest [`Order`](super::Order) has taken effect.
+    /// Reports that the guard's latest [`GuardRequest`](super::GuardRequest) has taken effect.
     Confirm,
 }

@@ -11,10 +11,10 @@
 //!
 //! Under a memory limit, nodes postpone full syncs indefinitely. A guard allows one sync if:
 //!
-//! 1. its [`Order`] asks for one,
+//! 1. its [`GuardRequest`] asks for one,
 //! 2. the fork fits into the memory limit, at least without writes,
-//! 3. the order is confirmed, so writes are already throttled if they need to be, and
-//! 4. no replica that the order excludes is waiting for the same fork.
+//! 3. the request is confirmed, so writes are already throttled if they need to be, and
+//! 4. no replica that the request excludes is waiting for the same fork.
 //!
 //! # States
 //!
@@ -66,13 +66,13 @@ const THROTTLED_LINGER_MS: u64 = 10_000;
 /// How long a child may take to exit after an abort, in milliseconds. A child that runs longer must
 /// have been started by a client or a module.
 pub const CHILD_EXIT_MS: u64 = 2000;
-/// The number of samples taken before confirming an order that needs throttling. Measuring the write
+/// The number of samples taken before confirming a request that needs throttling. Measuring the write
 /// rate takes two.
 const FIRST_SAMPLES: u32 = 2;
 /// The renewal interval for the dead man's switch, in milliseconds.
 const RENEWAL_MS: u64 = 500;
 
-/// What a guard is asked to do.
+/// A request to guard a fork.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Order {
     /// The memory limits that the fork must stay within.
@@ -86,15 +86,14 @@ pub struct Order {
 pub struct ForkGuard {
     owner: Owner,
     order: Order,
-    /// Number of samples since the order arrived; `None` once it is confirmed.
+    /// Number of samples since the request arrived; `None` once it is confirmed.
     unconfirmed_samples: Option<u32>,
     writers: Writers,
     /// `None` if no fork is running or expected.
     fork: Option<Fork>,
     has_copied: bool,
     allows_sync: bool,
-    /// The replicas that the last [`SyncPermission::AllowOne`] excluded. That permission can outlive
-    /// its order.
+    /// The replicas that the last [`SyncPermission::AllowOne`] excluded. That permission can outlive its request.
     excluded: BTreeSet<IpAddr>,
     /// When the dead man's switch was last armed.
     armed_at_ms: Option<u64>,
@@ -104,14 +103,14 @@ pub struct ForkGuard {
     failure: Option<GuardFailure>,
 }
 
-/// The state of the one fork that an order covers.
+/// The state of the one fork that a request covers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Fork {
     /// The child has not been seen yet.
     Expected {
         /// The node's fork counter. It reveals a fork that starts and finishes between two readings.
         forks_before: u64,
-        /// When a new order or a waiting replica last gave reason to expect the fork.
+        /// When a new request or a waiting replica last gave reason to expect the fork.
         announced_at_ms: u64,
     },
     Running,
@@ -148,7 +147,7 @@ impl ForkGuard {
         }
     }
 
-    /// Replaces the order. [`Action::Confirm`] signals that the new order has taken effect.
+    /// Replaces the request. [`Action::Confirm`] signals that the new request has taken effect.
     pub fn renew(&mut self, order: Order) {
         self.order = order;
         self.unconfirmed_samples = Some(0);
@@ -216,7 +215,7 @@ impl ForkGuard {
         now_ms >= announced_at_ms + LINGER_MS || self.phase != Phase::Guarding
     }
 
-    /// Whether the guard can accept another order.
+    /// Whether the guard can accept another request.
     pub fn takes_orders(&self) -> bool {
         self.unconfirmed_samples.is_none() && self.phase == Phase::Guarding
     }
@@ -282,7 +281,7 @@ impl ForkGuard {
             self.excluded.clone_from(excluded);
         }
         let is_newly_confirmed = self.advance_confirmation();
-        // An order grants its sync once. After that, the permission can only be kept or withdrawn.
+        // A request grants its sync once. After that, the permission can only be kept or withdrawn.
         let grants_sync = is_newly_confirmed && self.order.sync.allows_one();
         let may_sync = (grants_sync || self.allows_sync) && !self.must_forbid_sync(&reading.syncs);
 
@@ -355,7 +354,7 @@ impl ForkGuard {
         }
     }
 
-    /// Counts a sample towards a new order, and returns whether this sample confirms the order.
+    /// Counts a sample towards a new request, and returns whether this sample confirms the request.
     fn advance_confirmation(&mut self) -> bool {
         let Some(samples) = &mut self.unconfirmed_samples else { return false };
         *samples += 1;

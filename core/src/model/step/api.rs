@@ -90,7 +90,7 @@ pub enum ApiStep {
     ResizePod {
         /// The Pod.
         pod: PodRef,
-        /// The `spec.resources` behind the Pod's current revision.
+        /// The `spec.resources` that the Pod's current revision was computed from.
         from: Resources,
     },
     /// Gives a resized Pod the current revision.

@@ -171,14 +171,14 @@ pub enum NodeStep {
     Meet {
         /// The node that receives the command.
         on: Target,
-        /// The nodes that it joins.
+        /// The nodes to join.
         with: Vec<Target>,
     },
     /// Makes a node replicate from a primary.
     Replicate {
         /// The node.
         on: Target,
-        /// Its primary.
+        /// The primary's node ID.
         primary: NodeId,
     },
     /// Starts or renews a primary's fork guard, which throttles writes to keep forks within the memory
@@ -195,7 +195,7 @@ pub enum NodeStep {
     MarkStale {
         /// The replica.
         on: Target,
-        /// Its primary, which disconnects the replica if it is waiting for a fork.
+        /// The replica's primary, which disconnects the replica if it is waiting for a fork.
         primary: Target,
         /// Whether the replica is a deposed primary, which is stale regardless of its link state. Any
         /// other replica is only marked if it is still waiting for a fork.

@@ -7,18 +7,18 @@ use crate::model::slots::Slots;
 /// The maximum encoded length, in bytes. The kubelet truncates termination messages to 4,096 bytes.
 const MAX_ENCODED_BYTES: usize = 4000;
 
-/// Divides a set of slots into numbered parts. The set itself is not included, since the operator
+/// Assigns a set of slots to shards. The set itself is not included, since the operator
 /// and the Pod both have it in their task.
 ///
-/// The slots are run-length encoded in ascending order. Each run is `LENGTH:PART`, or just `LENGTH` if
-/// its part number is the previous run's plus one. A thousand parts with one run each therefore take at
-/// most 3,100 bytes.
+/// The slots are run-length encoded in ascending order. Each run is `LENGTH:SHARD`, or just `LENGTH` if its
+/// position in the shard list is the previous run's plus one. A thousand shards with one run each therefore
+/// take at most 3,100 bytes.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct EncodedLayout(String);
 
 impl EncodedLayout {
-    /// Encodes non-overlapping parts. Returns `None` if the encoding would be too long.
+    /// Encodes each shard's slots, which must not overlap. Returns `None` if the encoding would be too long.
     pub fn of(layout: &[Slots]) -> Option<Self> {
         let numbered = layout.iter().enumerate();
         let mut ranges: Vec<_> =
@@ -33,8 +33,7 @@ impl EncodedLayout {
         Some(runs.join(" ")).filter(|text| text.len() <= MAX_ENCODED_BYTES).map(Self)
     }
 
-    /// Splits `slots` into the encoded parts. Returns `None` if the slot count does not match or a part
-    /// would be empty.
+    /// Returns each shard's share of `slots`, or `None` if the slot count does not match or a shard would be empty.
     pub fn parts(&self, slots: &Slots) -> Option<Vec<Slots>> {
         let (mut remaining, mut layout, mut next_shard) = (slots.iter(), Vec::<Slots>::new(), 0_u16);
         for run in self.0.split(' ') {

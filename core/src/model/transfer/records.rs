@@ -17,9 +17,9 @@ const LONGEST_DELAY_MS: i64 = 600_000;
 /// A transfer's last finished run.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct LastRun {
-    /// The UID of its Pod, which may be deleted once this is recorded.
+    /// The UID of the run's Pod, which may be deleted once this is recorded.
     pub pod: String,
-    /// When its result was recorded.
+    /// When the result was recorded.
     pub ended: Moment,
     /// How many runs have failed in a row; 0 after a success.
     pub failures: u32,
@@ -75,7 +75,7 @@ pub struct JournalRecord {
 pub struct RefillSource {
     /// The storage settings, which may since have been removed from the spec.
     pub storage: Storage,
-    /// The name of its newest backup.
+    /// The name of the newest backup in that storage.
     pub backup: String,
 }
 

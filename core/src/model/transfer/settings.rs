@@ -68,7 +68,7 @@ pub enum JournalTurn {
 }
 
 impl JournalTurn {
-    /// Both turns.
+    /// Both Pod names.
     pub const ALL: [Self; 2] = [Self::A, Self::B];
 }
 
@@ -141,7 +141,7 @@ pub enum Work {
         storage: Storage,
         /// The segment interval, in milliseconds.
         interval_ms: u32,
-        /// Which name the Pod has.
+        /// Which of the two journal Pod names is used.
         turn: JournalTurn,
     },
 }
@@ -164,7 +164,7 @@ impl Work {
         }
     }
 
-    /// Returns the storage that it uses, if any.
+    /// Returns the storage that this work uses, if any.
     pub fn storage(&self) -> Option<&Storage> {
         match self {
             Self::Backup { storage, .. }
@@ -181,9 +181,9 @@ impl Work {
 /// User-configurable settings for a transfer Pod.
 #[derive(Clone, PartialEq, Debug, Default, Serialize)]
 pub struct PodSettings {
-    /// Its `ServiceAccount`; `None` means `default`, without a token.
+    /// The Pod's `ServiceAccount`; `None` means `default`, without a token.
     pub service_account: Option<String>,
-    /// Its requests and limits; `None` means the defaults.
+    /// The Pod's requests and limits; `None` means the defaults.
     pub resources: Option<ResourceRequirements>,
 }
 
@@ -261,7 +261,7 @@ pub struct Server {
     pub secret: Option<String>,
     /// Whether the server expects TLS.
     pub tls: bool,
-    /// The Secret with its CA; `None` means the public CAs.
+    /// The Secret with the server's CA; `None` means the public CAs.
     pub ca_secret: Option<String>,
     /// The name under which a Sentinel monitors the primary; `None` if it monitors only one.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -150,7 +150,7 @@ pub enum SecretUse {
 pub struct RequiredSecret<'a> {
     /// The Secret name.
     pub name: &'a str,
-    /// What it is for.
+    /// What the Secret is used for.
     pub purpose: SecretUse,
     /// The required keys. Each inner list holds alternatives, of which at least one must be present.
     pub keys: &'static [&'static [&'static str]],

@@ -82,7 +82,7 @@ pub struct NodeMemory {
     pub replica_buffer: u64,
 }
 
-/// The request and the circumstances that started a transfer.
+/// What triggered a transfer, and the cluster's state at that time.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Order {
@@ -104,7 +104,7 @@ pub struct Order {
 }
 
 impl Order {
-    /// Returns the record for a run that has just finished. `pod` is the Pod UID, or empty if the Pod
+    /// Returns the status record for a run that has just finished. `pod` is the Pod UID, or empty if the Pod
     /// could not be created.
     pub fn ended(&self, pod: &str, has_failed: bool, before: Option<&LastRun>, now: Moment) -> LastRun {
         let earlier_failures = before.filter(|run| run.generation == self.generation).map_or(0, |run| run.failures);

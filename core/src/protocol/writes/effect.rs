@@ -48,7 +48,7 @@ pub enum Effect<'a> {
     Restore {
         /// The key.
         key: &'a [u8],
-        /// When it expires.
+        /// The expiry argument.
         expiry: &'a [u8],
         /// The value.
         payload: &'a [u8],
@@ -80,10 +80,10 @@ pub struct EntryDeletion<'a> {
 /// What happens to an entry that consumer groups refer to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum References {
-    /// It is deleted, and stays pending (`KEEPREF`).
+    /// The entry is deleted, but stays pending (`KEEPREF`).
     Keep,
-    /// It is deleted, and is no longer pending in any group (`DELREF`).
+    /// The entry is deleted, and is no longer pending in any group (`DELREF`).
     Delete,
-    /// It stays until all groups have read and acknowledged it (`ACKED`).
+    /// The entry stays until all groups have read and acknowledged it (`ACKED`).
     Respect,
 }

@@ -10,7 +10,7 @@ pub fn parse_number(arg: &[u8]) -> Option<u64> {
     str::from_utf8(arg).ok()?.parse().ok()
 }
 
-/// Splits `args` after `count` items of `width` words each. Returns `None` if there are too few words.
+/// Splits `args` after `count` items of `width` arguments each. Returns `None` if there are too few arguments.
 pub(super) fn split_counted<'a, T>(count: &[u8], width: usize, args: &'a [T]) -> Option<(&'a [T], &'a [T])> {
     args.split_at_checked(usize::try_from(parse_number(count)?).ok()?.checked_mul(width)?)
 }

@@ -62,9 +62,9 @@ pub struct NeededPod {
 pub struct Needs {
     /// One Pod for each purpose.
     pub pods: Vec<NeededPod>,
-    /// All its Services.
+    /// The cluster's Services.
     pub services: Vec<Service>,
-    /// Its network policies.
+    /// The cluster's network policies.
     pub policies: Vec<NetworkPolicy>,
 }
 

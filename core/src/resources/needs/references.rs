@@ -40,13 +40,13 @@ impl fmt::Display for ReferenceKind {
 /// An object that must exist in the cluster's namespace.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Reference {
-    /// Its kind.
+    /// The object's kind.
     pub kind: ReferenceKind,
-    /// Its name.
+    /// The object's name.
     pub name: String,
     /// Required data keys. The object must contain at least one key from each inner list.
     pub keys: Vec<Vec<String>>,
-    /// What to tell users if it does not exist.
+    /// The message for users if the object does not exist.
     pub absence: Advice,
     /// Whether the Pod may start without the object, such as a pull secret for a public image.
     pub is_optional: bool,

@@ -23,13 +23,13 @@ pub struct Primary {
     pub version: Version,
     /// The current end of the replication stream.
     pub end: StreamPosition,
-    /// The stream that it followed as a replica, up to its promotion.
+    /// The stream that the node replicated before its promotion, and the offset of the promotion.
     pub branch: Option<StreamPosition>,
     /// The lowest offset available for a partial sync; `None` if the node has no backlog.
     pub backlog_from: Option<u64>,
     /// The config epoch.
     pub epoch: u64,
-    /// The slots that it owns.
+    /// The primary's slots.
     pub slots: Slots,
     /// Slots being migrated away key by key, by target node.
     pub outgoing: BTreeMap<NodeId, Slots>,
@@ -37,9 +37,9 @@ pub struct Primary {
     pub incoming: Slots,
     /// Whether the node has no keys, no slots and no incoming migration.
     pub is_empty: bool,
-    /// Its `maxmemory` in bytes; 0 means no limit.
+    /// The `maxmemory` setting in bytes; 0 means no limit.
     pub maxmemory: u64,
-    /// The bytes that count against that limit.
+    /// The bytes that count against `maxmemory`.
     pub used_memory: u64,
     /// See [`Replicas::confirmable`].
     pub confirmable: u64,
@@ -63,11 +63,11 @@ pub struct Replicas {
 /// A replica as its primary lists it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Replica {
-    /// Its Pod IP.
+    /// The replica's Pod IP.
     pub ip: IpAddr,
-    /// The offset that it has acknowledged; 0 while it loads its first snapshot.
+    /// The acknowledged offset; 0 while the replica loads its first snapshot.
     pub offset: u64,
-    /// The seconds since its last acknowledgement.
+    /// Seconds since the last acknowledgement.
     pub lag_s: u64,
 }
 

@@ -66,7 +66,7 @@ pub struct EmptyPoint {
 /// The newest snapshot of the cluster, from which a lost shard would be refilled.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Base {
-    /// Where its replay begins.
+    /// The journal position at which the replay begins.
     pub start: Start,
     /// The replication position of each shard's snapshot.
     pub shards: Vec<StreamPosition>,
