@@ -123,7 +123,7 @@ impl BackupStorage {
 
     /// Returns the path of the last part file in a backup's last shard.
     pub(crate) fn last_part(&self, backup: &str) -> Result<PathBuf> {
-        let last = |folder: PathBuf| -> Result<PathBuf> {
+        let last_entry = |folder: PathBuf| -> Result<PathBuf> {
             let paths =
                 std::fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
             paths
@@ -132,7 +132,7 @@ impl BackupStorage {
                 .max()
                 .context("the folder is empty")
         };
-        last(last(self.folder.join(backup))?)
+        last_entry(last_entry(self.folder.join(backup))?)
     }
 }
 

@@ -26,11 +26,11 @@ pub(crate) struct Pki {
     secret: String,
     /// The name that clients verify and that every certificate contains.
     name: ServerName<'static>,
-    dns: Vec<String>,
+    dns_names: Vec<String>,
     first: Ca,
     second: Ca,
     /// The certificate currently in the Secret.
-    current: Mutex<Option<CertificateDer<'static>>>,
+    current_certificate: Mutex<Option<CertificateDer<'static>>>,
     /// The PEM lines of every private key ever written to the Secret.
     keys: Mutex<Vec<String>>,
     provider: Arc<CryptoProvider>,
@@ -81,10 +81,10 @@ impl Pki {
             namespace: namespace.to_owned(),
             secret: format!("{cluster}-tls"),
             name: ServerName::try_from(service.clone())?,
-            dns: vec![service.clone(), format!("{service}.cluster.local"), format!("*.{nodes}")],
+            dns_names: vec![service.clone(), format!("{service}.cluster.local"), format!("*.{nodes}")],
             first,
             second,
-            current: Mutex::default(),
+            current_certificate: Mutex::default(),
             keys: Mutex::default(),
             provider,
             presented,
@@ -113,7 +113,7 @@ impl Pki {
     /// # Errors
     /// If the API server rejects the request.
     pub(crate) async fn issue(&self, client: &Client, ca: &Ca) -> Result<()> {
-        self.sign(client, ca, &request("valkey", &self.dns)?).await
+        self.sign(client, ca, &request("valkey", &self.dns_names)?).await
     }
 
     /// Like [`Pki::issue`], but uses the first CA and adds a DNS name.
@@ -121,7 +121,7 @@ impl Pki {
     /// # Errors
     /// If the API server rejects the request.
     pub(crate) async fn issue_also_for(&self, client: &Client, name: &str) -> Result<()> {
-        let names = [self.dns.as_slice(), &[name.to_owned()]].concat();
+        let names = [self.dns_names.as_slice(), &[name.to_owned()]].concat();
         self.sign(client, &self.first, &request("valkey", &names)?).await
     }
 
@@ -130,10 +130,10 @@ impl Pki {
     /// # Errors
     /// If the API server rejects the request.
     pub(crate) async fn issue_until(&self, client: &Client, ca: &Ca, days: i64) -> Result<()> {
-        let end = Timestamp::now().to_zoned(TimeZone::UTC).date().checked_add(days.days())?;
-        let mut request = request("valkey", &self.dns)?;
+        let expiry = Timestamp::now().to_zoned(TimeZone::UTC).date().checked_add(days.days())?;
+        let mut request = request("valkey", &self.dns_names)?;
         request.not_after =
-            date_time_ymd(end.year().into(), end.month().unsigned_abs(), end.day().unsigned_abs());
+            date_time_ymd(expiry.year().into(), expiry.month().unsigned_abs(), expiry.day().unsigned_abs());
         self.sign(client, ca, &request).await
     }
 
@@ -142,7 +142,7 @@ impl Pki {
         let lines = issued.key.lines().filter(|line| !line.starts_with('-')).map(str::to_owned);
         self.keys.lock().map_err(|_| anyhow::anyhow!("poisoned"))?.extend(lines);
         self.write(client, json!({ "ca.crt": ca.pem, "tls.crt": issued.pem, "tls.key": issued.key })).await?;
-        *self.current.lock().map_err(|_| anyhow::anyhow!("poisoned"))? = Some(certificate(&issued.pem)?);
+        *self.current_certificate.lock().map_err(|_| anyhow::anyhow!("poisoned"))? = Some(certificate(&issued.pem)?);
         Ok(())
     }
 
@@ -229,7 +229,7 @@ impl Pki {
         let presented =
             ledger::resp::presented_certificate(transport, Arc::clone(&self.config), self.name.clone(), addr)
                 .await?;
-        let expected = self.current.lock().map_err(|_| anyhow::anyhow!("poisoned"))?.clone();
+        let expected = self.current_certificate.lock().map_err(|_| anyhow::anyhow!("poisoned"))?.clone();
         let expected = expected.context("no certificate was issued")?;
         ensure!(
             presented == expected,

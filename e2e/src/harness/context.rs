@@ -23,13 +23,13 @@ use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 
 /// The name prefix of scenario namespaces.
-const PREFIX: &str = "scenario-";
+const NAMESPACE_PREFIX: &str = "scenario-";
 /// The environment variable that seeds a scenario's random timing, so that a run can be reproduced.
 const SEED: &str = "SEED";
 
 /// Number of namespaces created. It is shared by all contexts, because namespace names are also used as
 /// file names.
-static NAMESPACES: AtomicUsize = AtomicUsize::new(0);
+static NAMESPACE_COUNT: AtomicUsize = AtomicUsize::new(0);
 
 /// The environment in which scenarios run.
 pub struct TestContext {
@@ -105,9 +105,9 @@ impl TestContext {
         }
         let all =
             Api::<ValkeyCluster>::all(self.client.clone()).list_metadata(&ListParams::default()).await?;
-        let foreign = |name: &str| !name.starts_with(PREFIX);
-        let others = all.items.iter().find(|cr| foreign(&cr.namespace().unwrap_or_default()));
-        if let Some(other) = others {
+        let is_foreign = |name: &str| !name.starts_with(NAMESPACE_PREFIX);
+        let foreign_cluster = all.items.iter().find(|cr| is_foreign(&cr.namespace().unwrap_or_default()));
+        if let Some(other) = foreign_cluster {
             let (namespace, name) = (other.namespace().unwrap_or_default(), other.name_any());
             bail!(Skipped(format!(
                 "needs a dedicated operator, but ValkeyCluster {namespace}/{name} is in use: it {why}"
@@ -232,7 +232,7 @@ impl TestContext {
     /// If it cannot be created.
     pub async fn namespace(&self) -> Result<String> {
         let stamp = k8s_openapi::jiff::Timestamp::now().as_second();
-        let name = format!("{PREFIX}{stamp}-{}", NAMESPACES.fetch_add(1, Ordering::Relaxed));
+        let name = format!("{NAMESPACE_PREFIX}{stamp}-{}", NAMESPACE_COUNT.fetch_add(1, Ordering::Relaxed));
         let object: Namespace = serde_json::from_value(json!({ "metadata": { "name": name,
             "labels": { "pod-security.kubernetes.io/enforce": "restricted" } } }))?;
         Api::<Namespace>::all(self.client.clone()).create(&PostParams::default(), &object).await?;
@@ -316,9 +316,9 @@ impl TestContext {
     /// # Errors
     /// If a node denied a command to one of the operator's users, or Pods remain after two minutes.
     pub async fn clean(&self) -> Result<()> {
-        let refused = self.check_denied_commands().await;
-        self.remove().await?;
-        refused
+        let denial_check = self.check_denied_commands().await;
+        self.remove_namespaces().await?;
+        denial_check
     }
 
     /// Deletes the namespaces that a killed run left in the sandbox, which would otherwise keep
@@ -331,12 +331,12 @@ impl TestContext {
             return Ok(());
         }
         let all = Api::<Namespace>::all(self.client.clone()).list_metadata(&ListParams::default()).await?;
-        let remaining = all.items.iter().map(ResourceExt::name_any).filter(|name| name.starts_with(PREFIX));
+        let remaining = all.items.iter().map(ResourceExt::name_any).filter(|name| name.starts_with(NAMESPACE_PREFIX));
         self.namespaces.lock().map_err(|_| anyhow::anyhow!("poisoned"))?.extend(remaining);
-        self.remove().await
+        self.remove_namespaces().await
     }
 
-    async fn remove(&self) -> Result<()> {
+    async fn remove_namespaces(&self) -> Result<()> {
         let names = std::mem::take(&mut *self.namespaces.lock().map_err(|_| anyhow::anyhow!("poisoned"))?);
         let api = Api::<Namespace>::all(self.client.clone());
         for name in &names {
@@ -371,18 +371,18 @@ impl TestContext {
     /// operator logs.
     pub fn diagnostics(&self) -> String {
         let mut out = String::new();
-        let mut show = |title: &str, arguments: &[&str]| {
+        let mut add_section = |title: &str, arguments: &[&str]| {
             let text = self.kubernetes.kubectl(arguments).unwrap_or_else(|e| format!("{e:#}"));
             let (kubectl, command_line) = (self.kubernetes.kubectl_display(), arguments.join(" "));
             out.extend(["--- ", title, " (", &kubectl, " ", &command_line, ")\n", &text, "\n"]);
         };
         let namespaces = self.namespaces.lock().map(|n| n.clone()).unwrap_or_default();
         for namespace in &namespaces {
-            show("clusters", &["get", "vkc", "-n", namespace, "-o", "yaml"]);
-            show("Pods", &["get", "pods", "-n", namespace, "-o", "wide"]);
-            show("events", &["get", "events", "-n", namespace, "--sort-by=.lastTimestamp"]);
+            add_section("clusters", &["get", "vkc", "-n", namespace, "-o", "yaml"]);
+            add_section("Pods", &["get", "pods", "-n", namespace, "-o", "wide"]);
+            add_section("events", &["get", "events", "-n", namespace, "--sort-by=.lastTimestamp"]);
         }
-        show(
+        add_section(
             "operator",
             &[
                 "logs",

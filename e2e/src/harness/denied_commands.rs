@@ -12,9 +12,9 @@ use crate::harness::wait::REPLY;
 
 /// A user for reading the ACL log, which the operator's users cannot do. The operator ignores users
 /// whose name starts with an underscore.
-const READER: &str = "_refusals";
+const LOG_READER_USER: &str = "_refusals";
 /// An `ACL LOG` count large enough to return every entry.
-const ALL: &str = "1000";
+const ALL_ENTRIES: &str = "1000";
 
 /// Checks every responsive node and returns the number checked, which is zero for a deleted cluster.
 ///
@@ -25,10 +25,10 @@ pub(crate) async fn check_none(cluster: &Cluster) -> Result<usize> {
     let mut checked = 0;
     for (pod, node) in nodes {
         // A scenario may end with unresponsive nodes or a certificate that is no longer trusted.
-        let Ok(log) = acl_log(cluster, node, ALL).await else { continue };
-        let refused: Vec<String> =
+        let Ok(log) = acl_log(cluster, node, ALL_ENTRIES).await else { continue };
+        let denials: Vec<String> =
             log.items().unwrap_or_default().iter().filter_map(system_user_denial).collect();
-        ensure!(refused.is_empty(), "{pod} refused {}", refused.join("; "));
+        ensure!(denials.is_empty(), "{pod} refused {}", denials.join("; "));
         checked += 1;
     }
     Ok(checked)
@@ -45,13 +45,13 @@ pub(crate) async fn clear_acl_logs(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-async fn acl_log(cluster: &Cluster, node: SocketAddr, what: &str) -> Result<Reply> {
+async fn acl_log(cluster: &Cluster, node: SocketAddr, argument: &str) -> Result<Reply> {
     let access = cluster.access().await?;
     let mut connection = Connection::open(&access, node, REPLY).await?;
-    let user = ["ACL", "SETUSER", READER, "on", "nopass", "+acl|log"];
-    let answers =
-        connection.pipeline(&[&user, &["AUTH", READER, "none"], &["ACL", "LOG", what]], REPLY).await?;
-    let last = answers.into_iter().next_back().context("no answer")?;
+    let create_user = ["ACL", "SETUSER", LOG_READER_USER, "on", "nopass", "+acl|log"];
+    let replies =
+        connection.pipeline(&[&create_user, &["AUTH", LOG_READER_USER, "none"], &["ACL", "LOG", argument]], REPLY).await?;
+    let last = replies.into_iter().next_back().context("no answer")?;
     ensure!(last.error().is_none(), "{:?}", last.error());
     Ok(last)
 }
@@ -62,9 +62,9 @@ async fn acl_log(cluster: &Cluster, node: SocketAddr, what: &str) -> Result<Repl
 /// If a node logged a failed login or is unreachable.
 pub(crate) async fn ensure_no_failed_logins(cluster: &Cluster, user: &str) -> Result<()> {
     for (pod, node) in cluster.addresses().await? {
-        let log = acl_log(cluster, node, ALL).await.with_context(|| pod.clone())?;
-        let wrong = |entry: &Reply| field(entry, "username") == Some(user) && is_auth_failure(entry);
-        ensure!(!log.items().unwrap_or_default().iter().any(wrong), "{pod} logged a failed login for {user}");
+        let log = acl_log(cluster, node, ALL_ENTRIES).await.with_context(|| pod.clone())?;
+        let is_failed_login = |entry: &Reply| field(entry, "username") == Some(user) && is_auth_failure(entry);
+        ensure!(!log.items().unwrap_or_default().iter().any(is_failed_login), "{pod} logged a failed login for {user}");
     }
     Ok(())
 }
@@ -98,9 +98,9 @@ mod tests {
     use super::*;
 
     fn entry(user: &str, reason: &str) -> Reply {
-        let words =
+        let fields =
             ["count", "1", "reason", reason, "context", "toplevel", "object", "flushall", "username", user];
-        Reply::Array(words.iter().map(|w| Reply::Bulk(w.as_bytes().to_vec())).collect())
+        Reply::Array(fields.iter().map(|w| Reply::Bulk(w.as_bytes().to_vec())).collect())
     }
 
     #[test]

@@ -20,7 +20,7 @@ const STEP_KEYS: u64 = 2000;
 
 /// Runs one `SCAN` step and returns the next cursor and an order-independent checksum of the keys and
 /// values. It replaces `DEBUG DIGEST`, because `DEBUG` is disabled on the servers.
-const DIGEST: &str = "#!lua flags=no-writes,allow-cross-slot-keys
+const DIGEST_SCRIPT: &str = "#!lua flags=no-writes,allow-cross-slot-keys
 local sum = 0
 local function add(text) sum = (sum + tonumber(server.sha1hex(text):sub(1, 12), 16)) % 2^48 end
 local step = server.call('SCAN', ARGV[1], 'COUNT', ARGV[2])
@@ -81,7 +81,7 @@ async fn content(server: &mut Server) -> Result<Content> {
     let count = (STEP_BYTES * keys / used.max(1)).clamp(1, STEP_KEYS).to_string();
     let (mut cursor, mut digest) = ("0".to_owned(), 0);
     loop {
-        let reply = server.call(&["EVAL_RO", DIGEST, "0", &cursor, &count]).await?;
+        let reply = server.call(&["EVAL_RO", DIGEST_SCRIPT, "0", &cursor, &count]).await?;
         let Some([next, sum]) = reply.items() else { bail!("the script returns {reply:?}") };
         digest = (digest + sum.number().context("the script returns no sum")?) % MODULUS;
         next.text().context("the script returns no cursor")?.clone_into(&mut cursor);

@@ -20,20 +20,20 @@ use crate::harness::valkey_cluster::Cluster;
 
 /// Counts of the failover commands that a node has received. Valkey's own elections are not included.
 #[derive(Clone, Copy, Debug, Default)]
-struct Requests {
+struct FailoverCounts {
     planned: u64,
     forced: u64,
 }
 
-impl Requests {
+impl FailoverCounts {
     async fn read(cluster: &Cluster, address: SocketAddr) -> Result<Self> {
         let mut server = Server::at(cluster, address).await?;
-        let all = server.command_calls("cluster|failover").await?;
+        let total = server.command_calls("cluster|failover").await?;
         // Only a planned failover sends MFSTART, the message that tells the primary to pause writes.
         let info = server.call(&["CLUSTER", "INFO"]).await?;
         let fields = info_fields(info.text().unwrap_or_default());
         let planned = fields.get("cluster_stats_messages_mfstart_sent").unwrap_or(&"0").parse()?;
-        Ok(Self { planned, forced: all.saturating_sub(planned) })
+        Ok(Self { planned, forced: total.saturating_sub(planned) })
     }
 }
 
@@ -42,7 +42,7 @@ struct Node {
     shard: Option<String>,
     address: SocketAddr,
     is_primary: bool,
-    requests: Requests,
+    requests: FailoverCounts,
 }
 
 /// A snapshot of a cluster's nodes before a fault or change, keyed by Pod name.
@@ -59,7 +59,7 @@ impl<'a> Failovers<'a> {
         for (name, address) in cluster.addresses().await? {
             let Some(pod) = pods.get(&name) else { continue };
             let is_primary = check.shards().iter().any(|shard| shard.primary_addr == Some(address));
-            let requests = match Requests::read(cluster, address).await {
+            let requests = match FailoverCounts::read(cluster, address).await {
                 // The operator may be moving a replica to another worker.
                 Err(_) if !is_primary => continue,
                 requests => requests?,
@@ -73,8 +73,8 @@ impl<'a> Failovers<'a> {
     /// Checks that a forced failover has replaced this primary. Call it once the shard serves again.
     pub(crate) async fn ensure_forced(&self, primary: &str) -> Result<()> {
         let shard = &self.nodes.get(primary).with_context(|| format!("{primary} was not a member"))?.shard;
-        let ensure_asked = async |replica: &Node| {
-            let (before, now) = (replica.requests, Requests::read(self.cluster, replica.address).await?);
+        let ensure_requested = async |replica: &Node| {
+            let (before, now) = (replica.requests, FailoverCounts::read(self.cluster, replica.address).await?);
             ensure!(
                 now.forced > before.forced,
                 "the replica received no forced failover request: {before:?} before, {now:?} now"
@@ -82,7 +82,7 @@ impl<'a> Failovers<'a> {
             Ok(())
         };
         let replicas = self.nodes.values().filter(|node| node.shard == *shard && !node.is_primary);
-        let checks: Vec<_> = replicas.map(|replica| ensure_asked(replica).boxed_local()).collect();
+        let checks: Vec<_> = replicas.map(|replica| ensure_requested(replica).boxed_local()).collect();
         ensure!(!checks.is_empty(), "{primary} had no replica");
         // A replica that was lost with the primary does not reply.
         select_ok(checks).await.map(drop).with_context(|| format!("no forced failover replaced {primary}"))
@@ -90,17 +90,17 @@ impl<'a> Failovers<'a> {
 
     /// Checks that at least one primary has changed, and that every change was a planned failover.
     pub(crate) async fn ensure_planned(&self, context: &TestContext) -> Result<()> {
-        let mut moved = 0;
+        let mut promotions = 0;
         for (name, node) in Self::snapshot(self.cluster).await?.nodes {
             let earlier = self.nodes.get(&name).filter(|earlier| earlier.uid == node.uid);
             let (before, now) = (earlier.map(|earlier| earlier.requests).unwrap_or_default(), node.requests);
             ensure!(now.forced <= before.forced, "a failover to {name} was forced: {now:?}");
             if node.is_primary && !earlier.is_some_and(|earlier| earlier.is_primary) {
                 ensure!(now.planned > before.planned, "{name} was promoted without a planned failover");
-                moved += 1;
+                promotions += 1;
             }
         }
-        ensure!(moved > 0, "no primary has moved");
+        ensure!(promotions > 0, "no primary has moved");
         // Events also cover the nodes that no longer exist.
         let forced = "--field-selector=reason=FailoverForced";
         let events =

@@ -52,7 +52,7 @@ impl<'a> MemoryWatch<'a> {
         let work = Box::pin(work);
         async move {
             let result = tokio::select! {
-                Err(kill) = self.until_kill() => Err(kill),
+                Err(kill) = self.watch_for_oom_kill() => Err(kill),
                 result = work => result,
             };
             self.sample_cgroups().and(result)
@@ -60,7 +60,7 @@ impl<'a> MemoryWatch<'a> {
     }
 
     /// Watches until cancelled, or fails on the first OOM kill.
-    async fn until_kill(&mut self) -> Result<Infallible> {
+    async fn watch_for_oom_kill(&mut self) -> Result<Infallible> {
         let changes = watcher(self.api.clone(), watcher::Config::default()).default_backoff();
         let mut changes = std::pin::pin!(changes.touched_objects());
         let mut samples = tokio::time::interval(SAMPLE_INTERVAL);

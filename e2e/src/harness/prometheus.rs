@@ -32,7 +32,7 @@ const TARGETS: &str = "operator.json";
 const SCRAPE_INTERVAL: &str = "2s";
 /// Minimum duration in a sped-up expression or `for` clause, in milliseconds. It spans three scrapes,
 /// as one minute does in production, so a single sample can neither fire an alert nor fill a range.
-const SHORTEST_MS: u32 = 5000;
+const MIN_DURATION_MS: u32 = 5000;
 /// The rule evaluation interval.
 const EVALUATION_INTERVAL: &str = "1s";
 /// Timeout for new Pods to be scraped. Prometheus reloads its targets every 5 s.
@@ -42,7 +42,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for the alert unit tests, which take 6 s on an idle machine.
 const RULE_TEST_TIMEOUT: Duration = Duration::from_mins(3);
 /// The query for firing alerts.
-const FIRING: &str = r#"ALERTS{alertstate="firing"}"#;
+const FIRING_QUERY: &str = r#"ALERTS{alertstate="firing"}"#;
 
 /// A running Prometheus, which is killed on drop.
 pub(crate) struct Prometheus {
@@ -108,7 +108,7 @@ impl Prometheus {
     /// # Errors
     /// If Prometheus does not answer.
     pub(crate) async fn firing(&self) -> Result<BTreeSet<Firing>> {
-        Ok(labels(&self.get("query", &[("query", FIRING)]).await?).collect())
+        Ok(labels(&self.get("query", &[("query", FIRING_QUERY)]).await?).collect())
     }
 
     /// Returns the alerts that were firing or pending at any point in the last `time`.
@@ -125,7 +125,7 @@ impl Prometheus {
     /// # Errors
     /// If Prometheus does not answer.
     pub(crate) async fn fired(&self) -> Result<BTreeSet<Firing>> {
-        Ok(labels(&self.range(FIRING).await?).collect())
+        Ok(labels(&self.range(FIRING_QUERY).await?).collect())
     }
 
     /// Runs a range query from startup until now and returns the result matrix.
@@ -133,10 +133,10 @@ impl Prometheus {
     /// # Errors
     /// If Prometheus does not respond or cannot parse the expression.
     pub(crate) async fn range(&self, expression: &str) -> Result<Value> {
-        let second = |time: SystemTime| -> Result<String> {
+        let unix_seconds = |time: SystemTime| -> Result<String> {
             Ok(time.duration_since(SystemTime::UNIX_EPOCH)?.as_secs().to_string())
         };
-        let (start, end) = (second(self.began)?, second(SystemTime::now())?);
+        let (start, end) = (unix_seconds(self.began)?, unix_seconds(SystemTime::now())?);
         let range_parameters = [("query", expression), ("start", &start), ("end", &end), ("step", "1")];
         self.get("query_range", &range_parameters).await.with_context(|| expression.to_owned())
     }
@@ -153,19 +153,19 @@ impl Prometheus {
     }
 
     /// Calls the Prometheus HTTP API and returns the result.
-    async fn get(&self, what: &str, parameters: &[(&str, &str)]) -> Result<Value> {
-        let mut request = format!("GET /api/v1/{what}?");
+    async fn get(&self, endpoint: &str, parameters: &[(&str, &str)]) -> Result<Value> {
+        let mut request = format!("GET /api/v1/{endpoint}?");
         for (name, value) in parameters {
             request.extend([name, "=", &percent_encode(value), "&"]);
         }
         request.push_str(" HTTP/1.0\r\n\r\n");
         let mut socket = self.sandbox.connect(ADDRESS).await?;
         socket.write_all(request.as_bytes()).await?;
-        let mut answer = String::new();
-        tokio::time::timeout(REPLY_TIMEOUT, socket.read_to_string(&mut answer))
+        let mut response = String::new();
+        tokio::time::timeout(REPLY_TIMEOUT, socket.read_to_string(&mut response))
             .await
             .context("no answer")??;
-        let (_, body) = answer.split_once("\r\n\r\n").context("no body")?;
+        let (_, body) = response.split_once("\r\n\r\n").context("no body")?;
         let mut body: Value = serde_json::from_str(body).with_context(|| body.to_owned())?;
         ensure!(body.get("status").is_some_and(|status| status == "success"), "{body}");
         body.pointer_mut("/data/result").map(Value::take).context("no result")
@@ -215,13 +215,13 @@ pub(crate) fn scaling_queries(namespace: &str, cluster: &str) -> Result<Vec<Scal
             .with_context(|| format!("no {path} in {value}"))
     };
     let rules = list_in_manifest("prometheus-adapter/values.yaml", "/rules/external")?;
-    let mut all = Vec::new();
-    for used in list_in_manifest("samples/autoscale-hpa.yaml", "/spec/metrics")? {
-        let metric = text(&used, "/external/metric/name")?;
+    let mut queries = Vec::new();
+    for hpa_metric in list_in_manifest("samples/autoscale-hpa.yaml", "/spec/metrics")? {
+        let metric = text(&hpa_metric, "/external/metric/name")?;
         let rule = rules.iter().find(|rule| text(rule, "/name/as").is_ok_and(|name| name == metric));
         let query =
             text(rule.with_context(|| format!("the adapter has no rule for {metric}"))?, "/metricsQuery")?;
-        all.push(ScalingQuery {
+        queries.push(ScalingQuery {
             sender: "HPA",
             metric,
             expression: query.replace("<<.LabelMatchers>>", &matchers),
@@ -230,21 +230,21 @@ pub(crate) fn scaling_queries(namespace: &str, cluster: &str) -> Result<Vec<Scal
     for trigger in list_in_manifest("samples/autoscale-keda.yaml", "/spec/triggers")? {
         let expression = text(&trigger, "/metadata/query")?
             .replace(r#"valkey_namespace="default",valkey_cluster="keda""#, &matchers);
-        all.push(ScalingQuery {
+        queries.push(ScalingQuery {
             sender: "KEDA",
             metric: text(&trigger, "/name")?.replace('-', "_"),
             expression,
         });
     }
-    Ok(all)
+    Ok(queries)
 }
 
-/// Returns the array at the JSON pointer `list` in a manifest's last YAML document.
-fn list_in_manifest(name: &str, list: &str) -> Result<Vec<Value>> {
+/// Returns the array at the JSON pointer `pointer` in a manifest's last YAML document.
+fn list_in_manifest(name: &str, pointer: &str) -> Result<Vec<Value>> {
     let path = crate::root().join("manifests").join(name);
     let text = std::fs::read_to_string(&path).with_context(|| format!("read {}", path.display()))?;
     let document: Value = serde_saphyr::from_str(text.rsplit("\n---\n").next().unwrap_or_default())?;
-    document.pointer(list).and_then(Value::as_array).cloned().with_context(|| format!("{name} has no {list}"))
+    document.pointer(pointer).and_then(Value::as_array).cloned().with_context(|| format!("{name} has no {pointer}"))
 }
 
 /// Returns the alerts as a rule file, with all durations divided by `speed` to keep tests short.
@@ -261,7 +261,7 @@ fn rule_groups(speed: u32) -> Result<Value> {
     Ok(spec)
 }
 
-/// Divides every duration in an expression by `speed`, down to a minimum of [`SHORTEST_MS`]. Durations
+/// Divides every duration in an expression by `speed`, down to a minimum of [`MIN_DURATION_MS`]. Durations
 /// must be in minutes, such as `15m`.
 fn with_shorter_times(expression: &str, speed: u32) -> String {
     let is_boundary = |c: char| !(c.is_ascii_alphanumeric() || c == '_');
@@ -269,7 +269,7 @@ fn with_shorter_times(expression: &str, speed: u32) -> String {
         let word = piece.trim_end_matches(is_boundary);
         match word.strip_suffix('m').and_then(|minutes| minutes.parse::<u32>().ok()) {
             Some(minutes) if speed > 1 => {
-                piece.replacen(word, &format!("{}ms", (minutes * 60_000 / speed).max(SHORTEST_MS)), 1)
+                piece.replacen(word, &format!("{}ms", (minutes * 60_000 / speed).max(MIN_DURATION_MS)), 1)
             }
             _ => piece.to_owned(),
         }
@@ -292,8 +292,8 @@ fn test_rules(programs: &Path, folder: &Path) -> Result<()> {
 
 /// Returns the shipped scrape configuration, with short intervals and file-based discovery.
 fn configuration() -> Result<Value> {
-    let mut all = monitoring_file("scrape-config.yaml")?;
-    let jobs = all.pointer_mut("/scrape_configs").and_then(Value::as_array_mut).context("no jobs")?;
+    let mut config = monitoring_file("scrape-config.yaml")?;
+    let jobs = config.pointer_mut("/scrape_configs").and_then(Value::as_array_mut).context("no jobs")?;
     for job in jobs {
         let job = job.as_object_mut().context("a job should be an object")?;
         job.remove("kubernetes_sd_configs").context("a job has no discovery")?;
@@ -302,10 +302,10 @@ fn configuration() -> Result<Value> {
         job.insert("file_sd_configs".to_owned(), json!([{ "files": [TARGETS] }]));
         job.insert("scrape_interval".to_owned(), json!(SCRAPE_INTERVAL));
     }
-    let all = all.as_object_mut().context("the configuration should be an object")?;
-    all.insert("global".to_owned(), json!({ "evaluation_interval": EVALUATION_INTERVAL }));
-    all.insert("rule_files".to_owned(), json!(["rules.yaml"]));
-    Ok(json!(all))
+    let config = config.as_object_mut().context("the configuration should be an object")?;
+    config.insert("global".to_owned(), json!({ "evaluation_interval": EVALUATION_INTERVAL }));
+    config.insert("rule_files".to_owned(), json!(["rules.yaml"]));
+    Ok(json!(config))
 }
 
 /// Returns the alert name and cluster of each `ALERTS` series.
@@ -343,7 +343,7 @@ mod tests {
         assert_eq!(with_shorter_times("1m", 60), "5000ms");
         assert_eq!(with_shorter_times("a[2m]", 60), "a[5000ms]");
         let scrapes: u32 = SCRAPE_INTERVAL.strip_suffix('s').unwrap().parse().unwrap();
-        assert!(SHORTEST_MS > 2 * scrapes * 1000);
+        assert!(MIN_DURATION_MS > 2 * scrapes * 1000);
     }
 
     #[test]

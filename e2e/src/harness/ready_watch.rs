@@ -58,17 +58,17 @@ impl ReadyWatch {
 }
 
 async fn first_violation(client: Client, clusters: Arc<Mutex<Vec<Cluster>>>) -> anyhow::Error {
-    let mut failing: BTreeMap<String, Instant> = BTreeMap::new();
+    let mut failing_since: BTreeMap<String, Instant> = BTreeMap::new();
     loop {
         tokio::time::sleep(PROBE_INTERVAL).await;
         let all = lock(&clusters).clone();
         for cluster in all {
             let name = format!("{}/{}", cluster.namespace, cluster.name);
-            let Some(error) = failure(&client, &cluster).await else {
-                failing.remove(&name);
+            let Some(error) = probe_error(&client, &cluster).await else {
+                failing_since.remove(&name);
                 continue;
             };
-            if failing.entry(name.clone()).or_insert_with(Instant::now).elapsed() >= FAILURE_TOLERANCE {
+            if failing_since.entry(name.clone()).or_insert_with(Instant::now).elapsed() >= FAILURE_TOLERANCE {
                 return error.context(format!(
                     "{name} has been ClusterHealthy and unusable for {FAILURE_TOLERANCE:?}"
                 ));
@@ -79,11 +79,11 @@ async fn first_violation(client: Client, clusters: Arc<Mutex<Vec<Cluster>>>) -> 
 
 /// Attempts the writes and returns the error, provided the cluster reported healthy both before and
 /// after.
-async fn failure(client: &Client, cluster: &Cluster) -> Option<anyhow::Error> {
+async fn probe_error(client: &Client, cluster: &Cluster) -> Option<anyhow::Error> {
     let healthy =
         || async { tokio::time::timeout(PROBE_INTERVAL, healthy_spec(client, cluster)).await.ok()? };
     let spec = healthy().await?;
-    let attempt = tokio::time::timeout(PROBE_INTERVAL, write_everywhere(client, cluster, &spec)).await;
+    let attempt = tokio::time::timeout(PROBE_INTERVAL, write_to_all_shards(client, cluster, &spec)).await;
     let error = attempt.context("a write hangs").and_then(|result| result).err()?;
     healthy().await.map(|_| error)
 }
@@ -99,7 +99,7 @@ async fn healthy_spec(client: &Client, cluster: &Cluster) -> Option<Desired> {
 
 /// Tests writes by deleting a nonexistent key on each primary, which leaves the scenario's data
 /// untouched.
-async fn write_everywhere(client: &Client, cluster: &Cluster, spec: &Desired) -> Result<()> {
+async fn write_to_all_shards(client: &Client, cluster: &Cluster, spec: &Desired) -> Result<()> {
     let entry = endpoint(client, cluster).await?;
     let lacks_login = spec.users.contains_key("default") && cluster.login.password.is_none();
     if lacks_login || spec.template.tls.is_some() != cluster.pki.is_some() {

@@ -27,8 +27,8 @@ impl Routes {
     /// Starts the watches and waits for the initial sync.
     pub(crate) async fn watch(client: &Client, namespace: &str, cluster: &str) -> Result<Self> {
         let mut watches = JoinSet::new();
-        let services = mirror(Api::namespaced(client.clone(), namespace), cluster, &mut watches);
-        let pods = mirror(Api::namespaced(client.clone(), namespace), cluster, &mut watches);
+        let services = spawn_reflector(Api::namespaced(client.clone(), namespace), cluster, &mut watches);
+        let pods = spawn_reflector(Api::namespaced(client.clone(), namespace), cluster, &mut watches);
         services.wait_until_ready().await?;
         pods.wait_until_ready().await?;
         Ok(Self { services, pods, _watches: Arc::new(watches) })
@@ -66,7 +66,7 @@ impl Routes {
     }
 }
 
-fn mirror<K>(api: Api<K>, cluster: &str, watches: &mut JoinSet<()>) -> Store<K>
+fn spawn_reflector<K>(api: Api<K>, cluster: &str, watches: &mut JoinSet<()>) -> Store<K>
 where
     K: Resource<DynamicType = ()> + Clone + DeserializeOwned + std::fmt::Debug + Send + Sync + 'static,
 {

@@ -33,23 +33,23 @@ impl Server {
     }
 
     /// Sends a command and returns its reply, which may be an error.
-    pub(crate) async fn attempt(&mut self, words: &[&str]) -> Result<Reply> {
-        let reply = self.connection.call(words, REPLY).await;
-        reply.with_context(|| format!("{} on {}", command_name(words), self.address))
+    pub(crate) async fn attempt(&mut self, args: &[&str]) -> Result<Reply> {
+        let reply = self.connection.call(args, REPLY).await;
+        reply.with_context(|| format!("{} on {}", command_name(args), self.address))
     }
 
     /// Sends a command that must succeed, and returns its reply.
-    pub(crate) async fn call(&mut self, words: &[&str]) -> Result<Reply> {
-        let reply = self.attempt(words).await?;
-        ensure!(reply.error().is_none(), "{} answers {} with {reply:?}", self.address, command_name(words));
+    pub(crate) async fn call(&mut self, args: &[&str]) -> Result<Reply> {
+        let reply = self.attempt(args).await?;
+        ensure!(reply.error().is_none(), "{} answers {} with {reply:?}", self.address, command_name(args));
         Ok(reply)
     }
 
     /// Sends a command whose reply is a number.
-    pub(crate) async fn number(&mut self, words: &[&str]) -> Result<u64> {
-        let reply = self.call(words).await?;
+    pub(crate) async fn number(&mut self, args: &[&str]) -> Result<u64> {
+        let reply = self.call(args).await?;
         let number = reply.number().and_then(|number| u64::try_from(number).ok());
-        number.with_context(|| format!("{} answers {} with {reply:?}", self.address, command_name(words)))
+        number.with_context(|| format!("{} answers {} with {reply:?}", self.address, command_name(args)))
     }
 
     /// Returns the value of a setting.
@@ -83,6 +83,6 @@ impl Server {
     }
 }
 
-fn command_name<'a>(words: &[&'a str]) -> &'a str {
-    words.first().copied().unwrap_or_default()
+fn command_name<'a>(args: &[&'a str]) -> &'a str {
+    args.first().copied().unwrap_or_default()
 }

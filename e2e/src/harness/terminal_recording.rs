@@ -14,7 +14,7 @@ use crate::harness::capture::{COLUMNS, Capture, Frame};
 use crate::harness::context::TestContext;
 
 /// The environment variable that enables recording.
-const RECORD: &str = "RECORDING";
+const RECORDING_ENV_VAR: &str = "RECORDING";
 /// Height of the terminal, in lines.
 const ROWS: u16 = 24;
 /// The escape sequence that clears the previous output before a redraw.
@@ -32,7 +32,7 @@ pub(crate) struct Recorded<'a> {
 }
 
 impl Recorded<'_> {
-    /// Awaits `work`. If the [`RECORD`] variable is set, also runs and records the program meanwhile.
+    /// Awaits `work`. If the [`RECORDING_ENV_VAR`] variable is set, also runs and records the program meanwhile.
     ///
     /// # Errors
     /// If `work` fails or the program exits early.
@@ -41,7 +41,7 @@ impl Recorded<'_> {
         context: &TestContext,
         work: impl Future<Output = Result<T>>,
     ) -> Result<T> {
-        if std::env::var_os(RECORD).is_none() {
+        if std::env::var_os(RECORDING_ENV_VAR).is_none() {
             return work.await;
         }
         let (mut program, recording) = start_on_terminal(self.command)?;

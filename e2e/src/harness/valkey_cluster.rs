@@ -161,8 +161,8 @@ impl Cluster {
     /// # Errors
     /// If they cannot be listed.
     pub async fn pods(&self) -> Result<BTreeMap<String, Pod>> {
-        let matching = ListParams::default().labels(&format!("{}={}", labels::CLUSTER, self.name));
-        let list = self.pod_api().list(&matching).await?;
+        let params = ListParams::default().labels(&format!("{}={}", labels::CLUSTER, self.name));
+        let list = self.pod_api().list(&params).await?;
         Ok(list.items.into_iter().map(|p| (p.name_any(), p)).collect())
     }
 
@@ -397,8 +397,8 @@ impl Cluster {
     pub async fn replica_of(&self, shard: u16, primary: &str) -> Result<String> {
         let pods = self.pods().await?;
         let is_in_shard = |p: &Pod| p.labels().get(labels::SHARD_INDEX) == Some(&shard.to_string());
-        let found = pods.into_iter().find(|(name, p)| name != primary && is_in_shard(p));
-        found.map(|(name, _)| name).with_context(|| format!("shard {shard} has no replica"))
+        let replica = pods.into_iter().find(|(name, p)| name != primary && is_in_shard(p));
+        replica.map(|(name, _)| name).with_context(|| format!("shard {shard} has no replica"))
     }
 
     /// Deletes a Pod, as a user would.

@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result};
 pub(crate) const TICK: Duration = Duration::from_millis(50);
 
 /// The maximum polling interval, reached during long waits.
-const SLOWEST_TICK: Duration = Duration::from_millis(500);
+const MAX_TICK: Duration = Duration::from_millis(500);
 
 /// Timeout for replies whose latency is not under test. The machine may be busy, and writes may be
 /// paused.
@@ -31,7 +31,7 @@ pub(crate) async fn eventually<T>(
                 return Err(error).with_context(|| format!("waited {:.1} s for {what}", limit.as_secs_f64()));
             }
             // Back off to 4% of the elapsed time, which is precise enough for timing measurements.
-            Err(_) => tokio::time::sleep((began.elapsed() / 25).clamp(TICK, SLOWEST_TICK)).await,
+            Err(_) => tokio::time::sleep((began.elapsed() / 25).clamp(TICK, MAX_TICK)).await,
         }
     }
 }

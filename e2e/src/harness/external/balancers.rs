@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 use crate::harness::external::zone::{Records, Zone};
 
 /// The annotation from which external-dns 0.22 and later reads a Service's host name.
-const HOST_NAME: &str = "external-dns.kubernetes.io/hostname";
+const HOST_NAME_ANNOTATION: &str = "external-dns.kubernetes.io/hostname";
 /// Interval at which Services are polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -75,15 +75,15 @@ impl Cloud {
         let taken: BTreeSet<Ipv4Addr> = all.iter().filter_map(address_of).collect();
         let mut free =
             (1..255).map(|n| Ipv4Addr::from(u32::from(BALANCERS) + n)).filter(|ip| !taken.contains(ip));
-        let own = all.iter().filter(|service| {
+        let balancers = all.iter().filter(|service| {
             let kind = service.spec.as_ref().and_then(|spec| spec.type_.as_deref());
             service.metadata.namespace.as_ref() == Some(&self.namespace) && kind == Some("LoadBalancer")
         });
-        let (served, waiting): (Vec<_>, Vec<_>) = own.partition(|service| address_of(service).is_some());
+        let (assigned, waiting): (Vec<_>, Vec<_>) = balancers.partition(|service| address_of(service).is_some());
         let mut records: Records =
-            served.iter().filter_map(|service| record(service, address_of(service)?)).collect();
+            assigned.iter().filter_map(|service| record(service, address_of(service)?)).collect();
         self.zone.publish(records.clone());
-        let remaining_quota = self.quota.load(Ordering::Relaxed).saturating_sub(served.len());
+        let remaining_quota = self.quota.load(Ordering::Relaxed).saturating_sub(assigned.len());
         for service in waiting.into_iter().take(remaining_quota) {
             if self.first_seen.entry(service.uid()).or_insert_with(Instant::now).elapsed() < self.delay {
                 continue;
@@ -107,5 +107,5 @@ pub(crate) fn address_of(service: &Service) -> Option<Ipv4Addr> {
 }
 
 fn record(service: &Service, address: Ipv4Addr) -> Option<(String, Vec<Ipv4Addr>)> {
-    Some((service.annotations().get(HOST_NAME)?.clone(), vec![address]))
+    Some((service.annotations().get(HOST_NAME_ANNOTATION)?.clone(), vec![address]))
 }

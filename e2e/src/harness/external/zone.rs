@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use valkey_cluster_operator::util::mutex::lock;
 
 /// DNS header length, in bytes.
-const HEADER: usize = 12;
+const HEADER_BYTES: usize = 12;
 
 /// Addresses by host name. A leading `*.` is a wildcard that matches one label.
 pub(crate) type Records = BTreeMap<String, Vec<Ipv4Addr>>;
@@ -24,7 +24,7 @@ pub(crate) struct Zone(Arc<Mutex<State>>);
 #[derive(Default)]
 struct State {
     records: Records,
-    answers: usize,
+    lookup_count: usize,
 }
 
 impl Zone {
@@ -36,10 +36,10 @@ impl Zone {
     /// Resolves a name, using round robin if it has several addresses.
     pub(crate) fn address(&self, name: &str) -> Option<Ipv4Addr> {
         let mut state = lock(&self.0);
-        state.answers += 1;
+        state.lookup_count += 1;
         let wildcard = || state.records.get(&format!("*.{}", name.split_once('.')?.1));
         let addresses = state.records.get(name).or_else(wildcard)?;
-        addresses.get(state.answers.checked_rem(addresses.len())?).copied()
+        addresses.get(state.lookup_count.checked_rem(addresses.len())?).copied()
     }
 
     /// Serves DNS queries from the external network until the returned task is dropped.
@@ -65,13 +65,13 @@ impl Zone {
 
     /// Returns the answer to a query with one question (RFC 1035).
     fn answer(&self, query: &[u8]) -> Option<Vec<u8>> {
-        let (mut labels, mut at) = (Vec::new(), HEADER);
-        while let length @ 1.. = usize::from(*query.get(at)?) {
-            labels.push(std::str::from_utf8(query.get(at + 1..=at + length)?).ok()?);
-            at += 1 + length;
+        let (mut labels, mut offset) = (Vec::new(), HEADER_BYTES);
+        while let length @ 1.. = usize::from(*query.get(offset)?) {
+            labels.push(std::str::from_utf8(query.get(offset + 1..=offset + length)?).ok()?);
+            offset += 1 + length;
         }
         // Five bytes remain: the name's terminator, the type and the class.
-        let question = query.get(HEADER..at + 5)?;
+        let question = query.get(HEADER_BYTES..offset + 5)?;
         let known = self.address(&labels.join(".").to_lowercase());
         let address = known.filter(|_| question.ends_with(&[0, 1, 0, 1]));
         // An authoritative answer, with response code NOERROR or NXDOMAIN.

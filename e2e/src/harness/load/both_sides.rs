@@ -23,11 +23,11 @@ use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
 
 /// Delay between a client's writes.
-const PAUSE: Duration = Duration::from_millis(20);
+const WRITE_INTERVAL: Duration = Duration::from_millis(20);
 /// Connection and reply timeout.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The `WAIT` timeout, in milliseconds.
-const CONFIRMATION_MS: &str = "200";
+const WAIT_TIMEOUT_MS: &str = "200";
 
 /// The running clients, which stop on drop.
 pub(crate) struct BothSides {
@@ -109,25 +109,25 @@ impl BothSides {
         for client in self.clients.join_all().await {
             shards.entry((client.shard, client.key.clone())).or_default().push(client);
         }
-        let mut found = Findings::default();
+        let mut findings = Findings::default();
         for ((shard, key), clients) in shards {
             let stored = Server::primary(cluster, shard).await?.call(&["SMEMBERS", &key]).await?;
             let stored: BTreeSet<&str> =
                 stored.items().unwrap_or_default().iter().filter_map(Reply::text).collect();
             for write in clients.iter().flat_map(|client| &client.writes) {
                 let is_lost = !stored.contains(write.value.as_str());
-                found.acknowledged += 1;
-                found.lost += usize::from(is_lost);
-                found.lost_although_confirmed += usize::from(is_lost && write.is_confirmed);
+                findings.acknowledged += 1;
+                findings.lost += usize::from(is_lost);
+                findings.lost_although_confirmed += usize::from(is_lost && write.is_confirmed);
             }
-            found.fenced += clients.iter().map(|client| client.fenced).sum::<usize>();
+            findings.fenced += clients.iter().map(|client| client.fenced).sum::<usize>();
             for first in &clients {
                 for second in clients.iter().filter(|second| second.pod != first.pod) {
-                    found.overlap = found.overlap.max(total_overlap(&first.periods, &second.periods));
+                    findings.overlap = findings.overlap.max(total_overlap(&first.periods, &second.periods));
                 }
             }
         }
-        Ok(found)
+        Ok(findings)
     }
 }
 
@@ -140,7 +140,7 @@ impl Client {
                 if let Ok(mut node) = Connection::open(&access, address, REPLY_TIMEOUT).await {
                     let _ = self.write_until_disconnected(&mut node, &mut attempts).await;
                 }
-                tokio::time::sleep(10 * PAUSE).await;
+                tokio::time::sleep(10 * WRITE_INTERVAL).await;
             }
         };
         stop.run_until_cancelled(writing).await;
@@ -171,7 +171,7 @@ impl Client {
                 self.writes.push(Write { value, is_confirmed: confirmation == Ok(true) });
                 confirmation?;
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(WRITE_INTERVAL).await;
         }
         Ok(())
     }
@@ -180,7 +180,7 @@ impl Client {
         if self.replicas == 0 {
             return Ok(false);
         }
-        let reply = node.call(&["WAIT", &self.replicas.to_string(), CONFIRMATION_MS], REPLY_TIMEOUT).await?;
+        let reply = node.call(&["WAIT", &self.replicas.to_string(), WAIT_TIMEOUT_MS], REPLY_TIMEOUT).await?;
         Ok(reply.number().is_some_and(|count| count >= i64::from(self.replicas)))
     }
 }

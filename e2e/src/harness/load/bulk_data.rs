@@ -30,7 +30,7 @@ const BEYOND_SHARED_MEMORY: Level = Level::Bytes(70_000_000);
 static FIELDS: LazyLock<Vec<String>> = LazyLock::new(|| (0..50).map(|n| format!("field{n}")).collect());
 /// A pool of random characters from which values are sliced. Valkey compresses each value separately,
 /// so overlap between values does not make them compressible.
-static NOISE: LazyLock<String> = LazyLock::new(|| {
+static RANDOM_POOL: LazyLock<String> = LazyLock::new(|| {
     let mut bytes = vec![0_u8; 2 << 20];
     rand::fill(bytes.as_mut_slice());
     bytes.into_iter().map(|byte| char::from(b'0' + byte % 64)).collect()
@@ -38,8 +38,8 @@ static NOISE: LazyLock<String> = LazyLock::new(|| {
 
 /// Returns a random string of the given length, up to 2 MiB.
 pub(crate) fn random_text(bytes: usize) -> &'static str {
-    let start = rand::random_range(0..=NOISE.len() - bytes);
-    NOISE.get(start..start + bytes).unwrap_or_default()
+    let start = rand::random_range(0..=RANDOM_POOL.len() - bytes);
+    RANDOM_POOL.get(start..start + bytes).unwrap_or_default()
 }
 
 /// The type of value stored in each key.
@@ -149,8 +149,8 @@ impl BulkData {
         for keys in self.keys(count..self.count).chunks(PIPELINE_KEYS) {
             let deletions = keys.iter().map(|(slot, name)| Command { slot: *slot, words: vec!["DEL", name] });
             let replies = pipelines.send(&deletions.collect::<Vec<_>>()).await?;
-            let wrong = replies.iter().find(|reply| reply.number() != Some(1));
-            ensure!(wrong.is_none(), "deleting an existing key returned {wrong:?}");
+            let unexpected = replies.iter().find(|reply| reply.number() != Some(1));
+            ensure!(unexpected.is_none(), "deleting an existing key returned {unexpected:?}");
         }
         self.count = count;
         Ok(())

@@ -22,20 +22,20 @@ const BUILD_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// The toolchain that a program requires.
 pub(crate) struct Language {
-    needs: &'static str,
+    requirement: &'static str,
     /// A shell command that succeeds if the toolchain is installed.
     check: &'static str,
 }
 
-pub(crate) const GO: Language = Language { needs: "Go", check: "go version" };
+pub(crate) const GO: Language = Language { requirement: "Go", check: "go version" };
 pub(crate) const JAVA: Language =
-    Language { needs: "a JDK 17 with Maven", check: "javac -version && mvn -v" };
+    Language { requirement: "a JDK 17 with Maven", check: "javac -version && mvn -v" };
 pub(crate) const NODE: Language = Language {
-    needs: "Node.js 20 with npm",
+    requirement: "Node.js 20 with npm",
     check: "npm --version && node -e 'process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)'",
 };
 pub(crate) const PYTHON: Language = Language {
-    needs: "Python 3.11 with pip",
+    requirement: "Python 3.11 with pip",
     check: "python3 -c 'import pip, sys; sys.exit(sys.version_info < (3, 11))'",
 };
 
@@ -101,11 +101,11 @@ impl Library {
     /// If the build fails, or [`Skipped`] if the toolchain is not installed.
     pub(crate) fn program(&self, cache: &Cache, progress: &Progress) -> Result<PathBuf> {
         if !succeeds_within(&mut shell(self.language.check), CHECK_TIMEOUT) {
-            bail!(Skipped(format!("needs {} for {}", self.language.needs, self.name)));
+            bail!(Skipped(format!("needs {} for {}", self.language.requirement, self.name)));
         }
         let texts = self.files.iter().flat_map(|(name, text)| [*name, *text]);
-        let parts: Vec<&[u8]> = texts.chain([self.build]).map(str::as_bytes).collect();
-        let entry = cache.entry(&format!("client-{}", self.name), &content_key(&parts), |dir| {
+        let cache_inputs: Vec<&[u8]> = texts.chain([self.build]).map(str::as_bytes).collect();
+        let entry = cache.entry(&format!("client-{}", self.name), &content_key(&cache_inputs), |dir| {
             let step = progress.step(&format!("build a client with {}", self.name));
             for (name, text) in self.files {
                 fs::write(dir.join(name), text)?;

@@ -51,9 +51,9 @@ impl CpuLoad {
         // Connect as the default user, since the operator's user has no permission to run scripts.
         let access = access.with_login(ledger::resp::Credentials::default());
         let first = *primaries(cluster).await?.first().context("there is no primary")?;
-        let per_second = steps_per_second(&access, first).await?;
+        let steps_per_cpu_second = steps_per_second(&access, first).await?;
         let millicores = Arc::new(AtomicU32::new(0));
-        let task = tokio::spawn(generate_load(cluster.clone(), access, per_second, Arc::clone(&millicores)));
+        let task = tokio::spawn(generate_load(cluster.clone(), access, steps_per_cpu_second, Arc::clone(&millicores)));
         Ok(Self { millicores, task })
     }
 
@@ -91,40 +91,40 @@ async fn run(connection: &mut Connection, steps: u64) -> Result<()> {
     Ok(())
 }
 
-async fn generate_load(cluster: Cluster, access: Access, per_second: f64, millicores: Arc<AtomicU32>) {
+async fn generate_load(cluster: Cluster, access: Access, steps_per_cpu_second: f64, millicores: Arc<AtomicU32>) {
     let mut ticker = interval(PERIOD);
     ticker.set_missed_tick_behavior(MissedTickBehavior::Skip);
-    let mut open: Vec<(SocketAddr, Connection)> = Vec::new();
+    let mut connections: Vec<(SocketAddr, Connection)> = Vec::new();
     let mut script_cores = 0.0;
     loop {
         let target_cores = f64::from(millicores.load(Ordering::Relaxed)) / 1000.0;
-        let (began, count, before) = (Instant::now(), open.len(), total_cpu_seconds(&mut open).await);
+        let (began, count, before) = (Instant::now(), connections.len(), total_cpu_seconds(&mut connections).await);
         for _ in 0..10 {
             ticker.tick().await;
-            run_on_primaries(&mut open, script_cores * per_second).await;
+            run_on_primaries(&mut connections, script_cores * steps_per_cpu_second).await;
         }
-        if let (Ok(before), Ok(after)) = (before, total_cpu_seconds(&mut open).await)
-            && open.len() == count
+        if let (Ok(before), Ok(after)) = (before, total_cpu_seconds(&mut connections).await)
+            && connections.len() == count
         {
             let used_cores = (after - before) / began.elapsed().as_secs_f64();
             script_cores = (script_cores + GAIN * (target_cores - used_cores)).clamp(0.0, 2.0 * target_cores);
         }
         // Shards come and go: open connections to new primaries once a second.
         let Ok(current_primaries) = primaries(&cluster).await else { continue };
-        open.retain(|(addr, _)| current_primaries.contains(addr));
+        connections.retain(|(addr, _)| current_primaries.contains(addr));
         for addr in current_primaries {
-            if !open.iter().any(|(known, _)| *known == addr)
+            if !connections.iter().any(|(known, _)| *known == addr)
                 && let Ok(connection) = Connection::open(&access, addr, REPLY_TIMEOUT).await
             {
-                open.push((addr, connection));
+                connections.push((addr, connection));
             }
         }
     }
 }
 
-async fn total_cpu_seconds(open: &mut [(SocketAddr, Connection)]) -> Result<f64> {
+async fn total_cpu_seconds(connections: &mut [(SocketAddr, Connection)]) -> Result<f64> {
     let mut total = 0.0;
-    for (_, connection) in open {
+    for (_, connection) in connections {
         total += cpu_seconds(connection).await?;
     }
     Ok(total)
@@ -132,8 +132,8 @@ async fn total_cpu_seconds(open: &mut [(SocketAddr, Connection)]) -> Result<f64>
 
 /// Runs the script once on each connection. A failed connection is dropped, and reopened later if its
 /// node is still a primary.
-async fn run_on_primaries(open: &mut Vec<(SocketAddr, Connection)>, steps_per_second: f64) {
-    if open.is_empty() {
+async fn run_on_primaries(connections: &mut Vec<(SocketAddr, Connection)>, steps_per_second: f64) {
+    if connections.is_empty() {
         return;
     }
     #[expect(
@@ -142,12 +142,12 @@ async fn run_on_primaries(open: &mut Vec<(SocketAddr, Connection)>, steps_per_se
         clippy::cast_sign_loss,
         reason = "a few million steps"
     )]
-    let steps = (steps_per_second * PERIOD.as_secs_f64() / open.len() as f64) as u64;
-    let runs = std::mem::take(open).into_iter().map(async |(addr, mut connection)| {
-        let done = run(&mut connection, steps).await;
-        done.ok().map(|()| (addr, connection))
+    let steps = (steps_per_second * PERIOD.as_secs_f64() / connections.len() as f64) as u64;
+    let runs = std::mem::take(connections).into_iter().map(async |(addr, mut connection)| {
+        let result = run(&mut connection, steps).await;
+        result.ok().map(|()| (addr, connection))
     });
-    *open = futures::future::join_all(runs).await.into_iter().flatten().collect();
+    *connections = futures::future::join_all(runs).await.into_iter().flatten().collect();
 }
 
 /// Returns the addresses of the primaries.

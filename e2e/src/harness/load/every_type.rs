@@ -17,9 +17,9 @@ const REPLY_TIMEOUT: Duration = Duration::from_mins(1);
 /// The number of keys of each type.
 const KEYS_PER_TYPE: usize = 200;
 /// Writes one key of each type. The size argument selects compact or large encodings.
-const WRITE: &str = include_str!("every_type/write.lua");
+const WRITE_SCRIPT: &str = include_str!("every_type/write.lua");
 /// Returns a digest of everything that a client can read from a key.
-const DIGEST: &str = include_str!("every_type/digest.lua");
+const DIGEST_SCRIPT: &str = include_str!("every_type/digest.lua");
 
 /// A content digest for each key.
 pub(crate) struct Contents(BTreeMap<String, String>);
@@ -28,7 +28,7 @@ pub(crate) struct Contents(BTreeMap<String, String>);
 pub(crate) async fn write_every_type(pipelines: &mut Pipelines) -> Result<()> {
     for number in 0..KEYS_PER_TYPE {
         let (prefix, size) = (format!("typed:{{{number}}}"), if number % 20 == 0 { "700" } else { "5" });
-        let write = Command { slot: key_slot(&prefix), words: vec!["EVAL", WRITE, "1", &prefix, size] };
+        let write = Command { slot: key_slot(&prefix), words: vec!["EVAL", WRITE_SCRIPT, "1", &prefix, size] };
         ensure_no_errors(&pipelines.send(&[write]).await?)?;
     }
     Ok(())
@@ -62,12 +62,12 @@ impl Contents {
 
     /// Reads all keys from the given servers.
     pub(crate) async fn at(access: &Access, servers: impl IntoIterator<Item = SocketAddr>) -> Result<Self> {
-        let mut all = BTreeMap::new();
+        let mut digests_by_key = BTreeMap::new();
         for address in servers {
             let mut server = Connection::open(access, address, REPLY_TIMEOUT).await?;
             // A standalone server rejects this, and does not need it.
             server.call(&["READONLY"], REPLY_TIMEOUT).await?;
-            let script = server.call(&["SCRIPT", "LOAD", DIGEST], REPLY_TIMEOUT).await?;
+            let script = server.call(&["SCRIPT", "LOAD", DIGEST_SCRIPT], REPLY_TIMEOUT).await?;
             let script = script.text().with_context(|| format!("SCRIPT LOAD: {script:?}"))?;
             let mut cursor = "0".to_owned();
             loop {
@@ -78,7 +78,7 @@ impl Contents {
                 let calls: Vec<&[&str]> = calls.iter().map(<[_; 4]>::as_slice).collect();
                 let digests = server.pipeline(&calls, REPLY_TIMEOUT).await?;
                 ensure_no_errors(&digests)?;
-                all.extend(
+                digests_by_key.extend(
                     keys.iter()
                         .zip(&digests)
                         .filter_map(|(key, digest)| Some(((*key).to_owned(), digest.text()?.to_owned()))),
@@ -89,7 +89,7 @@ impl Contents {
                 }
             }
         }
-        Ok(Self(all))
+        Ok(Self(digests_by_key))
     }
 
     /// Returns the number of keys.

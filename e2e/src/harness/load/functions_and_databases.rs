@@ -23,32 +23,32 @@ async fn connections(cluster: &Cluster) -> Result<Vec<Connection>> {
     let (access, addresses) = (cluster.open_access(), cluster.addresses().await?);
     let mut open = Vec::new();
     for primary in cluster.primaries().await? {
-        let at = *addresses.get(&primary).with_context(|| format!("{primary} has no address"))?;
-        open.push(Connection::open(&access, at, REPLY).await?);
+        let address = *addresses.get(&primary).with_context(|| format!("{primary} has no address"))?;
+        open.push(Connection::open(&access, address, REPLY).await?);
     }
     Ok(open)
 }
 
 /// Sends a command to every primary.
 async fn call_all_primaries(cluster: &Cluster, command: &[&str]) -> Result<Vec<Reply>> {
-    let mut answers = Vec::new();
+    let mut replies = Vec::new();
     for mut primary in connections(cluster).await? {
-        answers.push(primary.call(command, REPLY).await?);
+        replies.push(primary.call(command, REPLY).await?);
     }
-    Ok(answers)
+    Ok(replies)
 }
 
 /// Loads the function on every primary, as a client does.
 pub(crate) async fn load_function(cluster: &Cluster) -> Result<()> {
     let replies = call_all_primaries(cluster, &["FUNCTION", "LOAD", "REPLACE", LIBRARY]).await?;
-    ensure!(replies.iter().all(|answer| answer.error().is_none()), "FUNCTION LOAD: {replies:?}");
+    ensure!(replies.iter().all(|reply| reply.error().is_none()), "FUNCTION LOAD: {replies:?}");
     Ok(())
 }
 
 /// Checks that every primary has the function, including the primaries of new shards.
 pub(crate) async fn ensure_function_on_all_primaries(cluster: &Cluster) -> Result<()> {
-    let answers = call_all_primaries(cluster, &["FCALL", "where", "0"]).await?;
-    ensure!(answers.iter().all(|answer| answer.text() == Some("here")), "FCALL: {answers:?}");
+    let replies = call_all_primaries(cluster, &["FCALL", "where", "0"]).await?;
+    ensure!(replies.iter().all(|reply| reply.text() == Some("here")), "FCALL: {replies:?}");
     Ok(())
 }
 

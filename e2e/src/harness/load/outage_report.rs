@@ -56,8 +56,8 @@ impl OutageReport {
     /// # Errors
     /// If a lane lost more than one write.
     pub(crate) fn nothing_lost_but_last_writes(&self) -> Result<()> {
-        let more = self.report.lanes.iter().any(|lane| lane.lost > 1);
-        ensure!(!more, "a lane lost more than its last acknowledged write: {}", self.report.summary());
+        let lost_several = self.report.lanes.iter().any(|lane| lane.lost > 1);
+        ensure!(!lost_several, "a lane lost more than its last acknowledged write: {}", self.report.summary());
         Ok(())
     }
 }

@@ -55,13 +55,13 @@ async fn overwrite(cluster: Cluster, data: BulkData, counter: watch::Sender<usiz
     while !counter.is_closed() {
         // Errors are expected during failovers and slot migrations. The write checker measures their
         // impact.
-        if until_owners_change(&cluster, &data, &counter).await.is_err() {
+        if write_until_slots_move(&cluster, &data, &counter).await.is_err() {
             tokio::time::sleep(TICK).await;
         }
     }
 }
 
-async fn until_owners_change(
+async fn write_until_slots_move(
     cluster: &Cluster,
     data: &BulkData,
     counter: &watch::Sender<usize>,

@@ -17,9 +17,9 @@ use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::TICK;
 
 /// Number of requests per pipeline.
-const PIPELINE: usize = 60;
+const PIPELINE_SIZE: usize = 60;
 /// Distance between the slots that receive the remaining, cold requests.
-const STRIDE: u16 = 32;
+const COLD_SLOT_STRIDE: u16 = 32;
 /// Reply timeout, after which the client refreshes its slot map.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Size of each value, in bytes.
@@ -47,7 +47,7 @@ pub(crate) struct Skew {
 /// The running client, which stops on drop.
 pub(crate) struct SkewedLoad {
     skew: watch::Sender<Skew>,
-    answered: watch::Receiver<usize>,
+    reply_count: watch::Receiver<usize>,
     task: JoinHandle<()>,
 }
 
@@ -60,15 +60,15 @@ impl Drop for SkewedLoad {
 impl SkewedLoad {
     /// Starts the client.
     pub(crate) fn start(cluster: &Cluster, requests: Requests, skew: Skew) -> Self {
-        let ((skew, skews), (counter, answered)) = (watch::channel(skew), watch::channel(0));
+        let ((skew, skew_updates), (counter, reply_count)) = (watch::channel(skew), watch::channel(0));
         let cluster = cluster.clone();
         let task = tokio::spawn(async move {
             // Errors are expected during slot migrations. The write checker measures their impact.
-            while until_owners_change(&cluster, requests, &skews, &counter).await.is_err() {
+            while send_until_slots_move(&cluster, requests, &skew_updates, &counter).await.is_err() {
                 sleep(TICK).await;
             }
         });
-        Self { skew, answered, task }
+        Self { skew, reply_count, task }
     }
 
     /// Changes the skew, starting with the next pipeline.
@@ -78,17 +78,17 @@ impl SkewedLoad {
 
     /// Measures the requests per second over the given period.
     pub(crate) async fn rate(&self, time: Duration) -> Result<f64> {
-        let (before, began) = (*self.answered.borrow(), Instant::now());
+        let (before, began) = (*self.reply_count.borrow(), Instant::now());
         sleep(time).await;
-        let answered = u32::try_from(*self.answered.borrow() - before)?;
-        Ok(f64::from(answered) / began.elapsed().as_secs_f64())
+        let reply_count = u32::try_from(*self.reply_count.borrow() - before)?;
+        Ok(f64::from(reply_count) / began.elapsed().as_secs_f64())
     }
 }
 
-async fn until_owners_change(
+async fn send_until_slots_move(
     cluster: &Cluster,
     requests: Requests,
-    skews: &watch::Receiver<Skew>,
+    skew_updates: &watch::Receiver<Skew>,
     counter: &watch::Sender<usize>,
 ) -> Result<()> {
     let mut pipelines = Pipelines::new(cluster, REPLY_TIMEOUT).await?;
@@ -96,23 +96,23 @@ async fn until_owners_change(
     pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         pace.tick().await;
-        let (skew, sent) = (*skews.borrow(), *counter.borrow() / PIPELINE);
-        let commands: Vec<_> = slots_of(skew, sent).map(|slot| command(requests, slot, sent)).collect();
+        let (skew, pipelines_sent) = (*skew_updates.borrow(), *counter.borrow() / PIPELINE_SIZE);
+        let commands: Vec<_> = slots_of(skew, pipelines_sent).map(|slot| command(requests, slot, pipelines_sent)).collect();
         let replies = pipelines.send(&commands).await?;
         let error = replies.iter().filter_map(Reply::error).find(|error| !error.starts_with("ASK"));
         ensure!(error.is_none(), "{error:?}");
-        counter.send_modify(|count| *count += PIPELINE);
+        counter.send_modify(|count| *count += PIPELINE_SIZE);
     }
 }
 
 /// Returns the slots for the next pipeline, given the number of pipelines already sent.
-fn slots_of(skew: Skew, sent: usize) -> impl Iterator<Item = u16> {
-    let hot = PIPELINE * skew.percent / 100;
+fn slots_of(skew: Skew, pipelines_sent: usize) -> impl Iterator<Item = u16> {
+    let hot = PIPELINE_SIZE * skew.percent / 100;
     // The step is coprime with the number of cold slots, so it visits them all, and large enough for
     // each pipeline to reach every shard.
     let cold =
-        (0..PIPELINE - hot).map(move |n| (sent * (PIPELINE - hot) + n) * 197 % usize::from(SLOTS / STRIDE));
-    let cold = cold.filter_map(|n| u16::try_from(n).ok()).map(|n| n * STRIDE);
+        (0..PIPELINE_SIZE - hot).map(move |n| (pipelines_sent * (PIPELINE_SIZE - hot) + n) * 197 % usize::from(SLOTS / COLD_SLOT_STRIDE));
+    let cold = cold.filter_map(|n| u16::try_from(n).ok()).map(|n| n * COLD_SLOT_STRIDE);
     skew.slots.iter().copied().cycle().take(hot).chain(cold)
 }
 
@@ -126,11 +126,11 @@ fn key_in(slot: u16) -> &'static str {
 
 /// Builds one request. For values, the first 20 pipelines populate the keys, and after that every tenth
 /// pipeline writes.
-fn command(requests: Requests, slot: u16, sent: usize) -> Command<'static> {
+fn command(requests: Requests, slot: u16, pipelines_sent: usize) -> Command<'static> {
     let key = key_in(slot);
     let words = match requests {
         Requests::Scripts => vec!["EVAL", SCRIPT, "1", key],
-        Requests::Values if sent < 20 || sent.is_multiple_of(10) => {
+        Requests::Values if pipelines_sent < 20 || pipelines_sent.is_multiple_of(10) => {
             vec!["SET", key, random_text(VALUE_BYTES)]
         }
         Requests::Values => vec!["GET", key],

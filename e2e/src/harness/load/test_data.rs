@@ -64,8 +64,8 @@ async fn write(access: &Access, addr: SocketAddr, slots: &[u16], count: usize, v
     for keys in owned_keys.chunks(PIPELINE_SIZE) {
         let commands: Vec<[&str; 3]> = keys.iter().map(|k| ["SET", k.as_str(), value]).collect();
         let commands: Vec<&[&str]> = commands.iter().map(<[&str; 3]>::as_slice).collect();
-        let answers = connection.pipeline(&commands, REPLY_TIMEOUT).await.map_err(anyhow::Error::msg)?;
-        if let Some(error) = answers.iter().find_map(Reply::error) {
+        let replies = connection.pipeline(&commands, REPLY_TIMEOUT).await.map_err(anyhow::Error::msg)?;
+        if let Some(error) = replies.iter().find_map(Reply::error) {
             bail!("{addr} rejected a write: {error}");
         }
     }
@@ -89,8 +89,8 @@ pub(crate) async fn count_keys(cluster: &Cluster) -> Result<i64> {
     for addr in primaries {
         let mut connection =
             Connection::open(&access, addr, REPLY_TIMEOUT).await.map_err(anyhow::Error::msg)?;
-        let answer = connection.call(&["DBSIZE"], REPLY_TIMEOUT).await.map_err(anyhow::Error::msg)?;
-        sum += answer.number().with_context(|| format!("{addr} answers DBSIZE with {answer:?}"))?;
+        let reply = connection.call(&["DBSIZE"], REPLY_TIMEOUT).await.map_err(anyhow::Error::msg)?;
+        sum += reply.number().with_context(|| format!("{addr} answers DBSIZE with {reply:?}"))?;
     }
     Ok(sum)
 }

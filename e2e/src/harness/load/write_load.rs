@@ -42,7 +42,7 @@ const SHARED_INTERVAL: Duration = Duration::from_millis(250);
 const LIGHT_RATE: f64 = 50.0;
 /// Added to the sampler's reply timeout when scenarios run concurrently. The sampler reconnects after a
 /// timeout, and with TLS that also delays subsequent replies.
-const SHARED_SLACK: Duration = Duration::from_millis(500);
+const SHARED_EXTRA_LATENCY: Duration = Duration::from_millis(500);
 
 /// A write checker that writes across the slots like an application, plus a redundancy sampler.
 pub(crate) struct Load {
@@ -95,7 +95,7 @@ impl Load {
         if is_light {
             application.rate = Some(SHARED_RATE);
             interval = SHARED_INTERVAL;
-            access.extra_latency += SHARED_SLACK;
+            access.extra_latency += SHARED_EXTRA_LATENCY;
         }
         let checker = context.kubernetes().start_write_checker(application, &nodes, copies).await?;
         let routes = cluster.routes().await?;
@@ -180,7 +180,7 @@ impl Load {
         context
             .say(format_args!("{what}: {acked} writes acknowledged, {lost} lost, longest gap {gap:.0} ms"));
         if let Some(client) = &report.client {
-            context.say(client_lane_figures(what, client));
+            context.say(client_lane_summary(what, client));
         }
         ensure!(report.judged.unread == 0, "{} writes could not be read back", report.judged.unread);
         Ok((report, history))
@@ -202,7 +202,7 @@ pub(crate) async fn light_options(cluster: &Cluster, copies: u16) -> Result<Opti
 }
 
 /// Formats the results of the client library lanes. Apart from lost writes, they are informational.
-fn client_lane_figures(what: &str, client: &Totals) -> String {
+fn client_lane_summary(what: &str, client: &Totals) -> String {
     format!(
         "{what}, {} additional redis-rs lanes: {} acknowledged, {} lost, longest gap {:.0} ms, \
          errors: {}",

@@ -61,15 +61,15 @@ pub(crate) async fn install_on(external: &ExternalCluster, progress: &Progress) 
     let api: Api<Deployment> = Api::namespaced(client.clone(), NAMESPACE);
     let requested = external.options().operator_image.as_deref();
     let existing = api.get_opt(DEPLOYMENT).await?;
-    let new = existing.is_none();
+    let is_new = existing.is_none();
     match (requested, existing) {
         (None, Some(existing)) => {
             progress.line(format_args!("using the existing operator: {}", image_of(&existing)));
         }
         (requested, _) => {
-            let kinds: Api<CustomResourceDefinition> = Api::all(client.clone());
+            let crds: Api<CustomResourceDefinition> = Api::all(client.clone());
             check_crd_ownership(
-                kinds.get_opt(ValkeyCluster::crd_name()).await?.as_ref(),
+                crds.get_opt(ValkeyCluster::crd_name()).await?.as_ref(),
                 external.context(),
             )?;
             let mut manifest = std::fs::read_to_string(crate::root().join(MANIFEST))?;
@@ -89,7 +89,7 @@ pub(crate) async fn install_on(external: &ExternalCluster, progress: &Progress) 
         }
     }
     wait_until_available(external, &api).await?;
-    Ok(new)
+    Ok(is_new)
 }
 
 /// Whether the client is connected to a sandbox, detected by its custom pause image. Returns false
@@ -126,9 +126,9 @@ async fn wait_until_available(external: &ExternalCluster, api: &Api<Deployment>)
         if observed && status.updated_replicas == desired && status.available_replicas == desired {
             return Ok(());
         }
-        let all = operator_pods(&external.client()).await?;
-        if let Some(pull) = all.iter().find_map(PullFailure::of) {
-            bail!(pull.advice(external.context(), "--operator-image"));
+        let pods = operator_pods(&external.client()).await?;
+        if let Some(failure) = pods.iter().find_map(PullFailure::of) {
+            bail!(failure.advice(external.context(), "--operator-image"));
         }
         ensure!(
             began.elapsed() < PULL_TIMEOUT,

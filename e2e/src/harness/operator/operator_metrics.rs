@@ -25,21 +25,21 @@ const READ_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
 /// If a Pod does not serve it.
 pub(crate) async fn pages_by_pod(context: &TestContext, path: &str) -> Result<BTreeMap<String, String>> {
     let connector = context.kubernetes().access(operator_install::NAMESPACE).connector;
-    let mut all = BTreeMap::new();
+    let mut pages = BTreeMap::new();
     for pod in operator_install::operator_pods(&context.client).await? {
         let name = pod.name_any();
         let ip = pod.status.and_then(|s| s.pod_ip).with_context(|| format!("{name} has no address"))?;
-        let at = SocketAddr::new(ip.parse()?, u16::try_from(HTTP_PORT)?);
-        let text = http_get(&connector, at, path).await.with_context(|| name.clone())?;
-        all.insert(name, text);
+        let address = SocketAddr::new(ip.parse()?, u16::try_from(HTTP_PORT)?);
+        let text = http_get(&connector, address, path).await.with_context(|| name.clone())?;
+        pages.insert(name, text);
     }
-    Ok(all)
+    Ok(pages)
 }
 
-/// Returns, per Pod, the sum of the series that contain every string in `parts`.
-async fn counts_by_pod(context: &TestContext, parts: &[&str]) -> Result<BTreeMap<String, u64>> {
+/// Returns, per Pod, the sum of the series that contain every string in `patterns`.
+async fn counts_by_pod(context: &TestContext, patterns: &[&str]) -> Result<BTreeMap<String, u64>> {
     let sum = |page: &str| {
-        let lines = page.lines().filter(|line| parts.iter().all(|part| line.contains(part)));
+        let lines = page.lines().filter(|line| patterns.iter().all(|pattern| line.contains(pattern)));
         lines.filter_map(|line| line.rsplit_once(' ')?.1.parse::<u64>().ok()).sum()
     };
     Ok(pages_by_pod(context, "/metrics").await?.into_iter().map(|(pod, page)| (pod, sum(&page))).collect())
@@ -71,12 +71,12 @@ impl Failures {
     /// # Errors
     /// If an operator Pod does not serve its metrics.
     pub(crate) async fn snapshot(context: &TestContext) -> Result<Self> {
-        let mut all = BTreeMap::new();
+        let mut counts = BTreeMap::new();
         for (name, text) in pages_by_pod(context, "/metrics").await? {
             let failed = text.lines().filter_map(failure_series);
-            all.extend(failed.map(|(series, count)| (format!("{name} {series}"), count)));
+            counts.extend(failed.map(|(series, count)| (format!("{name} {series}"), count)));
         }
-        Ok(Self(all))
+        Ok(Self(counts))
     }
 
     /// Checks that there were no failures since these counts were read. Series that contain `except`
@@ -92,13 +92,13 @@ impl Failures {
     ) -> Result<()> {
         let now = Self::snapshot(context).await?.0;
         let before = |series: &String| self.0.get(series).copied().unwrap_or_default();
-        let new = now.iter().map(|(series, count)| (series, count.saturating_sub(before(series))));
-        let (expected, unexpected): (Vec<_>, Vec<_>) = new
+        let increases = now.iter().map(|(series, count)| (series, count.saturating_sub(before(series))));
+        let (expected, unexpected): (Vec<_>, Vec<_>) = increases
             .filter(|(_, count)| *count > 0)
-            .partition(|(series, _)| except.is_some_and(|words| series.contains(words)));
+            .partition(|(series, _)| except.is_some_and(|pattern| series.contains(pattern)));
         let sum = |all: &[(&String, u64)]| all.iter().map(|(_, count)| count).sum::<u64>();
         let expected = except
-            .map(|words| format!(", plus {} expected failures matching {words}", sum(&expected)))
+            .map(|pattern| format!(", plus {} expected failures matching {pattern}", sum(&expected)))
             .unwrap_or_default();
         context.say(format_args!("{what}: {} failed operator commands{expected}", sum(&unexpected)));
         if let Err(why) =
@@ -116,18 +116,18 @@ impl Failures {
 /// excluded, because it only means that the Pod is on standby.
 fn failure_series(line: &str) -> Option<(&str, u64)> {
     let (series, count) = line.rsplit_once(' ')?;
-    let step = series.starts_with("valkey_operator_steps_total{") && series.contains(r#"outcome="failed""#);
-    let pass = series.starts_with("valkey_operator_reconcile_errors_total{")
+    let is_failed_step = series.starts_with("valkey_operator_steps_total{") && series.contains(r#"outcome="failed""#);
+    let is_reconcile_error = series.starts_with("valkey_operator_reconcile_errors_total{")
         && !series.contains(r#"reason="not_leading""#);
-    (step || pass).then_some((series, count.trim().parse().ok()?))
+    (is_failed_step || is_reconcile_error).then_some((series, count.trim().parse().ok()?))
 }
 
 /// Sends an HTTP GET request and returns the raw response.
 ///
 /// # Errors
 /// If the request fails or times out, or the status is not 200.
-pub(crate) async fn http_get(connector: &Connector, at: SocketAddr, path: &str) -> Result<String> {
-    let mut socket = connector(at).await?;
+pub(crate) async fn http_get(connector: &Connector, address: SocketAddr, path: &str) -> Result<String> {
+    let mut socket = connector(address).await?;
     socket.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).await?;
     let mut text = String::new();
     tokio::time::timeout(READ_TIMEOUT, socket.read_to_string(&mut text))

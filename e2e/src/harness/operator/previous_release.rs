@@ -14,7 +14,7 @@ use sandbox::command::{run_with_progress, succeeds_within};
 use sandbox::progress::Progress;
 
 /// The environment variable that points to a prebuilt binary to use instead.
-const PROGRAM: &str = "EARLIER";
+const PREBUILT_ENV_VAR: &str = "EARLIER";
 /// The commit of the first release. Every later release must be able to take over its clusters.
 pub(crate) const FIRST_RELEASE: &str = "d0e061549cd03cbbc1d03a6fc6d4316819dcb604";
 /// The commit of release 0.2.0.
@@ -74,7 +74,7 @@ pub fn build_earlier_operators(
 
 /// Returns the binary path in `EARLIER`, if set.
 fn program_from_environment() -> Option<PathBuf> {
-    std::env::var_os(PROGRAM).filter(|path| !path.is_empty()).map(PathBuf::from)
+    std::env::var_os(PREBUILT_ENV_VAR).filter(|path| !path.is_empty()).map(PathBuf::from)
 }
 
 /// Returns the binary specified by `EARLIER`, or else builds and caches the given commit.
@@ -87,13 +87,13 @@ pub(crate) fn earlier_program(
     progress: &Progress,
 ) -> Result<PathBuf> {
     if let Some(prebuilt) = program_from_environment() {
-        ensure!(prebuilt.is_file(), "{PROGRAM}={} is not an executable file", prebuilt.display());
+        ensure!(prebuilt.is_file(), "{PREBUILT_ENV_VAR}={} is not an executable file", prebuilt.display());
         return Ok(prebuilt);
     }
     let commit = earlier.commit;
     let mut find_commit = git(&["cat-file", "-e", commit]);
     if !succeeds_within(&mut find_commit, GIT_TIMEOUT) {
-        let why = format!("commit {commit} is not in the Git history: set {PROGRAM} to a prebuilt binary");
+        let why = format!("commit {commit} is not in the Git history: set {PREBUILT_ENV_VAR} to a prebuilt binary");
         return Err(Skipped(why).into());
     }
     let built =
@@ -114,10 +114,10 @@ fn build(
     let (source, target) = (dir.join("source"), dir.join("target"));
     std::fs::create_dir_all(&source)?;
     let mut archive = git(&["archive", commit]).stdout(Stdio::piped()).spawn()?;
-    let text = archive.stdout.take().context("git has no output")?;
+    let tar_stream = archive.stdout.take().context("git has no output")?;
     // Touch the sources, so that cargo rebuilds the workspace crates instead of reusing the copied
     // artifacts.
-    let unpacked = Command::new("tar").args(["-x", "--touch"]).current_dir(&source).stdin(text).status()?;
+    let unpacked = Command::new("tar").args(["-x", "--touch"]).current_dir(&source).stdin(tar_stream).status()?;
     ensure!(archive.wait()?.success() && unpacked.success(), "the sources of {commit} cannot be unpacked");
     // The optimised profile of `cargo ci` would take minutes longer.
     let mut compile = sandbox::cargo_for(false);
