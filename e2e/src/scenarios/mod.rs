@@ -220,9 +220,9 @@ pub fn runs_earlier_operators(names: &[String], suite: Suite) -> bool {
 /// If a name is unknown. The error lists the valid names.
 pub fn check_names(names: &[String]) -> Result<()> {
     let scenarios = all_scenarios();
-    if let Some(wrong) = names.iter().find(|n| !scenarios.iter().any(|s| s.name() == resolve_alias(n))) {
+    if let Some(unknown) = names.iter().find(|n| !scenarios.iter().any(|s| s.name() == resolve_alias(n))) {
         let known: Vec<&str> = scenarios.iter().map(Scenario::name).collect();
-        bail!("there is no scenario {wrong:?}; there are: {}", known.join(", "));
+        bail!("there is no scenario {unknown:?}; there are: {}", known.join(", "));
     }
     Ok(())
 }
@@ -300,19 +300,19 @@ fn run_concurrently(scenarios: &[Scenario], contexts: &[TestContext], limit: Dur
     let (mostly_idle, busy) = (Mutex::new(mostly_idle), Mutex::new(busy));
     let busy_contexts =
         std::thread::available_parallelism().map_or(1, |cores| (cores.get() / CORES_PER_SCENARIO).max(1));
-    let next = |number: usize| {
+    let next_scenario = |number: usize| {
         let scenario = if number < busy_contexts { lock(&busy).pop_front() } else { None };
         scenario.or_else(|| lock(&mostly_idle).pop_front())
     };
     let runtime = tokio::runtime::Handle::current();
-    let work = |(number, context): (usize, &TestContext)| -> Vec<TestResult> {
-        std::iter::from_fn(|| next(number))
+    let run_queue = |(number, context): (usize, &TestContext)| -> Vec<TestResult> {
+        std::iter::from_fn(|| next_scenario(number))
             .map(|scenario| runtime.block_on(run_scenario(scenario, context, limit)))
             .collect()
     };
     std::thread::scope(|scope| {
         let threads: Vec<_> =
-            contexts.iter().enumerate().map(|context| scope.spawn(move || work(context))).collect();
+            contexts.iter().enumerate().map(|context| scope.spawn(move || run_queue(context))).collect();
         let joined = threads.into_iter().map(std::thread::ScopedJoinHandle::join);
         joined.flat_map(|results| results.unwrap_or_else(|panic| std::panic::resume_unwind(panic))).collect()
     })

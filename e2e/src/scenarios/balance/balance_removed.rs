@@ -42,9 +42,9 @@ async fn run(context: &TestContext) -> Result<()> {
     let written = count_keys(&cluster).await?;
 
     patch(&cluster, json!({ "spec": { "balance": null } })).await?;
-    let refuses =
+    let is_refused =
         |cr: &ValkeyCluster| cr.status.as_ref().is_some_and(|status| status.reason == "WouldNotFit");
-    cluster.wait_for_status("the even layout to be refused", LIMIT, refuses).await?;
+    cluster.wait_for_status("the even layout to be refused", LIMIT, is_refused).await?;
     context.say(cluster.get().await?.status.unwrap_or_default().message);
 
     patch(&cluster, json!({ "spec": { "resources": { "limits": { "memory": "256Mi" } } } })).await?;

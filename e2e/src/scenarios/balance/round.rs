@@ -27,7 +27,7 @@ pub(super) const WINDOW: Duration = Duration::from_secs(10);
 /// Simulates six hot hash tags: six slots in the first of three shards get half of the requests.
 pub(super) const HOT_TAGS: Skew = Skew { slots: &[101, 902, 1703, 2504, 3305, 4106], percent: 50 };
 /// The maximum time between acknowledged writes to a key. The scaling scenarios use the same limit.
-const GAP: Duration = Duration::from_millis(500);
+const MAX_WRITE_GAP: Duration = Duration::from_millis(500);
 /// The maximum load on the busiest shard after a round, as a percentage of the mean.
 const MAX_LOAD_PERCENT: u64 = 115;
 /// The `Ready` reasons that indicate an unresponsive primary or replica.
@@ -66,10 +66,10 @@ impl<'c> BalancedCluster<'c> {
         Ok(condition(&cr, "Unbalanced").context("the condition has disappeared")?.message.clone())
     }
 
-    /// Like [`BalancedCluster::measure_round`], but also checks that the write gap stays below [`GAP`].
+    /// Like [`BalancedCluster::measure_round`], but also checks that the write gap stays below [`MAX_WRITE_GAP`].
     pub(super) async fn run_round(&self) -> Result<()> {
         let gap = self.measure_round().await?;
-        ensure!(gap < self.context.bound(GAP), "the longest gap is {gap:?}");
+        ensure!(gap < self.context.bound(MAX_WRITE_GAP), "the longest gap is {gap:?}");
         Ok(())
     }
 
@@ -188,13 +188,13 @@ impl<'c> BalancedCluster<'c> {
     }
 
     async fn counters(&self) -> Result<Vec<u64>> {
-        let mut all = Vec::new();
+        let mut counters = Vec::new();
         for primary in self.cluster.primaries().await? {
             let mut server = Server::of_pod(&self.cluster, &primary).await?;
             let info =
                 Info::parse(server.call(&["INFO"]).await?.text().context("the INFO reply is not text")?)?;
             let number = |name| info.number::<u64>(name);
-            all.push(match self.measure {
+            counters.push(match self.measure {
                 Measure::Cpu => info.main_thread_us(false).context("INFO has no main-thread CPU time")?,
                 Measure::Traffic => {
                     number("total_net_input_bytes")? + number("total_net_output_bytes")?
@@ -203,7 +203,7 @@ impl<'c> BalancedCluster<'c> {
                 Measure::Memory => number("used_memory_dataset")?,
             });
         }
-        Ok(all)
+        Ok(counters)
     }
 }
 

@@ -147,9 +147,9 @@ impl Application {
     /// Whether its subscriber is connected to a node on this worker.
     pub(super) async fn is_subscribed_on(&self, cluster: &Cluster, worker: &str) -> Result<bool> {
         for (pod, _) in cluster.workers().await?.iter().filter(|(_, on)| *on == worker) {
-            let found =
+            let reply =
                 Server::of_pod(cluster, pod).await?.call(&["PUBSUB", "CHANNELS", &self.channel]).await?;
-            if found.items().is_some_and(|channels| !channels.is_empty()) {
+            if reply.items().is_some_and(|channels| !channels.is_empty()) {
                 return Ok(true);
             }
         }
@@ -164,11 +164,11 @@ impl Application {
             let writes = join_all((0..LANES).map(|lane| pipes.write_until_acknowledged("idle", lane)));
             (tokio::time::timeout(limit, writes).await.is_ok(), began.elapsed())
         };
-        let since = |at: &Instant| *at > began;
+        let is_recent = |at: &Instant| *at > began;
         let busy = pipes.wait_until(limit, |s| {
-            s.last_success.values().filter(|at| since(at)).count() == usize::from(LANES)
+            s.last_success.values().filter(|at| is_recent(at)).count() == usize::from(LANES)
         });
-        let subscriber = pipes.wait_until(limit, |state| state.last_message.as_ref().is_some_and(since));
+        let subscriber = pipes.wait_until(limit, |state| state.last_message.as_ref().is_some_and(is_recent));
         let ((is_awake, idle), busy, subscriber) = tokio::join!(wake, busy, subscriber);
         let clients = [("busy", busy), ("idle", is_awake), ("subscriber", subscriber)];
         let stuck_clients =
@@ -236,8 +236,8 @@ impl Pipes {
             state.requests
         };
         self.input.lock().await.write_all(format!("{id} {command}\n").as_bytes()).await.ok()?;
-        let count = |error| *lock(&self.state).impact.errors.entry(error).or_default() += 1;
-        reply.await.ok()?.map_err(count).ok()
+        let count_error = |error| *lock(&self.state).impact.errors.entry(error).or_default() += 1;
+        reply.await.ok()?.map_err(count_error).ok()
     }
 
     async fn write_until_acknowledged(&self, client: &str, lane: u16) {
@@ -272,8 +272,8 @@ impl Pipes {
 
 /// Parses a line into a request ID and a reply. Returns `None` for a library's log output.
 fn parse_reply(line: &str) -> Option<(u64, Reply)> {
-    let mut words = line.splitn(3, ' ');
-    let (id, outcome, rest) = (words.next()?.parse().ok()?, words.next()?, words.next().unwrap_or_default());
+    let mut fields = line.splitn(3, ' ');
+    let (id, outcome, rest) = (fields.next()?.parse().ok()?, fields.next()?, fields.next().unwrap_or_default());
     match outcome {
         "ok" => Some((id, Ok(rest.to_owned()))),
         "error" => Some((id, Err(rest.to_owned()))),

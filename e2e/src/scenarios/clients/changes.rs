@@ -169,8 +169,8 @@ pub(super) async fn worker_to_lose(context: &TestContext) -> Result<String> {
 /// Powers off a worker that hosts a primary, and waits for the failover.
 async fn lose_worker(context: &TestContext, cluster: &Cluster) -> Result<FaultGuard> {
     let worker = worker_to_lose(context).await?;
-    let primary_there = async || primary_on(cluster, |other| other == worker).await;
-    let (shard, primary, _) = eventually("a primary on that worker", LIMIT, primary_there).await?;
+    let primary_on_worker = async || primary_on(cluster, |other| other == worker).await;
+    let (shard, primary, _) = eventually("a primary on that worker", LIMIT, primary_on_worker).await?;
     let fault = power_off(context.sandbox("powers off a worker")?, &worker)?;
     eventually("a replica to take over", LIMIT, async || {
         ensure!(cluster.primary_of(shard).await? != primary, "{primary} is still the primary");

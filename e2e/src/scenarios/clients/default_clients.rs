@@ -99,9 +99,9 @@ async fn run(context: &TestContext) -> Result<()> {
         try_join_all(participants.iter_mut().map(|p| p.prepare(sandbox, &cluster, change))).await?;
         if change == Change::LostWorker {
             let worker = worker_to_lose(context).await?;
-            let _crowd = crowd_other_workers(&cluster, &worker).await?;
-            let placed = participants.iter_mut().map(|p| p.subscribe_on(sandbox, &cluster, &worker));
-            try_join_all(placed).await?;
+            let _idle_connections = crowd_other_workers(&cluster, &worker).await?;
+            let subscriptions = participants.iter_mut().map(|p| p.subscribe_on(sandbox, &cluster, &worker));
+            try_join_all(subscriptions).await?;
         }
         // Discard the gaps and errors from startup.
         join_all(participants.iter().flat_map(|p| &p.application).map(|a| a.take_impact(RECOVERY_TIMEOUT)))

@@ -25,11 +25,11 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const PLANNED: [Change; 4] = [Change::Failover, Change::LateRoute, Change::Restart, Change::Drain];
 
 async fn run(context: &TestContext) -> Result<()> {
-    let (logins, changes): (&[bool], &[Change]) = match context.suite {
+    let (password_cases, changes): (&[bool], &[Change]) = match context.suite {
         Suite::Ci => (&[true], &[Change::LateRoute]),
         Suite::Full => (&[true, false], &PLANNED),
     };
-    for &has_password in logins {
+    for &has_password in password_cases {
         let mut queues = Queues::start(context, has_password, context.times(1, FRAMEWORKS.len())).await?;
         for &change in changes {
             queues.measure_change(context, change).await.context(change.name())?;
@@ -77,9 +77,9 @@ impl Queues {
         let mut gaps = Vec::new();
         for framework in &mut self.frameworks {
             let (gap, errors) = framework.recovered().await?;
-            let (name, last) = (framework.name, errors.last().map_or("", String::as_str));
+            let (name, last_error) = (framework.name, errors.last().map_or("", String::as_str));
             context.say(format_args!(
-                "{}, {name}: {gap:.1?}, {} errors {last:.120}",
+                "{}, {name}: {gap:.1?}, {} errors {last_error:.120}",
                 change.name(),
                 errors.len()
             ));

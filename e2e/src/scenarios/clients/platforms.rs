@@ -34,9 +34,9 @@ const PLATFORMS: [(Platform, u32); 5] = [
 async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.sandbox("changes kube-proxy, DNS and admission")?;
     let minor: u32 = context.client.apiserver_version().await?.minor.trim_end_matches('+').parse()?;
-    for (platform, since) in PLATFORMS.into_iter().take(context.times(1, PLATFORMS.len())) {
+    for (platform, min_minor) in PLATFORMS.into_iter().take(context.times(1, PLATFORMS.len())) {
         let name = format!("{platform:?}");
-        if let Some(why) = platform.obstacle().or((minor < since).then_some("Kubernetes is too old")) {
+        if let Some(why) = platform.obstacle().or((minor < min_minor).then_some("Kubernetes is too old")) {
             context.skip_part(&name, &anyhow!(why));
             continue;
         }

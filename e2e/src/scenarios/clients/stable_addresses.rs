@@ -58,15 +58,15 @@ async fn delete_primary(context: &TestContext, cluster: &Cluster) -> Result<()> 
     let replaced = pods.difference(&cluster.uids().await?).count();
     ensure!(replaced == 1, "{replaced} Pods were replaced");
     let workers = cluster.workers().await?;
-    let with_primary: BTreeSet<_> = cluster.primaries().await?.iter().map(|pod| workers.get(pod)).collect();
-    ensure!(with_primary.len() == 3, "the primaries are on {with_primary:?}, so another failover is due");
+    let primary_workers: BTreeSet<_> = cluster.primaries().await?.iter().map(|pod| workers.get(pod)).collect();
+    ensure!(primary_workers.len() == 3, "the primaries are on {primary_workers:?}, so another failover is due");
     Ok(())
 }
 
 async fn count_planned_failovers(context: &TestContext, cluster: &Cluster) -> Result<usize> {
-    let started = "--field-selector=reason=HandOverStarted,involvedObject.kind=ValkeyCluster";
+    let selector = "--field-selector=reason=HandOverStarted,involvedObject.kind=ValkeyCluster";
     Ok(context
-        .kubectl(&["get", "events", "-n", &cluster.namespace, started, "-oname"])
+        .kubectl(&["get", "events", "-n", &cluster.namespace, selector, "-oname"])
         .await?
         .lines()
         .count())
@@ -86,8 +86,8 @@ async fn delete_services(context: &TestContext, cluster: &Cluster, hosts: &BTree
         let selector = "--selector=app.kubernetes.io/component=node-service";
         context.kubectl(&["delete", "services", "-n", &cluster.namespace, selector, "--wait=false"]).await?;
         // The operator creates Services in order, so once the second exists it has tried the first.
-        let second = async || service_address(context, cluster, &name(1)).await;
-        eventually("the second Service to be recreated", LIMIT, second).await
+        let second_service = async || service_address(context, cluster, &name(1)).await;
+        eventually("the second Service to be recreated", LIMIT, second_service).await
     }
     .await;
     if finalizer_result.is_ok() {

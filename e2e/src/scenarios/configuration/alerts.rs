@@ -54,31 +54,31 @@ const RATE_SPEEDUP: u32 = 12;
 /// How long clients write before the autoscaler queries run: the rate window plus one scrape.
 const WRITE_DURATION: Duration = Duration::from_secs(12);
 /// The size of each write in bytes, and the pause after writing once to every primary.
-const WRITE: (usize, Duration) = (50_000, Duration::from_millis(20));
+const WRITE_SIZE_AND_PAUSE: (usize, Duration) = (50_000, Duration::from_millis(20));
 
 /// The clusters are named after their faults.
-const STARVED: &str = "starved";
-const FULL: &str = "full";
-const EXPIRING: &str = "expiring";
+const STARVED_CLUSTER: &str = "starved";
+const FULL_CLUSTER: &str = "full";
+const EXPIRING_CLUSTER: &str = "expiring";
 /// The cluster label on alerts about the operator itself.
-const OPERATOR: &str = "";
+const NO_CLUSTER: &str = "";
 
 /// The alerts that must fire in this scenario, each with its cluster.
-const EXPECTED: [(&str, &str); 6] = [
-    ("ValkeyPodPending", STARVED),
-    ("ValkeyShardDown", STARVED),
-    ("ValkeyShardDataLost", STARVED),
-    ("ValkeyMemoryFull", FULL),
-    ("ValkeyCertificateExpiresNow", EXPIRING),
-    ("ValkeyOperatorNoLeader", OPERATOR),
+const EXPECTED_ALERTS: [(&str, &str); 6] = [
+    ("ValkeyPodPending", STARVED_CLUSTER),
+    ("ValkeyShardDown", STARVED_CLUSTER),
+    ("ValkeyShardDataLost", STARVED_CLUSTER),
+    ("ValkeyMemoryFull", FULL_CLUSTER),
+    ("ValkeyCertificateExpiresNow", EXPIRING_CLUSTER),
+    ("ValkeyOperatorNoLeader", NO_CLUSTER),
 ];
 
 async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.sandbox("runs Prometheus next to the control plane")?;
     let namespace = context.namespace().await?;
-    let starved = context.apply(&namespace, STARVED, json!({ "shards": 3 })).await?;
-    let full = context.apply(&namespace, FULL, spec_with_maxmemory("32mb")).await?;
-    let expiring = context.apply_tls(&namespace, EXPIRING, json!({ "shards": 1 })).await?;
+    let starved = context.apply(&namespace, STARVED_CLUSTER, json!({ "shards": 3 })).await?;
+    let full = context.apply(&namespace, FULL_CLUSTER, spec_with_maxmemory("32mb")).await?;
+    let expiring = context.apply_tls(&namespace, EXPIRING_CLUSTER, json!({ "shards": 1 })).await?;
     let prometheus =
         tokio::task::block_in_place(|| Prometheus::start(sandbox, ALERT_SPEEDUP, &context.progress))?;
     wait_for_earlier_cleanup(context).await?;
@@ -98,7 +98,7 @@ async fn run(context: &TestContext) -> Result<()> {
     // This would time out if the deleted cluster were reported as unmanaged.
     wait_until_quiet(&prometheus, EVALUATION_PERIOD).await?;
     let fired = prometheus.fired().await?;
-    let expected = EXPECTED.map(|(alert, cluster)| (alert.to_owned(), cluster.to_owned()));
+    let expected = EXPECTED_ALERTS.map(|(alert, cluster)| (alert.to_owned(), cluster.to_owned()));
     ensure!(fired == BTreeSet::from(expected), "these alerts have fired: {fired:?}");
     context.say(format_args!(
         "{} alerts fired and resolved in {:.0} s, and no others",
@@ -146,12 +146,12 @@ async fn wait_until_quiet(prometheus: &Prometheus, time: Duration) -> Result<()>
 
 /// Waits until exactly these alerts fire for a cluster.
 async fn wait_for_alerts(prometheus: &Prometheus, cluster: &str, alerts: &[&str]) -> Result<()> {
-    let expected_value: BTreeSet<Firing> =
+    let expected: BTreeSet<Firing> =
         alerts.iter().map(|alert| ((*alert).to_owned(), cluster.to_owned())).collect();
-    eventually(&format!("the alerts {expected_value:?}"), ALERT_TIMEOUT, async || {
+    eventually(&format!("the alerts {expected:?}"), ALERT_TIMEOUT, async || {
         let mut firing = prometheus.firing().await?;
         firing.retain(|(_, alert_cluster)| alert_cluster == cluster);
-        ensure!(firing == expected_value, "these alerts are firing: {firing:?}");
+        ensure!(firing == expected, "these alerts are firing: {firing:?}");
         Ok(())
     })
     .await
@@ -166,10 +166,10 @@ async fn check_unschedulable_pod(
 ) -> Result<()> {
     let excessive = json!({ "requests": { "cpu": "1000" } });
     cluster.change(json!({ "shards": 3, "resources": excessive })).await?;
-    wait_for_alerts(prometheus, STARVED, &["ValkeyPodPending"]).await?;
+    wait_for_alerts(prometheus, STARVED_CLUSTER, &["ValkeyPodPending"]).await?;
     let primary = cluster.primary_of(0).await?;
     kill_server(context, cluster, &primary).await?;
-    wait_for_alerts(prometheus, STARVED, &["ValkeyShardDown"]).await?;
+    wait_for_alerts(prometheus, STARVED_CLUSTER, &["ValkeyShardDown"]).await?;
     cluster.change(json!({ "shards": 3 })).await?;
     // This alert resolves on its own, possibly before the shard is back.
     eventually("the alert about lost data", ALERT_TIMEOUT, async || {
@@ -179,7 +179,7 @@ async fn check_unschedulable_pod(
     })
     .await?;
     cluster.ready(Instant::now(), LIMIT).await?;
-    wait_for_alerts(prometheus, STARVED, &[]).await
+    wait_for_alerts(prometheus, STARVED_CLUSTER, &[]).await
 }
 
 /// Fills every shard's memory, then raises `maxmemory`.
@@ -187,15 +187,15 @@ async fn check_full_memory(context: &TestContext, prometheus: &Prometheus, clust
     let error =
         write_keys(context, cluster, 120_000, 1000).await.err().context("120 MB should not fit in 96 MB")?;
     ensure!(format!("{error:#}").contains("OOM"), "{error:#}");
-    read(cluster).await?;
-    wait_for_alerts(prometheus, FULL, &["ValkeyMemoryFull"]).await?;
-    read(cluster).await?;
+    read_hits_and_misses(cluster).await?;
+    wait_for_alerts(prometheus, FULL_CLUSTER, &["ValkeyMemoryFull"]).await?;
+    read_hits_and_misses(cluster).await?;
     cluster.change(spec_with_maxmemory("128mb")).await?;
-    wait_for_alerts(prometheus, FULL, &[]).await
+    wait_for_alerts(prometheus, FULL_CLUSTER, &[]).await
 }
 
 /// Reads both existing and missing keys to produce a hit rate.
-async fn read(cluster: &Cluster) -> Result<()> {
+async fn read_hits_and_misses(cluster: &Cluster) -> Result<()> {
     let access = application_access(cluster).await?;
     let keys: Vec<String> = (0..2000).map(|n| format!("fill:{}", n * 100)).collect();
     let commands: Vec<[&str; 2]> = keys.iter().map(|key| ["GET", key.as_str()]).collect();
@@ -216,9 +216,9 @@ async fn check_certificate_expiry(
 ) -> Result<()> {
     let pki = cluster.pki.as_ref().context("the cluster has no TLS")?;
     pki.issue_until(&context.client, pki.first(), 2).await?;
-    wait_for_alerts(prometheus, EXPIRING, &["ValkeyCertificateExpiresNow"]).await?;
+    wait_for_alerts(prometheus, EXPIRING_CLUSTER, &["ValkeyCertificateExpiresNow"]).await?;
     pki.issue(&context.client, pki.first()).await?;
-    wait_for_alerts(prometheus, EXPIRING, &[]).await
+    wait_for_alerts(prometheus, EXPIRING_CLUSTER, &[]).await
 }
 
 /// Deletes a cluster and waits for Prometheus to see the deletion.
@@ -237,7 +237,7 @@ async fn delete(context: &TestContext, prometheus: &Prometheus, cluster: &Cluste
 /// Stops the operator until its alert fires, then restarts it.
 async fn check_operator_down(context: &TestContext, prometheus: &Prometheus) -> Result<()> {
     operator_install::scale_operator(&context.client, 0).await?;
-    let fired = wait_for_alerts(prometheus, OPERATOR, &["ValkeyOperatorNoLeader"]).await;
+    let fired = wait_for_alerts(prometheus, NO_CLUSTER, &["ValkeyOperatorNoLeader"]).await;
     operator_install::scale_operator(&context.client, 2).await?;
     fired?;
     prometheus.scrape_operator(&context.client).await
@@ -251,22 +251,22 @@ async fn check_scaling_queries(
     cluster: &Cluster,
 ) -> Result<()> {
     let queries = scaling_queries(&cluster.namespace, &cluster.name)?;
-    let figures = eventually("the autoscaler queries to match INFO", ALERT_TIMEOUT, async || {
+    let comparisons = eventually("the autoscaler queries to match INFO", ALERT_TIMEOUT, async || {
         let reported = measure_primary_load(cluster).await?;
-        let mut figures = Vec::new();
+        let mut comparisons = Vec::new();
         for query in &queries {
             let (expected_value, tolerance) =
                 reported.get(query.metric.as_str()).context("an unknown metric")?;
-            let found = prometheus.value(&query.expression, RATE_SPEEDUP).await?;
-            let figure =
-                format!("{} of {} is {found:.3}; INFO gives {expected_value:.3}", query.metric, query.sender);
-            ensure!(found > 0.0 && (found - expected_value).abs() <= expected_value * tolerance, "{figure}");
-            figures.push(figure);
+            let actual = prometheus.value(&query.expression, RATE_SPEEDUP).await?;
+            let comparison =
+                format!("{} of {} is {actual:.3}; INFO gives {expected_value:.3}", query.metric, query.sender);
+            ensure!(actual > 0.0 && (actual - expected_value).abs() <= expected_value * tolerance, "{comparison}");
+            comparisons.push(comparison);
         }
-        Ok(figures)
+        Ok(comparisons)
     });
-    for figure in figures.await? {
-        context.say(format_args!("{figure}"));
+    for comparison in comparisons.await? {
+        context.say(format_args!("{comparison}"));
     }
     Ok(())
 }
@@ -280,36 +280,36 @@ async fn measure_primary_load(cluster: &Cluster) -> Result<BTreeMap<&'static str
         keys.push(server.call(&["RANDOMKEY"]).await?.text().context("a primary has no key")?.to_owned());
         servers.push(server);
     }
-    let ((bytes, pause), began) = (WRITE, Instant::now());
+    let ((bytes, pause), began) = (WRITE_SIZE_AND_PAUSE, Instant::now());
     let value = "x".repeat(bytes);
-    let [_, busy_before, traffic_before] = sum_of_counters(&mut servers).await?;
+    let [_, cpu_before, traffic_before] = sum_of_counters(&mut servers).await?;
     while began.elapsed() < WRITE_DURATION {
         for (server, key) in servers.iter_mut().zip(&keys) {
             server.call(&["SET", key, &value]).await?;
         }
         tokio::time::sleep(pause).await;
     }
-    let [memory, busy, traffic] = sum_of_counters(&mut servers).await?;
+    let [memory, cpu_seconds, traffic] = sum_of_counters(&mut servers).await?;
     let seconds = began.elapsed().as_secs_f64();
     Ok(BTreeMap::from([
         ("valkey_memory_bytes", (memory, 0.1)),
-        ("valkey_main_thread_cores", ((busy - busy_before) / seconds, 0.3)),
+        ("valkey_main_thread_cores", ((cpu_seconds - cpu_before) / seconds, 0.3)),
         ("valkey_traffic_bytes_per_second", ((traffic - traffic_before) / seconds, 0.3)),
     ]))
 }
 
 /// Sums the servers' used memory, main-thread CPU seconds, and client traffic in bytes.
 async fn sum_of_counters(servers: &mut [Server]) -> Result<[f64; 3]> {
-    let [mut memory, mut busy, mut traffic] = [0.0; 3];
+    let [mut memory, mut cpu_seconds, mut traffic] = [0.0; 3];
     for server in servers {
         let info = Info::parse(server.call(&["INFO"]).await?.text().unwrap_or_default())?;
         let get = |name| info.number::<f64>(name);
         memory += get("used_memory")?;
-        busy += get("used_cpu_user_main_thread")? + get("used_cpu_sys_main_thread")?;
+        cpu_seconds += get("used_cpu_user_main_thread")? + get("used_cpu_sys_main_thread")?;
         traffic += get("total_net_input_bytes")? + get("total_net_output_bytes")?
             - get("total_net_repl_output_bytes")?;
     }
-    Ok([memory, busy, traffic])
+    Ok([memory, cpu_seconds, traffic])
 }
 
 /// Checks that every dashboard query returned a number at some point during this scenario.
@@ -317,10 +317,10 @@ async fn check_panels(context: &TestContext, prometheus: &Prometheus) -> Result<
     for name in ["fleet", "cluster"] {
         let dashboard = monitoring_file(&format!("{name}.json"))?;
         let queries = eventually("data in all panels", ALERT_TIMEOUT, async || {
-            let answers = query_dashboard(prometheus, &dashboard).await?;
-            let empty: Vec<_> = answers.iter().filter(|(_, answer)| !has_number(answer)).collect();
+            let results = query_dashboard(prometheus, &dashboard).await?;
+            let empty: Vec<_> = results.iter().filter(|(_, result)| !has_number(result)).collect();
             ensure!(empty.is_empty(), "panels without data: {empty:#?}");
-            Ok(answers.len())
+            Ok(results.len())
         });
         context.say(format_args!("{} queries of the dashboard {name} have data", queries.await?));
     }
@@ -331,18 +331,18 @@ async fn check_panels(context: &TestContext, prometheus: &Prometheus) -> Result<
 async fn query_dashboard(prometheus: &Prometheus, dashboard: &Value) -> Result<BTreeMap<String, Value>> {
     let panels = dashboard.get("panels").and_then(Value::as_array).into_iter().flatten();
     let targets = panels.filter_map(|panel| panel.get("targets")?.as_array()).flatten();
-    let mut answers = BTreeMap::new();
+    let mut results = BTreeMap::new();
     for query in targets.filter_map(|target| target.get("expr")?.as_str()) {
         let selected = query.replace("$namespace", ".*").replace("$cluster", ".*");
-        let answer = prometheus.range(&selected.replace("$__rate_interval", "10s")).await?;
-        answers.insert(query.to_owned(), answer);
+        let result = prometheus.range(&selected.replace("$__rate_interval", "10s")).await?;
+        results.insert(query.to_owned(), result);
     }
-    Ok(answers)
+    Ok(results)
 }
 
 /// Whether a query result contains a finite number, as opposed to only NaN (from 0/0) or infinity.
-fn has_number(answer: &Value) -> bool {
-    let series = answer.as_array().into_iter().flatten();
+fn has_number(result: &Value) -> bool {
+    let series = result.as_array().into_iter().flatten();
     let points = series.filter_map(|series| series.get("values")?.as_array()).flatten();
     let mut values = points.filter_map(|point| point.get(1)?.as_str()?.parse::<f64>().ok());
     values.any(f64::is_finite)

@@ -31,13 +31,13 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const LIMIT: Duration = Duration::from_mins(3);
 const METRICS_PORT: u16 = 9121;
 /// The operator's environment variable that sets the default `allowedClients`.
-const DEFAULT_CLIENTS: &str = "VALKEY_OPERATOR_DEFAULT_ALLOWED_CLIENTS";
+const DEFAULT_CLIENTS_ENV_VAR: &str = "VALKEY_OPERATOR_DEFAULT_ALLOWED_CLIENTS";
 
 async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.sandbox("runs a policy controller on the workers")?;
     let _enforcer = tokio::task::block_in_place(|| sandbox.enforce_policies(&context.progress))?;
     let result = under_default_deny(context, sandbox).await;
-    set_operator_variable(context, &format!("{DEFAULT_CLIENTS}-")).await?;
+    set_operator_variable(context, &format!("{DEFAULT_CLIENTS_ENV_VAR}-")).await?;
     result
 }
 
@@ -70,7 +70,7 @@ async fn under_default_deny(context: &TestContext, sandbox: &Sandbox) -> Result<
         .context("without default allowedClients")?;
 
     context.forget_clusters();
-    set_operator_variable(context, &format!("{DEFAULT_CLIENTS}=[]")).await?;
+    set_operator_variable(context, &format!("{DEFAULT_CLIENTS_ENV_VAR}=[]")).await?;
     for outsider in [&allowed_pod, &impostor] {
         check_ports(outsider, &cluster, [false; 3]).await.context("with a deny-all default")?;
     }
@@ -103,8 +103,8 @@ async fn check_cluster_works(context: &TestContext, sandbox: &Sandbox, cluster: 
     back_up(cluster).await?;
     let value = plugin.run(&["cli", "demo", "--", "get", "a"])?;
     ensure!(value.trim() == "kept", "the key has the value {value:?}");
-    let checked = plugin.run(&["check", "demo", "--verbose"])?;
-    ensure!(checked.contains("follow a redirect"), "{checked}");
+    let check_output = plugin.run(&["check", "demo", "--verbose"])?;
+    ensure!(check_output.contains("follow a redirect"), "{check_output}");
     Ok(())
 }
 
@@ -114,11 +114,11 @@ async fn check_egress_blocked(
     cluster: &Cluster,
     listening: &Outsider<'_>,
 ) -> Result<()> {
-    let at = listening.address().await?;
-    ensure!(listening.reaches(at, CLIENT_PORT).await?, "the non-member Pod is not listening");
+    let ip = listening.address().await?;
+    ensure!(listening.reaches(ip, CLIENT_PORT).await?, "the non-member Pod is not listening");
     for name in cluster.addresses().await?.keys() {
         let member = Outsider::new(context, &cluster.namespace, name);
-        ensure!(!member.reaches(at, CLIENT_PORT).await?, "{name} reached a Pod in another namespace");
+        ensure!(!member.reaches(ip, CLIENT_PORT).await?, "{name} reached a Pod in another namespace");
     }
     Ok(())
 }

@@ -49,13 +49,13 @@ const COMMANDS: [(&str, &str); 7] = [
 /// server as the published exporter does, with the address, the user and the password that the
 /// operator provides.
 fn exporter(image: &str) -> Value {
-    let ask = |(command, _): &(&str, &str)| format!("echo '# {command}'; $ask {command} 2>&1;");
+    let script_line = |(command, _): &(&str, &str)| format!("echo '# {command}'; $ask {command} 2>&1;");
     let script = format!(
         r#"while read -r line && [ ${{#line}} -gt 1 ]; do :; done; export VALKEYCLI_AUTH="$REDIS_PASSWORD" REDISCLI_AUTH="$REDIS_PASSWORD"
         case "$REDIS_ADDR" in rediss:*) tls="--tls --insecure";; esac
         ask="valkey-cli --no-auth-warning $tls --user $REDIS_USER -h 127.0.0.1"
         printf 'HTTP/1.0 200 OK\r\n\r\n'; {}"#,
-        COMMANDS.iter().map(ask).collect::<String>()
+        COMMANDS.iter().map(script_line).collect::<String>()
     );
     let port = METRICS_PORT.to_string();
     json!({ "enabled": true, "image": image, "args": ["nc", "-ll", "-p", port, "-e", "sh", "-c", script] })
@@ -91,8 +91,8 @@ async fn check_default_exporter(context: &TestContext, namespace: &str) -> Resul
     let spec = json!({ "shards": 1, "replicas": 1, "exporter": { "enabled": true } });
     let cluster = context.apply_tls(namespace, "own", spec).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
-    for (pod, at) in cluster.addresses().await? {
-        let text = scrape_exporter(&cluster, at).await?;
+    for (pod, address) in cluster.addresses().await? {
+        let text = scrape_exporter(&cluster, address).await?;
         for line in ["redis_up 1", "redis_cluster_state 1", "redis_acl_access_denied_cmd_total 0"] {
             ensure!(text.lines().any(|l| l == line), "{pod}: no {line} in {text}");
         }
@@ -122,8 +122,8 @@ async fn check_node_metrics(context: &TestContext, cluster: &Cluster, down: Opti
             .filter_map(|line| Some((label(line, "pod")?, line)))
             .collect();
         ensure!(up.keys().eq(members.keys()), "{operator}: {:?} instead of {:?}", up.keys(), members.keys());
-        let wrong = up.iter().find(|(pod, line)| line.ends_with(" 0") != (down == Some(pod.as_str())));
-        ensure!(wrong.is_none(), "{operator}: {wrong:?}");
+        let mismatch = up.iter().find(|(pod, line)| line.ends_with(" 0") != (down == Some(pod.as_str())));
+        ensure!(mismatch.is_none(), "{operator}: {mismatch:?}");
         let mut primaries: Vec<_> = up
             .values()
             .filter(|line| line.contains(r#"role="master""#))
@@ -155,18 +155,18 @@ async fn check_suspended_replica(context: &TestContext, cluster: &Cluster) -> Re
 /// Checks that the exporter of every server returns what the server reports.
 async fn check_every_exporter(cluster: &Cluster) -> Result<Duration> {
     let began = Instant::now();
-    for (pod, at) in cluster.addresses().await? {
-        let text = scrape_exporter(cluster, at).await?;
+    for (pod, address) in cluster.addresses().await? {
+        let text = scrape_exporter(cluster, address).await?;
         for (command, expected) in COMMANDS {
-            let answer = text
+            let reply = text
                 .split(&format!("# {command}\n"))
                 .nth(1)
                 .with_context(|| format!("{pod}: no {command}: {text}"))?;
-            let answer = answer.split("\n# ").next().unwrap_or_default();
+            let reply = reply.split("\n# ").next().unwrap_or_default();
             // `INFO` section headers also start with `#`, so search the whole text.
-            let found = if command == "INFO" { text.contains(expected) } else { answer.contains(expected) };
-            let has_expected_access = answer.contains("NOPERM") == (expected == REFUSED);
-            ensure!(found && has_expected_access, "{pod}: {command} answers {answer:?}");
+            let has_expected_text = if command == "INFO" { text.contains(expected) } else { reply.contains(expected) };
+            let has_expected_access = reply.contains("NOPERM") == (expected == REFUSED);
+            ensure!(has_expected_text && has_expected_access, "{pod}: {command} answers {reply:?}");
         }
     }
     Ok(began.elapsed())
@@ -175,16 +175,16 @@ async fn check_every_exporter(cluster: &Cluster) -> Result<Duration> {
 /// Waits until the server's exporter sidecar responds, and returns its metrics.
 async fn scrape_exporter(cluster: &Cluster, server: SocketAddr) -> Result<String> {
     let connector = cluster.plain_access().connector;
-    let at = SocketAddr::new(server.ip(), u16::try_from(METRICS_PORT)?);
-    eventually("the exporter to answer", LIMIT, async || scrape_metrics(&connector, at).await).await
+    let address = SocketAddr::new(server.ip(), u16::try_from(METRICS_PORT)?);
+    eventually("the exporter to answer", LIMIT, async || scrape_metrics(&connector, address).await).await
 }
 
 /// Returns the metrics that a program serves at this address.
 ///
 /// # Errors
 /// If the HTTP request fails.
-pub(crate) async fn scrape_metrics(connector: &Connector, at: SocketAddr) -> Result<String> {
-    http_get(connector, at, "/metrics").await
+pub(crate) async fn scrape_metrics(connector: &Connector, address: SocketAddr) -> Result<String> {
+    http_get(connector, address, "/metrics").await
 }
 
 /// Tests an image that cannot be pulled. The first new Pod reveals the error, and no running server is

@@ -159,15 +159,15 @@ async fn check_correction_heals(context: &TestContext, spec: Value, keywords: &[
         time_to_pod_outcome(&cluster),
         cluster.wait_for_status("the status to report the reason", LIMIT, is_reported)
     )?;
-    let (status, after) =
+    let (status, report_delay) =
         (cluster.get().await?.status.unwrap_or_default(), took.saturating_sub(detected_after).as_secs_f64());
     context.say(format_args!(
-        "reported after {:.1} s, {after:.2} s after Kubernetes detected it: {}: {}",
+        "reported after {:.1} s, {report_delay:.2} s after Kubernetes detected it: {}: {}",
         took.as_secs_f64(),
         status.reason,
         status.message
     ));
-    ensure!(took < detected_after + REPORT_TIMEOUT, "reported {after:.1} s after Kubernetes detected it");
+    ensure!(took < detected_after + REPORT_TIMEOUT, "reported {report_delay:.1} s after Kubernetes detected it");
     let corrected = Instant::now();
     cluster.change(json!({ "shards": 1 })).await?;
     let healed = cluster.ready(corrected, LIMIT).await?;

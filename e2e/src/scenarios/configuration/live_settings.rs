@@ -61,13 +61,13 @@ async fn run(context: &TestContext) -> Result<()> {
     let began = Instant::now();
     cluster.change(json!({ "shards": 3, "replicas": 1, "config": {} })).await?;
     for (key, _) in desired {
-        let first = before.get(key).cloned().unwrap_or_default();
+        let original = before.get(key).cloned().unwrap_or_default();
         eventually(
             &format!("{key} to be reverted on every node"),
             context.bound(APPLY_TIMEOUT),
             async || {
                 ensure!(
-                    setting_on_every_node(&cluster, key).await? == first,
+                    setting_on_every_node(&cluster, key).await? == original,
                     "the values are still {:?}",
                     setting_on_every_node(&cluster, key).await?
                 );
@@ -102,12 +102,12 @@ async fn check_refused_settings(context: &TestContext, cluster: &Cluster) -> Res
     let config = json!({ "notify-keyspace-events": "xe", "maxmemory-policy": "lru", "maxmemory": "100Mi", "hz": "abc",
         "no-such-thing": "1" });
     cluster.change(json!({ "shards": 3, "replicas": 1, "config": config })).await?;
-    let words = ["must be one of the following", "use 100mb", "hz \"abc\"", "no setting \"no-such-thing\""];
+    let expected_messages = ["must be one of the following", "use 100mb", "hz \"abc\"", "no setting \"no-such-thing\""];
     let took = cluster
         .wait_for_status("all refused settings in the status", context.bound(REPORT_TIMEOUT), |cr| {
             let status = cr.status.clone().unwrap_or_default();
             let ready = status.conditions.iter().any(|c| c.type_ == "Ready" && c.status == "True");
-            ready && status.reason == "SettingRefused" && words.iter().all(|w| status.message.contains(w))
+            ready && status.reason == "SettingRefused" && expected_messages.iter().all(|w| status.message.contains(w))
         })
         .await?;
     context.say(format_args!("four refused settings reported after {:.2} s", took.as_secs_f64()));
@@ -143,12 +143,12 @@ async fn overfill(context: &TestContext, namespace: &str) -> Result<()> {
     cluster
         .change(json!({ "shards": 1, "replicas": 1, "podMetadata": { "labels": { "scenario": "live" } } }))
         .await?;
-    let full = |cr: &ValkeyCluster| {
+    let is_memory_full = |cr: &ValkeyCluster| {
         let reports_full =
             |s: &ValkeyClusterStatus| s.reason == "MemoryFull" && s.message.contains("(41.5 MiB)");
         cr.status.as_ref().is_some_and(reports_full)
     };
-    cluster.wait_for_status("the status to say that memory is full", LIMIT, full).await?;
+    cluster.wait_for_status("the status to say that memory is full", LIMIT, is_memory_full).await?;
     context.say(format_args!("64 MiB LimitRange: maxmemory {expected}, writes refused and reported"));
     Ok(())
 }
@@ -156,12 +156,12 @@ async fn overfill(context: &TestContext, namespace: &str) -> Result<()> {
 /// Returns the value of a setting on every node.
 async fn setting_on_every_node(cluster: &Cluster, key: &str) -> Result<BTreeMap<String, String>> {
     let access = cluster.access().await?;
-    let mut all = BTreeMap::new();
+    let mut values = BTreeMap::new();
     for (pod, addr) in cluster.addresses().await? {
         let mut node = Connection::open(&access, addr, REPLY).await?;
         let reply = node.call(&["CONFIG", "GET", key], REPLY).await?;
         let value = reply.items().and_then(|items| items.get(1)).and_then(Reply::text).unwrap_or_default();
-        all.insert(pod, value.to_owned());
+        values.insert(pod, value.to_owned());
     }
-    Ok(all)
+    Ok(values)
 }

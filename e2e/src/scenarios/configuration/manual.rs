@@ -31,31 +31,31 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 /// The cluster that the README creates, and the other pages use.
 const NAME: &str = "sample";
 /// The page that removes this cluster and the operator. It runs after all others.
-const UNINSTALL: &str = "docs/operate/uninstall.md";
+const UNINSTALL_PAGE: &str = "docs/operate/uninstall.md";
 /// Line prefixes that indicate a failure even though the script succeeds: `valkey-cli` exits with 0
 /// after an error reply, and the manual prints the exit code of commands that are meant to fail.
-const FAILURES: [&str; 6] = ["ERR", "MOVED", "CLUSTERDOWN", "NOAUTH", "NOPERM", "exit code"];
+const FAILURE_PREFIXES: [&str; 6] = ["ERR", "MOVED", "CLUSTERDOWN", "NOAUTH", "NOPERM", "exit code"];
 
 async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.sandbox("applies the manifests of the operator")?;
     let namespace = context.namespace().await?;
     // The manual's client Pod assumes a namespace without Pod Security enforcement.
     context.kubectl(&["label", "namespace", &namespace, "pod-security.kubernetes.io/enforce-"]).await?;
-    let reader = Reader {
+    let runner = ManualRunner {
         context,
         sandbox,
         plugin: Plugin::new(context, sandbox, &namespace).await?,
         cluster: Cluster::existing(context.kubernetes(), &context.client, &namespace, NAME),
         worker: context.kubectl(&["get", "nodes", "-o", "jsonpath={.items[0].metadata.name}"]).await?,
     };
-    let result = reader.follow_manual().await;
-    context.kubectl(&["uncordon", &reader.worker]).await?;
+    let result = runner.follow_manual().await;
+    context.kubectl(&["uncordon", &runner.worker]).await?;
     operator_install::install_operator(sandbox, &context.client).await?;
     result
 }
 
 /// Types the commands of the manual as a reader would.
-struct Reader<'a> {
+struct ManualRunner<'a> {
     context: &'a TestContext,
     sandbox: &'a Sandbox,
     plugin: Plugin,
@@ -64,9 +64,9 @@ struct Reader<'a> {
     worker: String,
 }
 
-impl Reader<'_> {
+impl ManualRunner<'_> {
     async fn follow_manual(&self) -> Result<()> {
-        let uninstall = crate::root().join(UNINSTALL);
+        let uninstall = crate::root().join(UNINSTALL_PAGE);
         let mut count = 0;
         for page in pages_in_order()?.iter().filter(|page| **page != uninstall) {
             count += self.follow_page(page).await?;
@@ -163,7 +163,7 @@ fn scripts_with_output(page: &str) -> Vec<(&str, &str)> {
 }
 
 fn failures_in(output: &str) -> Vec<&'static str> {
-    output.lines().filter_map(|line| FAILURES.into_iter().find(|start| line.starts_with(start))).collect()
+    output.lines().filter_map(|line| FAILURE_PREFIXES.into_iter().find(|start| line.starts_with(start))).collect()
 }
 
 #[cfg(test)]

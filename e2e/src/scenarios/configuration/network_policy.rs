@@ -28,16 +28,16 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 const LIMIT: Duration = Duration::from_mins(2);
 /// The label of the clients that the spec allows.
-const TEAM: (&str, &str) = ("team", "shop");
+const ALLOWED_LABEL: (&str, &str) = ("team", "shop");
 
 async fn run(context: &TestContext) -> Result<()> {
-    let outside = context.namespace().await?;
+    let other_namespace = context.namespace().await?;
     let (allowed_pod, denied_pod) =
-        (Outsider::new(context, &outside, "friend"), Outsider::new(context, &outside, "stranger"));
+        (Outsider::new(context, &other_namespace, "friend"), Outsider::new(context, &other_namespace, "stranger"));
     // Create the policy before its Pod, so that a network that enforces it never admits a
     // connection.
-    deny_ingress(context, &outside, "friend").await?;
-    allowed_pod.create(json!({ TEAM.0: TEAM.1 })).await?;
+    deny_ingress(context, &other_namespace, "friend").await?;
+    allowed_pod.create(json!({ ALLOWED_LABEL.0: ALLOWED_LABEL.1 })).await?;
     denied_pod.create(json!({})).await?;
     let cluster = context.cluster(json!({ "shards": 1, "replicas": 1 })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
@@ -48,7 +48,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let is_unenforced = !is_enforced(context, &allowed_pod, &denied_pod).await?;
     wait_for_reachability(&denied_pod, &cluster, CLIENT_PORT, true).await?;
     wait_for_reachability(&denied_pod, &cluster, BUS_PORT, is_unenforced).await?;
-    let allowed = json!([{ "namespaceSelector": {}, "podSelector": { "matchLabels": { TEAM.0: TEAM.1 } } }]);
+    let allowed = json!([{ "namespaceSelector": {}, "podSelector": { "matchLabels": { ALLOWED_LABEL.0: ALLOWED_LABEL.1 } } }]);
     let bucket = json!([{ "to": [{ "ipBlock": { "cidr": "192.0.2.0/24" } }], "ports": [{ "port": 443 }] }]);
     let networking = json!({ "allowedClients": allowed, "egress": { "enabled": true, "transfers": bucket } });
     let restricted = json!({ "shards": 1, "replicas": 1, "networking": networking });
@@ -61,9 +61,9 @@ async fn run(context: &TestContext) -> Result<()> {
     cluster.ready(cluster.applied, LIMIT).await?;
     cluster.change(json!({ "shards": 1, "replicas": 1 })).await?;
     wait_for_policies(context, &cluster).await.context("after removing allowedClients")?;
-    let what =
+    let verdict =
         if is_unenforced { "correct, but this network does not enforce it" } else { "correct and enforced" };
-    context.say(format_args!("the policy is {what}"));
+    context.say(format_args!("the policy is {verdict}"));
     Ok(())
 }
 
@@ -98,23 +98,23 @@ async fn deny_ingress(context: &TestContext, namespace: &str, pod: &str) -> Resu
 /// policies only in `default_deny`. On other networks without enforcement, the remaining checks count
 /// as skipped.
 async fn is_enforced(context: &TestContext, restricted: &Outsider<'_>, from: &Outsider<'_>) -> Result<bool> {
-    let at = restricted.address().await?;
+    let ip = restricted.address().await?;
     from.address().await?;
     eventually("the isolated Pod to accept local connections", LIMIT, async || {
-        ensure!(restricted.reaches(at, CLIENT_PORT).await?, "the Pod is not listening");
+        ensure!(restricted.reaches(ip, CLIENT_PORT).await?, "the Pod is not listening");
         Ok(())
     })
     .await?;
     if context.kubernetes().sandbox().is_some() {
         ensure!(
-            from.reaches(at, CLIENT_PORT).await?,
+            from.reaches(ip, CLIENT_PORT).await?,
             "the sandbox now enforces policies; update this scenario to rely on that"
         );
         return Ok(false);
     }
     let blocked = eventually("the network to enforce a policy", POLICY_TIMEOUT, async || {
         ensure!(
-            !from.reaches(at, CLIENT_PORT).await?,
+            !from.reaches(ip, CLIENT_PORT).await?,
             "a Pod whose policy allows no connections was reached"
         );
         Ok(())

@@ -40,7 +40,7 @@ async fn run(context: &TestContext) -> Result<()> {
     cluster.ready(cluster.applied, LIMIT).await?;
     let uids = cluster.uids().await?;
     let load = Load::start_as(context, &cluster, cluster.open_access()).await?;
-    let links = sync_counts(&cluster).await?;
+    let syncs_before = sync_counts(&cluster).await?;
     let mut history = vec![credentials(&cluster).await?];
     let failures = Failures::snapshot(context).await?;
     let rounds = context.times(2, 5);
@@ -59,15 +59,15 @@ async fn run(context: &TestContext) -> Result<()> {
     ensure!(after.replication == before.replication, "the deletion of one key changed another password");
     history.push(after);
     failures.ensure_none_since(context, "new passwords", None).await?;
-    ensure!(self::sync_counts(&cluster).await? == links, "a replica reconnected: {links:?}");
+    ensure!(self::sync_counts(&cluster).await? == syncs_before, "a replica reconnected: {syncs_before:?}");
     check_reconnection(&cluster).await?;
     ensure!(cluster.uids().await? == uids, "Pods were replaced");
     cluster.ready(cluster.applied, LIMIT).await?;
     load.stop_and_check(context, "rotation under load", 1, GAP).await?;
-    let all = history
+    let passwords = history
         .into_iter()
         .flat_map(|credentials| [credentials.operator, credentials.replication, credentials.exporter]);
-    secrets::check_no_secret_leaks(context, &cluster, &all.collect::<Vec<_>>()).await
+    secrets::check_no_secret_leaks(context, &cluster, &passwords.collect::<Vec<_>>()).await
 }
 
 async fn credentials(cluster: &Cluster) -> Result<Credentials> {
@@ -158,23 +158,23 @@ async fn check_old_passwords_refused(cluster: &Cluster, old: &Credentials) -> Re
 async fn sync_counts(cluster: &Cluster) -> Result<BTreeMap<String, Vec<String>>> {
     let counters = ["sync_full", "sync_partial_ok", "sync_partial_err", "connected_slaves"];
     let access = cluster.open_access();
-    let mut all = BTreeMap::new();
+    let mut counts_by_pod = BTreeMap::new();
     for (pod, addr) in cluster.addresses().await? {
         let mut node = Connection::open(&access, addr, REPLY).await?;
         let info = node.call(&["INFO", "stats", "replication"], REPLY).await?;
         let text = info.text().unwrap_or_default().to_owned();
         let is_counter = |line: &&str| counters.iter().any(|c| line.starts_with(&format!("{c}:")));
-        all.insert(pod, text.lines().filter(is_counter).map(str::to_owned).collect());
+        counts_by_pod.insert(pod, text.lines().filter(is_counter).map(str::to_owned).collect());
     }
-    Ok(all)
+    Ok(counts_by_pod)
 }
 
 /// Breaks the replication links, and checks that they reconnect with the new password and without a
 /// full sync.
 async fn check_reconnection(cluster: &Cluster) -> Result<()> {
     let access = cluster.open_access();
-    let full_syncs = |all: &BTreeMap<String, Vec<String>>| -> Vec<String> {
-        all.values().flatten().filter(|line| line.starts_with("sync_full")).cloned().collect()
+    let full_syncs = |counts: &BTreeMap<String, Vec<String>>| -> Vec<String> {
+        counts.values().flatten().filter(|line| line.starts_with("sync_full")).cloned().collect()
     };
     let before = full_syncs(&sync_counts(cluster).await?);
     for addr in cluster.addresses().await?.into_values() {

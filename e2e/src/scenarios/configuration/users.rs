@@ -49,7 +49,7 @@ fn spec(users: &Value) -> Value {
     json!({ "shards": 3, "replicas": 1, "users": users })
 }
 
-fn app(allow: &[&str], keys: &[&str]) -> Value {
+fn app_users(allow: &[&str], keys: &[&str]) -> Value {
     json!([{ "name": "app", "commands": { "allow": allow }, "keys": { "readWrite": ["app:*"] },
         "passwordSecret": { "name": "logins", "keys": keys } }])
 }
@@ -60,23 +60,23 @@ async fn under_load(context: &TestContext) -> Result<()> {
     let load = Load::start(context, &cluster).await?;
     let failures = Failures::snapshot(context).await?;
     write_passwords(context, &cluster, &[("first", FIRST_PASSWORD)]).await?;
-    let mut times = Vec::new();
+    let mut timings = Vec::new();
 
-    cluster.change(spec(&app(&["@read"], &["first"]))).await?;
-    times.push(("user", wait_for_password(context, &cluster, FIRST_PASSWORD, true).await?));
+    cluster.change(spec(&app_users(&["@read"], &["first"]))).await?;
+    timings.push(("user", wait_for_password(context, &cluster, FIRST_PASSWORD, true).await?));
     check_key_access(&cluster, FIRST_PASSWORD, "app:x", true).await?;
     check_key_access(&cluster, FIRST_PASSWORD, "other:x", false).await?;
 
     // Both passwords are valid while clients switch over.
     write_passwords(context, &cluster, &[("first", FIRST_PASSWORD), ("second", SECOND_PASSWORD)]).await?;
-    cluster.change(spec(&app(&["@read"], &["first", "second"]))).await?;
-    times.push(("second password", wait_for_password(context, &cluster, SECOND_PASSWORD, true).await?));
+    cluster.change(spec(&app_users(&["@read"], &["first", "second"]))).await?;
+    timings.push(("second password", wait_for_password(context, &cluster, SECOND_PASSWORD, true).await?));
     wait_for_password(context, &cluster, FIRST_PASSWORD, true).await?;
-    cluster.change(spec(&app(&["@read"], &["second"]))).await?;
-    times
+    cluster.change(spec(&app_users(&["@read"], &["second"]))).await?;
+    timings
         .push(("first password removed", wait_for_password(context, &cluster, FIRST_PASSWORD, false).await?));
     write_passwords(context, &cluster, &[("second", THIRD_WITH_NEWLINE)]).await?;
-    times.push(("Secret changed", wait_for_password(context, &cluster, THIRD_PASSWORD, true).await?));
+    timings.push(("Secret changed", wait_for_password(context, &cluster, THIRD_PASSWORD, true).await?));
     wait_for_password(context, &cluster, THIRD_WITH_NEWLINE, true).await?;
     let mentions_newline = |cr: &ValkeyCluster| {
         let conditions = cr.status.iter().flat_map(|s| &s.conditions);
@@ -90,15 +90,15 @@ async fn under_load(context: &TestContext) -> Result<()> {
         .await?;
 
     failures.ensure_none_since(context, "users and their passwords", None).await?;
-    check_databases(&cluster, spec(&app(&["@read"], &["second"]))).await?;
+    check_databases(&cluster, spec(&app_users(&["@read"], &["second"]))).await?;
     check_invalid_users(context, &cluster).await?;
     let corrected = Instant::now();
     cluster.change(spec(&json!([]))).await?;
-    times.push(("user removed", wait_for_password(context, &cluster, THIRD_PASSWORD, false).await?));
+    timings.push(("user removed", wait_for_password(context, &cluster, THIRD_PASSWORD, false).await?));
     cluster.ready(corrected, LIMIT).await?;
     load.stop_and_check(context, "users under load", 1, GAP).await?;
     let texts: Vec<String> =
-        times.iter().map(|(what, took)| format!("{what} {:.2} s", took.as_secs_f64())).collect();
+        timings.iter().map(|(what, took)| format!("{what} {:.2} s", took.as_secs_f64())).collect();
     context.say(format_args!("on six nodes: {}", texts.join(", ")));
     secrets::check_no_secret_leaks(
         context,
@@ -119,9 +119,9 @@ async fn check_databases(cluster: &Cluster, before: Value) -> Result<()> {
         cluster.change(spec).await?;
         eventually("every node to limit the user to its database", LIMIT, async || {
             for (pod, reply) in call_every_node(cluster, &access, &["DBSIZE"]).await? {
-                let is_right =
+                let is_expected =
                     if is_allowed { reply.parse::<u64>().is_ok() } else { reply.contains("NOPERM") };
-                ensure!(is_right, "with database {id}, {pod} replies {reply}");
+                ensure!(is_expected, "with database {id}, {pod} replies {reply}");
             }
             Ok(())
         })
@@ -138,16 +138,16 @@ async fn check_databases(cluster: &Cluster, before: Value) -> Result<()> {
 
 /// Checks that an invalid user definition is reported and leaves the existing user unchanged.
 async fn check_invalid_users(context: &TestContext, cluster: &Cluster) -> Result<()> {
-    let wait_for_error = async |word: &str| {
+    let wait_for_error = async |message: &str| {
         cluster
             .wait_for_status("the status to report the user", context.bound(APPLY_TIMEOUT), |cr| {
                 let status = cr.status.clone().unwrap_or_default();
                 let condition = status.conditions.iter().find(|c| c.type_ == "UsersReady");
-                condition.is_some_and(|c| c.reason == "UsersACLError" && c.message.contains(word))
+                condition.is_some_and(|c| c.reason == "UsersACLError" && c.message.contains(message))
             })
             .await
     };
-    cluster.change(spec(&app(&["nosuchcommand"], &["second"]))).await?;
+    cluster.change(spec(&app_users(&["nosuchcommand"], &["second"]))).await?;
     wait_for_error("+nosuchcommand").await?;
     cluster
         .ready(Instant::now(), context.bound(APPLY_TIMEOUT))
@@ -155,7 +155,7 @@ async fn check_invalid_users(context: &TestContext, cluster: &Cluster) -> Result
         .context("an invalid user should not affect readiness")?;
     wait_for_password(context, cluster, THIRD_PASSWORD, true).await?;
     check_key_access(cluster, THIRD_PASSWORD, "app:x", true).await?;
-    cluster.change(spec(&app(&["@read"], &["second", "third"]))).await?;
+    cluster.change(spec(&app_users(&["@read"], &["second", "third"]))).await?;
     wait_for_error("key third").await?;
     wait_for_password(context, cluster, THIRD_PASSWORD, true).await?;
     // A new node has the user as well.
@@ -164,7 +164,7 @@ async fn check_invalid_users(context: &TestContext, cluster: &Cluster) -> Result
     cluster.delete_pod(&cluster.replica_of(0, &primary).await?).await?;
     cluster.wait_healthy(3, 1, LIMIT).await?;
     wait_for_password(context, cluster, THIRD_PASSWORD, true).await?;
-    cluster.change(spec(&app(&["@read"], &["second"]))).await?;
+    cluster.change(spec(&app_users(&["@read"], &["second"]))).await?;
     cluster.ready(corrected, LIMIT).await?;
     Ok(())
 }
@@ -179,8 +179,8 @@ async fn no_anonymous_access(context: &TestContext) -> Result<()> {
     };
     let cluster = context.cluster(spec_with_shards(1)).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
-    for (pod, refused) in call_every_node(&cluster, &cluster.open_access(), &["PING"]).await? {
-        ensure!(refused.contains("NOAUTH"), "{pod} should require a login: {refused}");
+    for (pod, reply) in call_every_node(&cluster, &cluster.open_access(), &["PING"]).await? {
+        ensure!(reply.contains("NOAUTH"), "{pod} should require a login: {reply}");
     }
     check_databases(&cluster, spec_with_shards(1)).await?;
     fill(&cluster).await?;
@@ -193,19 +193,19 @@ async fn no_anonymous_access(context: &TestContext) -> Result<()> {
     cluster.wait_healthy(2, 1, LIMIT).await?;
     cluster.ready(began, LIMIT).await?;
     let keys: i64 = count(&cluster).await?;
-    ensure!(keys == 2 * KEYS, "{keys} keys instead of {} are left", 2 * KEYS);
-    context.say(format_args!("default user disabled: {KEYS} keys survived scaling and a deleted primary"));
+    ensure!(keys == 2 * KEY_COUNT, "{keys} keys instead of {} are left", 2 * KEY_COUNT);
+    context.say(format_args!("default user disabled: {KEY_COUNT} keys survived scaling and a deleted primary"));
     Ok(())
 }
 
-const KEYS: i64 = 400;
+const KEY_COUNT: i64 = 400;
 
 async fn fill(cluster: &Cluster) -> Result<()> {
     let access = cluster.access_as("app", "any");
     let primary = cluster.primary_of(0).await?;
     let addr = cluster.address(&primary).await?;
     let mut node = Connection::open(&access, addr, REPLY).await?;
-    for i in 0..KEYS {
+    for i in 0..KEY_COUNT {
         let reply = node.call(&["SET", &format!("key:{i}"), "v"], REPLY).await?;
         ensure!(reply.text() == Some("OK"), "SET answers {reply:?}");
     }
@@ -214,8 +214,8 @@ async fn fill(cluster: &Cluster) -> Result<()> {
 
 /// Returns the number of keys on all nodes, including replicas.
 async fn count(cluster: &Cluster) -> Result<i64> {
-    let all = call_every_node(cluster, &cluster.access_as("app", "any"), &["DBSIZE"]).await?;
-    Ok(all.values().filter_map(|text| text.parse::<i64>().ok()).sum())
+    let replies = call_every_node(cluster, &cluster.access_as("app", "any"), &["DBSIZE"]).await?;
+    Ok(replies.values().filter_map(|text| text.parse::<i64>().ok()).sum())
 }
 
 /// Waits until every node accepts this password, or until none does.
@@ -257,7 +257,7 @@ async fn call_every_node(
     access: &Access,
     command: &[&str],
 ) -> Result<BTreeMap<String, String>> {
-    let mut all = BTreeMap::new();
+    let mut replies = BTreeMap::new();
     for (pod, addr) in cluster.addresses().await? {
         let answer = match Connection::open(access, addr, REPLY).await {
             Ok(mut node) => match node.call(command, REPLY).await {
@@ -267,14 +267,14 @@ async fn call_every_node(
             },
             Err(fault) => format!("{fault:?}"),
         };
-        all.insert(pod, answer);
+        replies.insert(pod, answer);
     }
-    Ok(all)
+    Ok(replies)
 }
 
 /// Writes the Secret that holds the user's passwords.
-async fn write_passwords(context: &TestContext, cluster: &Cluster, all: &[(&str, &str)]) -> Result<()> {
-    let data: BTreeMap<&str, &str> = all.iter().copied().collect();
+async fn write_passwords(context: &TestContext, cluster: &Cluster, passwords: &[(&str, &str)]) -> Result<()> {
+    let data: BTreeMap<&str, &str> = passwords.iter().copied().collect();
     let secret =
         json!({ "apiVersion": "v1", "kind": "Secret", "metadata": { "name": "logins" }, "stringData": data });
     let api: Api<Secret> = Api::namespaced(context.client.clone(), &cluster.namespace);

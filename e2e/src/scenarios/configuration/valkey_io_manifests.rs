@@ -69,7 +69,7 @@ async fn run(context: &TestContext) -> Result<()> {
     for (field, expected) in UNSUPPORTED_FIELDS {
         manifests.check_rejected(field, expected).await?;
     }
-    let samples = manifests.samples().await?;
+    let sample_count = manifests.check_samples().await?;
 
     let cluster = Cluster::existing(context.kubernetes(), &context.client, &namespace, "theirs");
     let ready = cluster.ready(cluster.applied, LIMIT).await?;
@@ -81,7 +81,7 @@ async fn run(context: &TestContext) -> Result<()> {
     cluster.wait_for_status("all nodes to have the users", LIMIT, has_users).await?;
     let accounts = cluster.pods().await?.into_values().map(|pod| pod.spec?.service_account_name);
     ensure!(accounts.flatten().all(|name| name == "valkey-sa"), "a Pod has the wrong ServiceAccount");
-    context.say(format_args!("Ready after {:.1} s; {samples} samples applied twice", ready.as_secs_f64()));
+    context.say(format_args!("Ready after {:.1} s; {sample_count} samples applied twice", ready.as_secs_f64()));
     Ok(std::fs::remove_file(&manifests.file)?)
 }
 
@@ -134,7 +134,7 @@ impl Manifests<'_> {
     }
 
     /// Applies each sample twice. The annotation keeps the operator from creating its Pods.
-    async fn samples(&self) -> Result<usize> {
+    async fn check_samples(&self) -> Result<usize> {
         let directory = crate::root().join("manifests/samples");
         let mut count = 0;
         for entry in std::fs::read_dir(directory)? {

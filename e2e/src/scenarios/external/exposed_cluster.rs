@@ -160,8 +160,8 @@ impl<'a> ExposedCluster<'a> {
     async fn ensure_routes_to(&self, endpoint: &Endpoint, pod: SocketAddr) -> Result<()> {
         let expected = Server::at(&self.cluster, pod).await?.call(&["CLUSTER", "MYID"]).await?;
         let mut node = self.client.open(endpoint, self.cluster.login.clone(), REPLY_TIMEOUT).await?;
-        let found = node.call(&["CLUSTER", "MYID"], REPLY_TIMEOUT).await?;
-        ensure!(found == expected, "{endpoint} routes to node {found:?} instead of {expected:?}");
+        let actual = node.call(&["CLUSTER", "MYID"], REPLY_TIMEOUT).await?;
+        ensure!(actual == expected, "{endpoint} routes to node {actual:?} instead of {expected:?}");
         let mut anonymous = self.client.open(endpoint, Credentials::default(), REPLY_TIMEOUT).await?;
         let reply = anonymous.call(&["PING"], REPLY_TIMEOUT).await?;
         ensure!(
@@ -179,9 +179,9 @@ pub(super) async fn ensure_internal_only(cluster: &Cluster) -> Result<()> {
     for (pod, address) in cluster.addresses().await? {
         let slots = Server::at(cluster, address).await?.call(&["CLUSTER", "SLOTS"]).await?;
         let listed = endpoints_in(&SlotMap::read(&slots, "").map_err(anyhow::Error::msg)?);
-        let is_inside =
+        let is_internal =
             |endpoint: &Endpoint| !endpoint.host.ends_with(DOMAIN) && endpoint.port == address.port();
-        ensure!(!listed.is_empty() && listed.iter().all(is_inside), "{pod} redirects clients to {listed:?}");
+        ensure!(!listed.is_empty() && listed.iter().all(is_internal), "{pod} redirects clients to {listed:?}");
     }
     Ok(())
 }

@@ -85,9 +85,9 @@ async fn ensure_authentication_required(context: &TestContext, namespace: &str) 
 }
 
 /// Waits until the status reports the rejection, and checks that no external endpoint is announced.
-async fn ensure_refused(cluster: &Cluster, reason: &str, words: &str) -> Result<()> {
+async fn ensure_refused(cluster: &Cluster, reason: &str, message: &str) -> Result<()> {
     let reported = cluster.wait_for_status(reason, LIMIT, |cr| {
-        cr.status.as_ref().is_some_and(|status| status.reason == reason && status.message.contains(words))
+        cr.status.as_ref().is_some_and(|status| status.reason == reason && status.message.contains(message))
     });
     reported.await?;
     ensure_internal_only(cluster).await
@@ -151,9 +151,9 @@ async fn add_per_node_services(exposed: &mut ExposedCluster<'_>) -> Result<()> {
         let opened = eventually("the per-node Service to respond", LIMIT, async || {
             Ok(Connection::open(&access, service, TIMEOUT).await?)
         });
-        let found = opened.await?.call(&["CLUSTER", "MYID"], REPLY).await?;
+        let actual = opened.await?.call(&["CLUSTER", "MYID"], REPLY).await?;
         let expected = Server::at(cluster, address).await?.call(&["CLUSTER", "MYID"]).await?;
-        ensure!(found == expected, "{pod}'s Service routes to another Pod");
+        ensure!(actual == expected, "{pod}'s Service routes to another Pod");
     }
     Ok(())
 }

@@ -23,22 +23,22 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 /// How long the fake controller takes to assign an address, quota permitting.
-const DELAY: Duration = Duration::from_secs(3);
+const ASSIGNMENT_DELAY: Duration = Duration::from_secs(3);
 /// How long to verify that the operator keeps waiting. If it did not wait, it would act within a second
 /// or two.
 const WATCH_DURATION: Duration = Duration::from_secs(10);
-const PAUSE: Duration = Duration::from_millis(250);
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// The number of Services for three shards with one replica each, including the seed Service.
-const SERVICES: usize = 10;
+const SERVICE_COUNT: usize = 10;
 /// The client's CIDR, the only source range that the load balancers allow.
-const CLIENTS: &str = "10.200.0.250/32";
+const CLIENT_CIDR: &str = "10.200.0.250/32";
 
 async fn run(context: &TestContext) -> Result<()> {
     let mut exposed = ExposedCluster::prepare(context).await?;
-    let balancers = Balancers::start(&context.client, &exposed.cluster.namespace, &exposed.zone, DELAY);
+    let balancers = Balancers::start(&context.client, &exposed.cluster.namespace, &exposed.zone, ASSIGNMENT_DELAY);
     exposed.certify_domain().await?;
-    let off = json!({ "image": VALKEY_8, "networking": { "external": null, "allowedClients": null } });
-    exposed.change(off).await?;
+    let internal_only = json!({ "image": VALKEY_8, "networking": { "external": null, "allowedClients": null } });
+    exposed.change(internal_only).await?;
     enable_external_access(&mut exposed, &balancers).await?;
 
     // The address quota is exhausted, and none of these changes needs a new address.
@@ -58,20 +58,20 @@ async fn run(context: &TestContext) -> Result<()> {
 /// Enables external access with enough quota for only half of the Services, then raises the quota.
 async fn enable_external_access(exposed: &mut ExposedCluster<'_>, balancers: &Balancers) -> Result<()> {
     let load = InternalLoad::start(exposed).await?;
-    balancers.set_quota(SERVICES / 2);
+    balancers.set_quota(SERVICE_COUNT / 2);
     let external = json!({ "mode": "LoadBalancer", "domain": DOMAIN,
-        "serviceAnnotations": { "example.com/scheme": "internal" }, "loadBalancerSourceRanges": [CLIENTS] });
+        "serviceAnnotations": { "example.com/scheme": "internal" }, "loadBalancerSourceRanges": [CLIENT_CIDR] });
     exposed.apply(json!({ "networking": { "external": external } })).await?;
-    wait_for_addresses(exposed, SERVICES / 2, SERVICES).await?;
+    wait_for_addresses(exposed, SERVICE_COUNT / 2, SERVICE_COUNT).await?;
     check_repeatedly(async || ensure_internal_only(&exposed.cluster).await).await?;
     ensure_reports_waiting(exposed).await?;
-    balancers.set_quota(SERVICES);
+    balancers.set_quota(SERVICE_COUNT);
     exposed.settled().await?;
     for (name, service) in exposed.services().await? {
         let scheme = service.metadata.annotations.unwrap_or_default().remove("example.com/scheme");
         let ranges = service.spec.and_then(|spec| spec.load_balancer_source_ranges).unwrap_or_default();
         ensure!(
-            scheme.as_deref() == Some("internal") && ranges == [CLIENTS],
+            scheme.as_deref() == Some("internal") && ranges == [CLIENT_CIDR],
             "{name}: {scheme:?}, {ranges:?}"
         );
     }
@@ -81,7 +81,7 @@ async fn enable_external_access(exposed: &mut ExposedCluster<'_>, balancers: &Ba
 /// Adds a shard, which gets slots only when its Services have addresses.
 async fn scale_out(exposed: &mut ExposedCluster<'_>, balancers: &Balancers) -> Result<()> {
     exposed.apply(json!({ "shards": 4 })).await?;
-    wait_for_addresses(exposed, SERVICES, SERVICES + 3).await?;
+    wait_for_addresses(exposed, SERVICE_COUNT, SERVICE_COUNT + 3).await?;
     eventually("the new members to run", LIMIT, async || {
         let nodes = exposed.cluster.check().await?.answered().count();
         ensure!(nodes == 8, "{nodes} nodes responded");
@@ -95,27 +95,27 @@ async fn scale_out(exposed: &mut ExposedCluster<'_>, balancers: &Balancers) -> R
     })
     .await?;
     ensure_reports_waiting(exposed).await?;
-    balancers.set_quota(SERVICES + 3);
+    balancers.set_quota(SERVICE_COUNT + 3);
     exposed.settled().await
 }
 
 /// Removes the added shard, and checks that its load balancers, which cost money, are deleted.
 async fn scale_in(exposed: &mut ExposedCluster<'_>) -> Result<()> {
     exposed.change(json!({ "shards": 3 })).await?;
-    wait_for_addresses(exposed, SERVICES, SERVICES).await
+    wait_for_addresses(exposed, SERVICE_COUNT, SERVICE_COUNT).await
 }
 
 async fn wait_for_addresses(exposed: &ExposedCluster<'_>, addresses: usize, services: usize) -> Result<()> {
     eventually(&format!("{addresses} of {services} Services to have an address"), LIMIT, async || {
-        let mut all = exposed.services().await?;
-        all.retain(|_, service| {
+        let mut balancers = exposed.services().await?;
+        balancers.retain(|_, service| {
             service.spec.iter().any(|spec| spec.type_.as_deref() == Some("LoadBalancer"))
         });
-        let assigned = all.values().filter_map(address_of).count();
+        let assigned = balancers.values().filter_map(address_of).count();
         ensure!(
-            (assigned, all.len()) == (addresses, services),
+            (assigned, balancers.len()) == (addresses, services),
             "{assigned} of {:?} have an address",
-            all.keys()
+            balancers.keys()
         );
         Ok(())
     })
@@ -137,7 +137,7 @@ async fn check_repeatedly(mut check: impl AsyncFnMut() -> Result<()>) -> Result<
     let began = Instant::now();
     while began.elapsed() < WATCH_DURATION {
         check().await?;
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
     }
     Ok(())
 }

@@ -60,13 +60,13 @@ async fn with_tls(context: &TestContext) -> Result<()> {
         Plugin::new(context, context.sandbox("runs the plugin")?, &exposed.cluster.namespace).await?;
     point_domain_at_workers(&exposed)?;
     exposed.certify_domain().await?;
-    let off = json!({ "networking": { "external": null, "discovery": null, "allowedClients": null } });
-    exposed.change(off.clone()).await?;
+    let internal_only = json!({ "networking": { "external": null, "discovery": null, "allowedClients": null } });
+    exposed.change(internal_only.clone()).await?;
 
     let load = InternalLoad::start(&exposed).await?;
-    let on = json!({ "discovery": { "preferredEndpointType": "Hostname" },
+    let node_port_networking = json!({ "discovery": { "preferredEndpointType": "Hostname" },
         "external": { "mode": "NodePort", "domain": DOMAIN } });
-    exposed.change(json!({ "networking": on })).await?;
+    exposed.change(json!({ "networking": node_port_networking })).await?;
     load.verify(&exposed, "external access enabled").await?;
 
     let before = node_ports(&exposed).await?;
@@ -83,7 +83,7 @@ async fn with_tls(context: &TestContext) -> Result<()> {
     ensure!(probed.contains("  0 lost  "), "{probed}");
 
     let load = InternalLoad::start(&exposed).await?;
-    exposed.change(off).await?;
+    exposed.change(internal_only).await?;
     ensure_internal_only(&exposed.cluster).await?;
     exposed.ensure_no_service_is_exposed().await?;
     load.verify(&exposed, "external access disabled").await

@@ -118,13 +118,13 @@ async fn remove_access_and_password(exposed: &mut ExposedCluster<'_>) -> Result<
     ensure_open_nodes(&exposed.cluster, 2).await
 }
 
-async fn kubectl(exposed: &ExposedCluster<'_>, words: &[&str]) -> Result<String> {
-    exposed.context.kubectl(&[words, &["-n", &exposed.cluster.namespace]].concat()).await
+async fn kubectl(exposed: &ExposedCluster<'_>, args: &[&str]) -> Result<String> {
+    exposed.context.kubectl(&[args, &["-n", &exposed.cluster.namespace]].concat()).await
 }
 
-async fn wait_for_reason(cluster: &Cluster, reason: &str, words: &str) -> Result<()> {
+async fn wait_for_reason(cluster: &Cluster, reason: &str, message: &str) -> Result<()> {
     let reported = cluster.wait_for_status(reason, LIMIT, |cr| {
-        cr.status.as_ref().is_some_and(|status| status.reason == reason && status.message.contains(words))
+        cr.status.as_ref().is_some_and(|status| status.reason == reason && status.message.contains(message))
     });
     reported.await.map(drop)
 }

@@ -25,15 +25,15 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const ONE_SEAT: &str = "scenario-one-seat";
 /// The name of a heavily weighted priority level. Seats are allocated by weight, so it leaves the
 /// operator only one.
-const OTHERS: &str = "scenario-others";
+const HEAVY_LEVEL: &str = "scenario-others";
 /// The API server's counter of rejected requests.
-const REJECTED: &str = "apiserver_flowcontrol_rejected_requests_total";
+const REJECTED_METRIC: &str = "apiserver_flowcontrol_rejected_requests_total";
 /// Longer than the Lease duration, so the Lease would expire if renewals had no priority.
 const LIMIT: Duration = Duration::from_mins(2);
 
 async fn run(context: &TestContext) -> Result<()> {
     context.sandbox("throttles the API server")?;
-    remove(&context.client).await?;
+    remove_flow_control(&context.client).await?;
     let leader = operator_install::leader_pod(&context.client).await?;
     let result = async {
         limit_to_one_seat(&context.client).await?;
@@ -48,7 +48,7 @@ async fn run(context: &TestContext) -> Result<()> {
         Ok(())
     };
     let result = result.await;
-    remove(&context.client).await?;
+    remove_flow_control(&context.client).await?;
     result
 }
 
@@ -67,7 +67,7 @@ async fn limit_to_one_seat(client: &Client) -> Result<()> {
         "priorityLevelConfiguration": { "name": ONE_SEAT }, "matchingPrecedence": 1000,
         "rules": [{ "subjects": [account], "resourceRules": [all_resources] }] } });
     let (schemas, levels) = apis(client);
-    for (name, shares) in [(OTHERS, 1000), (ONE_SEAT, 1)] {
+    for (name, shares) in [(HEAVY_LEVEL, 1000), (ONE_SEAT, 1)] {
         levels.create(&PostParams::default(), &serde_json::from_value(level(name, shares))?).await?;
     }
     schemas.create(&PostParams::default(), &serde_json::from_value(schema)?).await?;
@@ -79,14 +79,14 @@ fn apis(client: &Client) -> (Api<FlowSchema>, Api<PriorityLevelConfiguration>) {
 }
 
 /// Removes the flow control objects, including any left by an interrupted run.
-async fn remove(client: &Client) -> Result<()> {
+async fn remove_flow_control(client: &Client) -> Result<()> {
     let is_not_found = |error: &kube::Error| matches!(error, kube::Error::Api(s) if s.is_not_found());
-    let now = DeleteParams::default();
+    let params = DeleteParams::default();
     let (schemas, levels) = apis(client);
     for removed in [
-        schemas.delete(ONE_SEAT, &now).await.map(drop),
-        levels.delete(ONE_SEAT, &now).await.map(drop),
-        levels.delete(OTHERS, &now).await.map(drop),
+        schemas.delete(ONE_SEAT, &params).await.map(drop),
+        levels.delete(ONE_SEAT, &params).await.map(drop),
+        levels.delete(HEAVY_LEVEL, &params).await.map(drop),
     ] {
         removed.or_else(|error| if is_not_found(&error) { Ok(()) } else { Err(error) })?;
     }
@@ -97,7 +97,7 @@ async fn remove(client: &Client) -> Result<()> {
 async fn rejected_requests(context: &TestContext) -> Result<u64> {
     let page = context.kubectl(&["get", "--raw", "/metrics"]).await?;
     let level = format!("priority_level=\"{ONE_SEAT}\"");
-    let samples = page.lines().filter(|line| line.starts_with(REJECTED) && line.contains(&level));
+    let samples = page.lines().filter(|line| line.starts_with(REJECTED_METRIC) && line.contains(&level));
     let values = samples.map(|line| {
         let value = line.rsplit(' ').next().context("a metric sample has no value")?;
         Ok(value.parse::<f64>()?)

@@ -28,25 +28,25 @@ const DETECTION_TIMEOUT: Duration = Duration::from_secs(25);
 async fn run(context: &TestContext) -> Result<()> {
     let cluster = context.cluster(json!({ "shards": 2 })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
-    pause(&cluster).await.context("CLIENT PAUSE")?;
-    too_many_clients(&cluster).await.context("maxclients")?;
+    check_client_pause(&cluster).await.context("CLIENT PAUSE")?;
+    check_too_many_clients(&cluster).await.context("maxclients")?;
     password(context, &cluster).await.context("requirepass")?;
     slots(context, &cluster).await.context("CLUSTER DELSLOTS and CLUSTER RESET")?;
-    too_few_replicas(&cluster).await.context("min-replicas-to-write")?;
-    loss(&cluster).await.context("SHUTDOWN")?;
+    check_too_few_replicas(&cluster).await.context("min-replicas-to-write")?;
+    check_data_loss(&cluster).await.context("SHUTDOWN")?;
     context.clean().await?;
-    missing_secret(context).await.context("the default user without its Secret")
+    check_missing_secret(context).await.context("the default user without its Secret")
 }
 
 /// Waits until the status has this reason, with these words in its message.
-async fn wait_for_reason(cluster: &Cluster, reason: &str, words: &str) -> Result<()> {
+async fn wait_for_reason(cluster: &Cluster, reason: &str, message: &str) -> Result<()> {
     let is_reported = |cr: &valkey_cluster_operator::api::ValkeyCluster| {
-        cr.status.as_ref().is_some_and(|status| status.reason == reason && status.message.contains(words))
+        cr.status.as_ref().is_some_and(|status| status.reason == reason && status.message.contains(message))
     };
     cluster.wait_for_status(reason, DETECTION_TIMEOUT, is_reported).await.map(drop)
 }
 
-async fn healthy(cluster: &Cluster) -> Result<()> {
+async fn wait_until_healthy(cluster: &Cluster) -> Result<()> {
     wait_for_reason(cluster, "ClusterHealthy", "").await
 }
 
@@ -61,28 +61,28 @@ async fn wait_for_warning(context: &TestContext, cluster: &Cluster, reason: &str
     .await
 }
 
-async fn pause(cluster: &Cluster) -> Result<()> {
+async fn check_client_pause(cluster: &Cluster) -> Result<()> {
     let mut server = Server::primary(cluster, 0).await?;
     server.call(&["CLIENT", "PAUSE", "45000", "WRITE"]).await?;
     wait_for_reason(cluster, "WritesPaused", "client unpause").await?;
     server.call(&["CLIENT", "UNPAUSE"]).await?;
-    healthy(cluster).await
+    wait_until_healthy(cluster).await
 }
 
-async fn too_many_clients(cluster: &Cluster) -> Result<()> {
+async fn check_too_many_clients(cluster: &Cluster) -> Result<()> {
     let mut server = Server::primary(cluster, 0).await?;
     server.call(&["CONFIG", "SET", "maxclients", "1"]).await?;
     server.call(&["CLIENT", "KILL", "USER", "_operator"]).await?;
     wait_for_reason(cluster, "TooManyClients", "max number of clients").await?;
     server.call(&["CONFIG", "SET", "maxclients", "10000"]).await?;
-    healthy(cluster).await
+    wait_until_healthy(cluster).await
 }
 
 async fn password(context: &TestContext, cluster: &Cluster) -> Result<()> {
     Server::primary(cluster, 0).await?.call(&["CONFIG", "SET", "requirepass", "by-hand"]).await?;
     wait_for_warning(context, cluster, "PasswordUndone").await?;
     Server::primary(cluster, 0).await?.call(&["PING"]).await?;
-    healthy(cluster).await
+    wait_until_healthy(cluster).await
 }
 
 async fn slots(context: &TestContext, cluster: &Cluster) -> Result<()> {
@@ -96,32 +96,32 @@ async fn slots(context: &TestContext, cluster: &Cluster) -> Result<()> {
     .await?;
     ensure!(value.text() == Some("kept"), "the key's value changed to {value:?}");
     wait_for_warning(context, cluster, "SlotsRestored").await?;
-    healthy(cluster).await?;
+    wait_until_healthy(cluster).await?;
     second.call(&["CLUSTER", "RESET"]).await?;
     eventually("the node to serve again", LIMIT, async || second.call(&["SET", &new_key, "1"]).await).await?;
     cluster.wait_healthy(2, 0, LIMIT).await?;
-    healthy(cluster).await
+    wait_until_healthy(cluster).await
 }
 
-async fn too_few_replicas(cluster: &Cluster) -> Result<()> {
+async fn check_too_few_replicas(cluster: &Cluster) -> Result<()> {
     cluster.change(json!({ "shards": 2, "config": { "min-replicas-to-write": "1" } })).await?;
     wait_for_reason(cluster, "TooFewReplicas", "NOREPLICAS").await?;
     cluster.change(json!({ "shards": 2 })).await?;
-    healthy(cluster).await
+    wait_until_healthy(cluster).await
 }
 
-async fn loss(cluster: &Cluster) -> Result<()> {
+async fn check_data_loss(cluster: &Cluster) -> Result<()> {
     let reply = Server::primary(cluster, 1).await?.attempt(&["SHUTDOWN", "NOSAVE", "NOW"]).await;
     ensure!(reply.is_err(), "the server should have exited, but replied {reply:?}");
     let records_loss = |cr: &valkey_cluster_operator::api::ValkeyCluster| {
-        let healthy = cr.status.as_ref().filter(|status| status.reason == "ClusterHealthy");
-        healthy.and_then(|status| status.last_loss.as_ref()).is_some_and(|loss| loss.slots == "8192-16383")
+        let healthy_status = cr.status.as_ref().filter(|status| status.reason == "ClusterHealthy");
+        healthy_status.and_then(|status| status.last_loss.as_ref()).is_some_and(|loss| loss.slots == "8192-16383")
     };
     cluster.wait_for_status("a healthy status that records the loss", LIMIT, records_loss).await.map(drop)
 }
 
 /// Replaces all members while the `default` user's password Secret is missing.
-async fn missing_secret(context: &TestContext) -> Result<()> {
+async fn check_missing_secret(context: &TestContext) -> Result<()> {
     let namespace = context.namespace().await?;
     context
         .kubectl(&["create", "secret", "generic", "logins", "-n", &namespace, "--from-literal=default=alpha"])

@@ -30,17 +30,17 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 /// The maximum write gap, the same as for any crash.
 const GAP: Duration = Duration::from_millis(250);
 /// The maximum write gap if the standby has to act. It first gives the leader 0.3 s.
-const STANDBY_GAP: Duration = Duration::from_millis(700);
+const MAX_STANDBY_GAP: Duration = Duration::from_millis(700);
 /// The maximum write gap with Valkey's own election, which starts after the node timeout.
-const ELECTION_GAP: Duration = Duration::from_millis(NODE_TIMEOUT_MS as u64 + 3000);
+const MAX_ELECTION_GAP: Duration = Duration::from_millis(NODE_TIMEOUT_MS as u64 + 3000);
 /// How long to wait for the Lease to expire before killing servers.
 const LEASE_EXPIRY: Duration = Duration::from_secs(14);
 /// Interval between two failures.
 const KILL_INTERVAL: Duration = Duration::from_secs(3);
 /// How long etcd is suspended, and how long it runs in between.
-const PULSE: Duration = Duration::from_millis(700);
+const ETCD_STALL: Duration = Duration::from_millis(700);
 /// The number of times that etcd is suspended.
-const PULSES: usize = 20;
+const ETCD_STALL_COUNT: usize = 20;
 
 async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.sandbox("stops parts of the control plane")?;
@@ -110,12 +110,12 @@ async fn slow_etcd(context: &TestContext, sandbox: &Sandbox, cluster: &Cluster) 
     let primary = cluster.primary_of(0).await?;
     let replica = cluster.replica_of(1, &cluster.primary_of(1).await?).await?;
     let report = outage_report::measure_fault(context, cluster, (3, 1), "etcd is slow", async |_| {
-        for pulse in 0..PULSES {
+        for stall in 0..ETCD_STALL_COUNT {
             let hung = suspend_component(sandbox, "etcd")?;
-            tokio::time::sleep(PULSE).await;
+            tokio::time::sleep(ETCD_STALL).await;
             hung.repair()?;
-            tokio::time::sleep(PULSE).await;
-            match pulse {
+            tokio::time::sleep(ETCD_STALL).await;
+            match stall {
                 3 => kill_server(context, cluster, &primary).await?,
                 6 => cluster.delete_pod(&replica).await?,
                 _ => {}
@@ -157,7 +157,7 @@ async fn kill_leader_and_primary(context: &TestContext, cluster: &Cluster) -> Re
         operator_install::scale_operator(&context.client, 2).await?;
     }
     let gap = median(gaps);
-    ensure!(gap <= context.bound(STANDBY_GAP), "writes stalled for {gap:?}");
+    ensure!(gap <= context.bound(MAX_STANDBY_GAP), "writes stalled for {gap:?}");
     Ok(())
 }
 
@@ -177,6 +177,6 @@ async fn no_operator(context: &TestContext, cluster: &Cluster) -> Result<()> {
     // Restore two operators for the next scenario, whatever the result.
     operator_install::scale_operator(&context.client, 2).await?;
     let gap = result?.gap();
-    ensure!(gap <= context.bound(ELECTION_GAP), "writes stalled for {gap:?}");
+    ensure!(gap <= context.bound(MAX_ELECTION_GAP), "writes stalled for {gap:?}");
     Ok(())
 }

@@ -41,7 +41,7 @@ const ENDLESS_SCRIPT: &str = "while true do end";
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// A user that can re-enable the operator's user, which this scenario disables. The operator ignores
 /// users whose names start with an underscore.
-const HELPER: &str = "_helper";
+const RESCUE_USER: &str = "_helper";
 /// The total number of keys, and the value size in bytes. The values are too short to be compressed.
 const KEYS: (usize, usize) = (100_000, 20);
 /// A new replica's loading delay per key, in microseconds. Loading takes 20 s in total, and the replica
@@ -62,7 +62,7 @@ async fn run(context: &TestContext) -> Result<()> {
     load.mark("degraded");
     let server = running_server(context, &cluster, &slow).await?;
     let script = begin_script(&cluster, &busy).await?;
-    let mut helper = disable_operator(&cluster, &locked).await?;
+    let mut rescue_connection = disable_operator_user(&cluster, &locked).await?;
     let expected_messages =
         [(&slow, "slow responses"), (&busy, "busy with a script"), (&locked, "failed to authenticate")];
     let reported = cluster.wait_for_status("all three servers to be reported", LIMIT, |cr| {
@@ -76,7 +76,7 @@ async fn run(context: &TestContext) -> Result<()> {
     load.mark("recovered");
     let recovered_at = Instant::now();
     let status = cluster.get().await?.status.unwrap_or_default();
-    helper.call(&["ACL", "SETUSER", OPERATOR_USER, "on"], REPLY_TIMEOUT).await?;
+    rescue_connection.call(&["ACL", "SETUSER", OPERATOR_USER, "on"], REPLY_TIMEOUT).await?;
     open(&cluster, &busy).await?.call(&["SCRIPT", "KILL"], REPLY_TIMEOUT).await?;
     drop(script);
     let took = took?;
@@ -182,14 +182,14 @@ async fn begin_script(cluster: &Cluster, pod: &str) -> Result<tokio::task::JoinH
 
 /// Disables the operator's ACL user, as an administrator might by mistake. Returns a connection that
 /// can re-enable it.
-async fn disable_operator(cluster: &Cluster, pod: &str) -> Result<Connection> {
+async fn disable_operator_user(cluster: &Cluster, pod: &str) -> Result<Connection> {
     let at = cluster.address(pod).await?;
     let mut connection = Connection::open(&cluster.access().await?, at, REPLY_TIMEOUT).await?;
-    let user = ["ACL", "SETUSER", HELPER, "on", "nopass", "+acl|setuser", "+client|kill"];
+    let create_user = ["ACL", "SETUSER", RESCUE_USER, "on", "nopass", "+acl|setuser", "+client|kill"];
     // Otherwise the operator would use an open connection to re-enable its user.
     let disconnect = ["CLIENT", "KILL", "USER", OPERATOR_USER];
     let commands: [&[&str]; 4] =
-        [&user, &["AUTH", HELPER, "none"], &["ACL", "SETUSER", OPERATOR_USER, "off"], &disconnect];
+        [&create_user, &["AUTH", RESCUE_USER, "none"], &["ACL", "SETUSER", OPERATOR_USER, "off"], &disconnect];
     for answer in connection.pipeline(&commands, REPLY_TIMEOUT).await? {
         ensure!(answer.error().is_none(), "{pod}: {:?}", answer.error());
     }

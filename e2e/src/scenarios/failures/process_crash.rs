@@ -36,7 +36,7 @@ const GAP: Duration = Duration::from_millis(250);
 /// Timeout for a healthy server's reply.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Gives the server a new epoch, which makes it rewrite `nodes.conf`.
-const BUMP: [&str; 2] = ["CLUSTER", "BUMPEPOCH"];
+const BUMP_EPOCH: [&str; 2] = ["CLUSTER", "BUMPEPOCH"];
 /// An argument size in bytes that exceeds the servers' memory limit.
 const OVERSIZED_BYTES: usize = 400 << 20;
 
@@ -179,8 +179,8 @@ async fn crash(
             match failure {
                 Failure::Killed => kill_server(context, cluster, &name).await?,
                 Failure::ForceDeleted => {
-                    let now = DeleteParams::default().grace_period(0);
-                    cluster.pod_api().delete(&name, &now).await?;
+                    let force = DeleteParams::default().grace_period(0);
+                    cluster.pod_api().delete(&name, &force).await?;
                 }
                 Failure::OutOfMemory => out_of_memory(cluster, &name).await?,
                 Failure::DiskFull => fill_disk(context, cluster, (shard, &name)).await?,
@@ -206,17 +206,17 @@ async fn fill_disk(context: &TestContext, cluster: &Cluster, (shard, name): (u16
     let addr = cluster.address(name).await?;
     let mut connection = Connection::open(&cluster.open_access(), addr, REPLY_TIMEOUT).await?;
     // The connection drops when the server exits.
-    let Ok(answer) = connection.call(&BUMP, REPLY_TIMEOUT).await else { return Ok(()) };
+    let Ok(reply) = connection.call(&BUMP_EPOCH, REPLY_TIMEOUT).await else { return Ok(()) };
     ensure!(
-        answer.text().is_some_and(|text| text.starts_with("STILL")),
-        "{name} should exit when it cannot save nodes.conf, but replied {answer:?}"
+        reply.text().is_some_and(|text| text.starts_with("STILL")),
+        "{name} should exit when it cannot save nodes.conf, but replied {reply:?}"
     );
     // The server already has the highest epoch, so bump another node's epoch to make it save the file.
     let other = cluster.address(&cluster.primary_of((shard + 1) % 3).await?).await?;
-    Connection::open(&cluster.open_access(), other, REPLY_TIMEOUT).await?.call(&BUMP, REPLY_TIMEOUT).await?;
+    Connection::open(&cluster.open_access(), other, REPLY_TIMEOUT).await?.call(&BUMP_EPOCH, REPLY_TIMEOUT).await?;
     eventually("the server with the full disk to exit", LIMIT, async || {
-        let answer = connection.call(&["PING"], REPLY_TIMEOUT).await;
-        ensure!(answer.is_err(), "{name} answers {answer:?}");
+        let reply = connection.call(&["PING"], REPLY_TIMEOUT).await;
+        ensure!(reply.is_err(), "{name} answers {reply:?}");
         Ok(())
     })
     .await

@@ -119,13 +119,13 @@ async fn lose_worker(
     wait_until_observed(context, &cluster).await?;
     let failovers = Failovers::snapshot(&cluster).await?;
     let mut fault = None;
-    let after = outage_report::measure_fault(context, &cluster, (3, replicas), &what, async |_| {
+    let outage = outage_report::measure_fault(context, &cluster, (3, replicas), &what, async |_| {
         fault = Some(loss.cause(sandbox, &worker)?);
         wait_for_new_primary(&cluster, shard, &primary).await?;
         failovers.ensure_forced(&primary).await
     })
     .await?;
-    after.nothing_lost_but_last_writes()?;
+    outage.nothing_lost_but_last_writes()?;
     let before = active_pods(&cluster).await?;
     fault.context("the fault was never injected")?.repair()?;
     wait_for_worker(context, &worker).await?;
@@ -135,7 +135,7 @@ async fn lose_worker(
     ensure!(changed.is_empty(), "Pods changed after {worker} returned: {}", changed.join(", "));
     cluster.ready(Instant::now(), LIMIT).await?;
     context.clean().await?;
-    Ok((after.gap(), after.under_replicated_time))
+    Ok((outage.gap(), outage.under_replicated_time))
 }
 
 /// Creates a cluster whose node timeout is at least the allowed write gap, so that a failover that
@@ -178,7 +178,7 @@ async fn partition_briefly(context: &TestContext, sandbox: &Sandbox) -> Result<(
     let what = "one worker is briefly partitioned";
     let cluster = formed_cluster(context, 1).await?;
     let worker = workers_without_leader(context).await?.pop().context("at least two workers are needed")?;
-    let after = outage_report::measure_fault(context, &cluster, (3, 1), what, async |load| {
+    let outage = outage_report::measure_fault(context, &cluster, (3, 1), what, async |load| {
         let partition = partition_worker(sandbox, &worker)?;
         tokio::time::sleep(BRIEF_OUTAGE).await;
         partition.repair()?;
@@ -186,8 +186,8 @@ async fn partition_briefly(context: &TestContext, sandbox: &Sandbox) -> Result<(
         Ok(())
     })
     .await?;
-    after.nothing_lost_but_last_writes()?;
-    let gap = returns::gap_since_return(&after.report)?;
+    outage.nothing_lost_but_last_writes()?;
+    let gap = returns::gap_since_return(&outage.report)?;
     context.say(format_args!("{what}: longest gap {gap:?} after the worker returned"));
     ensure!(
         gap <= context.bound(write_load::GAP),

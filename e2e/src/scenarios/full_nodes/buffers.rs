@@ -12,7 +12,7 @@ use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
 
 /// The memory limit of the servers.
-const MEMORY: &str = "128Mi";
+const MEMORY_LIMIT: &str = "128Mi";
 /// The size of each write or message, in bytes.
 const PAYLOAD_BYTES: usize = 100_000;
 /// Enough writes or messages to exceed the memory limit.
@@ -22,7 +22,7 @@ const SUBSCRIBERS: usize = 6;
 
 /// Suspends the replica while the primary receives writes.
 pub(super) async fn slow_replica(trial: &Trial<'_>) -> Result<()> {
-    let (cluster, before) = partly_filled(trial, spec_with_memory_limit(1, 1, MEMORY)).await?;
+    let (cluster, before) = partly_filled(trial, spec_with_memory_limit(1, 1, MEMORY_LIMIT)).await?;
     let name = cluster.primary_of(0).await?;
     let mut primary = Server::of_pod(&cluster, &name).await?;
     let replica = running_server(trial.context, &cluster, &cluster.replica_of(0, &name).await?).await?;
@@ -35,7 +35,7 @@ pub(super) async fn slow_replica(trial: &Trial<'_>) -> Result<()> {
 /// Publishes to subscribers that read nothing.
 pub(super) async fn slow_subscribers(trial: &Trial<'_>, version: &str) -> Result<()> {
     let spec = with_field(
-        &spec_with_memory_limit(1, 0, MEMORY),
+        &spec_with_memory_limit(1, 0, MEMORY_LIMIT),
         "image",
         format!("docker.io/valkey/valkey:{version}"),
     );
@@ -55,7 +55,7 @@ pub(super) async fn slow_subscribers(trial: &Trial<'_>, version: &str) -> Result
 
 /// Writes while a `MONITOR` client reads nothing. Rejecting `MONITOR` is also acceptable.
 pub(super) async fn slow_monitor(trial: &Trial<'_>) -> Result<()> {
-    let (cluster, before) = partly_filled(trial, spec_with_memory_limit(1, 0, MEMORY)).await?;
+    let (cluster, before) = partly_filled(trial, spec_with_memory_limit(1, 0, MEMORY_LIMIT)).await?;
     let mut monitor = Server::primary(&cluster, 0).await?;
     monitor.attempt(&["MONITOR"]).await?;
     flood(&mut Server::primary(&cluster, 0).await?, "SET").await?;

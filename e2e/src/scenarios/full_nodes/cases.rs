@@ -17,7 +17,7 @@ use crate::harness::results::Skipped;
 
 /// The environment variable that selects cases: `all`, or comma-separated patterns. A pattern is a
 /// subset of the words in a case name, such as `restart-1Gi`.
-const CASES: &str = "CASES";
+const CASES_ENV_VAR: &str = "CASES";
 /// The default timeout for each wait in a case. On a busy machine, a key-by-key scale-in takes up to
 /// 100 s.
 pub(crate) const LIMIT: Duration = Duration::from_mins(3);
@@ -65,15 +65,15 @@ impl Case for FnCase {
 }
 
 /// Runs the selected cases. The error lists every case that failed.
-pub(crate) async fn run_selected(context: &TestContext, all: &[impl Case]) -> Result<()> {
-    let patterns = std::env::var(CASES).ok();
+pub(crate) async fn run_selected(context: &TestContext, cases: &[impl Case]) -> Result<()> {
+    let patterns = std::env::var(CASES_ENV_VAR).ok();
     let is_selected = |case: &&_| match &patterns {
         Some(patterns) => matches_patterns(&Case::name(*case), patterns),
         None => context.suite == Suite::Full || Case::is_quick(*case),
     };
-    let selected: Vec<_> = all.iter().filter(is_selected).collect();
-    let names: Vec<String> = all.iter().map(Case::name).collect();
-    ensure!(!selected.is_empty(), "{CASES} selects no case; there are: {}", names.join(", "));
+    let selected: Vec<_> = cases.iter().filter(is_selected).collect();
+    let names: Vec<String> = cases.iter().map(Case::name).collect();
+    ensure!(!selected.is_empty(), "{CASES_ENV_VAR} selects no case; there are: {}", names.join(", "));
     let mut failures = Vec::new();
     for case in &selected {
         if let Err(error) = run_and_report(context, *case).await {
@@ -92,8 +92,8 @@ pub(crate) async fn run_selected(context: &TestContext, all: &[impl Case]) -> Re
 
 /// Whether any pattern consists only of words from `name`.
 fn matches_patterns(name: &str, patterns: &str) -> bool {
-    let is_word = |word| name.split('-').any(|own| own == word);
-    patterns.split(',').any(|pattern| pattern == "all" || pattern.split('-').all(is_word))
+    let is_in_name = |word| name.split('-').any(|own| own == word);
+    patterns.split(',').any(|pattern| pattern == "all" || pattern.split('-').all(is_in_name))
 }
 
 /// Runs one case, prints its summary line, and removes its cluster.

@@ -129,7 +129,7 @@ pub(super) async fn long_partition(trial: &Trial<'_>) -> Result<()> {
     tokio::time::sleep(LONG_PARTITION).await;
     partition.repair()?;
     let returned_at = Instant::now();
-    let ended = eventually("the deleted Pods' servers to exit", EXIT_TIMEOUT, async || {
+    let exit_time = eventually("the deleted Pods' servers to exit", EXIT_TIMEOUT, async || {
         // SIGCONT has no effect on a running process, and fails if the process has exited.
         let running = servers.iter().filter(|s| sandbox.signal_running(s, Signal::SIGCONT).is_ok()).count();
         ensure!(running == 0, "{running} of {} servers are still running", servers.len());
@@ -138,6 +138,6 @@ pub(super) async fn long_partition(trial: &Trial<'_>) -> Result<()> {
     .await;
     // The next case needs the worker, whatever the result.
     wait_for_worker(context, &worker).await.context("after the partition")?;
-    trial.note(format_args!("servers exited after {:.1} s", ended?.as_secs_f64()));
+    trial.note(format_args!("servers exited after {:.1} s", exit_time?.as_secs_f64()));
     trial.ends_with_keys(&cluster, before).await
 }

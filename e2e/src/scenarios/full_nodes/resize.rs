@@ -67,7 +67,7 @@ async fn operator_killed(trial: &Trial<'_>) -> Result<()> {
         async |operator| {
             let (cluster, data) = full_cache(trial).await?;
             let kill = async || {
-                operator.kill_repeatedly(3, Duration::from_secs(2)).await.map(|when| trial.note(when))
+                operator.kill_repeatedly(3, Duration::from_secs(2)).await.map(|kill_times| trial.note(kill_times))
             };
             grow(trial, &cluster, &data, 0, kill).await
         },
@@ -80,8 +80,8 @@ async fn full_worker(trial: &Trial<'_>) -> Result<()> {
     let workers = cluster.workers().await?;
     let worker = workers.values().next().context("no Pod has a worker")?;
     reserve_memory(trial, &cluster, worker).await?;
-    let stuck = workers.values().filter(|other| *other == worker).count();
-    grow(trial, &cluster, &data, stuck, async || Ok(())).await
+    let unresizable = workers.values().filter(|other| *other == worker).count();
+    grow(trial, &cluster, &data, unresizable, async || Ok(())).await
 }
 
 /// Creates a nearly full cache. It sets `purgeKeysOnRebalance`, so a resize that is mistaken for a
@@ -119,8 +119,8 @@ async fn grow(
     let gone: BTreeSet<String> = &pods - &cluster.uids().await?;
     ensure!(gone.len() == replaced, "{} Pods were replaced instead of {replaced}", gone.len());
     for pod in cluster.addresses().await?.into_keys() {
-        let found = Server::of_pod(cluster, &pod).await?.info(["maxmemory", "evicted_keys"]).await?;
-        ensure!(found == [NEW_MAXMEMORY, 0], "{pod} has unexpected maxmemory or evicted_keys: {found:?}");
+        let memory_info = Server::of_pod(cluster, &pod).await?.info(["maxmemory", "evicted_keys"]).await?;
+        ensure!(memory_info == [NEW_MAXMEMORY, 0], "{pod} has unexpected maxmemory or evicted_keys: {memory_info:?}");
     }
     let left = count_keys(cluster).await?;
     ensure!(left >= keys, "{left} of {keys} keys are left");
@@ -129,8 +129,8 @@ async fn grow(
         return Ok(());
     }
     let events = ["get", "events", "-n", &trial.namespace, "--field-selector=reason=ResizeFailed"];
-    let why = trial.context.kubectl(&[&events[..], &["-o=jsonpath={.items[0].message}"]].concat()).await?;
-    trial.note(why);
+    let failure_message = trial.context.kubectl(&[&events[..], &["-o=jsonpath={.items[0].message}"]].concat()).await?;
+    trial.note(failure_message);
     Ok(())
 }
 

@@ -111,7 +111,7 @@ const fn row(
 
 impl Row {
     /// Returns the words of the row's name, one per parameter.
-    fn words(&self) -> [String; 5] {
+    fn name_parts(&self) -> [String; 5] {
         let change = match self.change {
             Restart => "restart",
             Drain => "drain",
@@ -131,14 +131,14 @@ impl Row {
             Cache => "cache",
             Store => "store",
         };
-        let line = self.version.rsplit_once('.').map_or(self.version, |(line, _)| line);
-        [change, self.limit, &values, usage, line].map(str::to_owned)
+        let minor_version = self.version.rsplit_once('.').map_or(self.version, |(minor_version, _)| minor_version);
+        [change, self.limit, &values, usage, minor_version].map(str::to_owned)
     }
 }
 
 impl fmt::Display for Row {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.words().join("-"))
+        f.write_str(&self.name_parts().join("-"))
     }
 }
 
@@ -151,10 +151,10 @@ mod tests {
     #[test]
     fn rows_cover_all_parameter_pairs() {
         let choices = [7, 2, 4, 2, 3];
-        let rows = PAIRWISE.map(|row| row.words());
+        let rows = PAIRWISE.map(|row| row.name_parts());
         for first in 0..choices.len() {
-            let found: BTreeSet<_> = rows.iter().map(|row| &row[first]).collect();
-            assert_eq!(found.len(), choices[first], "{found:?}");
+            let distinct: BTreeSet<_> = rows.iter().map(|row| &row[first]).collect();
+            assert_eq!(distinct.len(), choices[first], "{distinct:?}");
             for second in 0..first {
                 let pairs: BTreeSet<_> = rows.iter().map(|row| (&row[first], &row[second])).collect();
                 assert_eq!(pairs.len(), choices[first] * choices[second], "{pairs:?}");

@@ -71,16 +71,16 @@ impl<'a> Trial<'a> {
 
     /// Checks that the cluster fully recovers, with identical copies and exactly `expected` keys.
     pub(super) async fn ends_with_keys(&self, cluster: &Cluster, expected: i64) -> Result<()> {
-        let found = self.settled_keys(cluster).await?;
-        ensure!(found == expected, "expected {expected} keys, found {found}");
+        let keys = self.settled_keys(cluster).await?;
+        ensure!(keys == expected, "expected {expected} keys, found {keys}");
         Ok(())
     }
 
     /// Checks that a cache fully recovers with identical copies and was not emptied. It must hold at
     /// least half of `capacity`, which is given in keys.
     pub(super) async fn ends_as_cache(&self, cluster: &Cluster, capacity: i64) -> Result<()> {
-        let found = self.settled_keys(cluster).await?;
-        ensure!(found >= capacity / 2, "the cache holds only {found} keys but can fit {capacity}");
+        let keys = self.settled_keys(cluster).await?;
+        ensure!(keys >= capacity / 2, "the cache holds only {keys} keys but can fit {capacity}");
         Ok(())
     }
 

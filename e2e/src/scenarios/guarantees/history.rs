@@ -35,18 +35,18 @@ impl History {
 
     /// Describes each primary that acknowledged a write sent after its successor's first write.
     pub(super) fn second_writers(&self) -> Vec<String> {
-        let mut found = Vec::new();
+        let mut violations = Vec::new();
         let mut terms: Vec<_> = self.terms.iter().collect();
         terms.sort_by_key(|(_, writes)| writes.iter().map(|write| write.acknowledged).min());
         for (index, (old, old_writes)) in terms.iter().enumerate() {
             for (new, new_writes) in terms.iter().skip(index + 1) {
                 let late = count_late_writes(old_writes, new_writes);
                 if late > 0 {
-                    found.push(format!("{} acknowledged {late} writes after {} took over", old.pod, new.pod));
+                    violations.push(format!("{} acknowledged {late} writes after {} took over", old.pod, new.pod));
                 }
             }
         }
-        found
+        violations
     }
 }
 

@@ -29,7 +29,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 /// The shard and replica counts of each cluster.
 const SHAPES: [(u16, u16); 3] = [(1, 1), (1, 2), (3, 1)];
 /// The environment variable that sets how long to keep starting new rounds.
-const MINUTES: &str = "MINUTES";
+const MINUTES_ENV_VAR: &str = "MINUTES";
 /// Enough for about ten rounds.
 const DEFAULT_MINUTES: u64 = 10;
 /// Delays between the two faults, in milliseconds. They range from no time to react to more than the 20
@@ -66,8 +66,8 @@ async fn run(context: &TestContext) -> Result<()> {
 }
 
 fn duration() -> Result<Duration> {
-    let Ok(text) = std::env::var(MINUTES) else { return Ok(Duration::from_mins(DEFAULT_MINUTES)) };
-    text.parse().map(Duration::from_mins).with_context(|| format!("{MINUTES}={text} is not a whole number"))
+    let Ok(text) = std::env::var(MINUTES_ENV_VAR) else { return Ok(Duration::from_mins(DEFAULT_MINUTES)) };
+    text.parse().map(Duration::from_mins).with_context(|| format!("{MINUTES_ENV_VAR}={text} is not a whole number"))
 }
 
 /// Runs one round, and returns a summary line with the faults and the write counts.
@@ -91,14 +91,14 @@ async fn run_round(
     try_join_all(safe_clusters.iter().map(|safe_cluster| safe_cluster.recover(context)))
         .await
         .context(faults.clone())?;
-    let mut parts = vec![faults, format!("healthy after {} s", repaired.elapsed().as_secs())];
+    let mut summaries = vec![faults, format!("healthy after {} s", repaired.elapsed().as_secs())];
     let mut violations = Vec::new();
     for safe_cluster in safe_clusters {
         let verdict = safe_cluster.verify().await?;
-        parts.push(verdict.counts);
+        summaries.push(verdict.counts);
         violations.extend(verdict.violations);
     }
-    let report = parts.join("; ");
+    let report = summaries.join("; ");
     ensure!(violations.is_empty(), "{} ({report})", violations.join("; "));
     Ok(report)
 }

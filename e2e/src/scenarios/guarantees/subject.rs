@@ -24,7 +24,7 @@ use crate::scenarios::transfer::steps::{condition, patch};
 const RECOVERY_TIMEOUT: Duration = Duration::from_mins(5);
 /// The annotation that lets a user restore the confirmed writes instead of keeping a stale primary's
 /// data.
-const REFILL: &str = "valkey.io/refill";
+const REFILL_ANNOTATION: &str = "valkey.io/refill";
 
 /// The cluster under test, with all the writes that it has confirmed so far.
 pub(super) struct SafeCluster {
@@ -86,8 +86,8 @@ impl SafeCluster {
             let cr = self.cluster.get().await?;
             self.consent_to_refill(context, &cr).await?;
             for name in ["Ready", CONTINUOUS_BACKUP_READY] {
-                let found = condition(&cr, name).with_context(|| format!("{name} is missing or outdated"))?;
-                ensure!(found.status == "True", "{name} is {}: {}", found.status, found.message);
+                let current = condition(&cr, name).with_context(|| format!("{name} is missing or outdated"))?;
+                ensure!(current.status == "True", "{name} is {}: {}", current.status, current.message);
             }
             for (shard, writers) in self.writers.iter().enumerate() {
                 ensure!(writers.has_confirmation_since(began), "shard {shard} confirms no writes");
@@ -100,13 +100,13 @@ impl SafeCluster {
     /// Sets the annotation that the status suggests, as a user would.
     async fn consent_to_refill(&self, context: &TestContext, cr: &ValkeyCluster) -> Result<()> {
         let Some(status) = &cr.status else { return Ok(()) };
-        let Some((_, rest)) = status.message.split_once(&format!("{REFILL}=")) else { return Ok(()) };
+        let Some((_, rest)) = status.message.split_once(&format!("{REFILL_ANNOTATION}=")) else { return Ok(()) };
         let node: String = rest.chars().take_while(char::is_ascii_hexdigit).collect();
-        if cr.annotations().get(REFILL) == Some(&node) {
+        if cr.annotations().get(REFILL_ANNOTATION) == Some(&node) {
             return Ok(());
         }
-        context.say(format_args!("{}: setting {REFILL}={node}", self.cluster.name));
-        patch(&self.cluster, json!({ "metadata": { "annotations": { REFILL: node } } })).await
+        context.say(format_args!("{}: setting {REFILL_ANNOTATION}={node}", self.cluster.name));
+        patch(&self.cluster, json!({ "metadata": { "annotations": { REFILL_ANNOTATION: node } } })).await
     }
 
     /// Stops the clients and verifies their writes, along with those confirmed in earlier rounds.

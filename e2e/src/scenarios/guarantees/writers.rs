@@ -29,7 +29,7 @@ const DISCOVERY_INTERVAL: Duration = Duration::from_secs(2);
 /// Timeout for connecting and for each reply.
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// The `WAITAOF` timeout in milliseconds. It must be less than [`TIMEOUT`].
-const CONFIRMATION_MS: &str = "2000";
+const WAITAOF_TIMEOUT_MS: &str = "2000";
 
 /// The running clients, which stop when this is dropped.
 pub(super) struct Writers {
@@ -125,7 +125,7 @@ impl Client {
         if !self.is_durable {
             return Ok(PAUSE);
         }
-        let reply = node.call(&["WAITAOF", "0", "1", CONFIRMATION_MS], TIMEOUT).await?;
+        let reply = node.call(&["WAITAOF", "0", "1", WAITAOF_TIMEOUT_MS], TIMEOUT).await?;
         let copies = reply.items().and_then(|counts| counts.last()?.number());
         if copies > Some(0) {
             lock(&self.history).confirmed.insert(value, sent);

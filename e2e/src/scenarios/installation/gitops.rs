@@ -46,8 +46,8 @@ async fn nothing_is_pruned(context: &TestContext, cluster: &Cluster) -> Result<(
     let kinds = "pods,services,configmaps,secrets,poddisruptionbudgets,networkpolicies";
     let tracked = "app.kubernetes.io/instance,app.kubernetes.io/instance!=";
     let columns = "-ocustom-columns=KIND:.kind,NAME:.metadata.name,PARENT:.metadata.ownerReferences[0].name";
-    let found = context.kubectl(&["get", kinds, "-n", &cluster.namespace, "-l", tracked, columns]).await?;
-    ensure!(found.contains("Service") && !found.contains("<none>"), "Argo CD would prune:\n{found}");
+    let objects = context.kubectl(&["get", kinds, "-n", &cluster.namespace, "-l", tracked, columns]).await?;
+    ensure!(objects.contains("Service") && !objects.contains("<none>"), "Argo CD would prune:\n{objects}");
     Ok(())
 }
 
@@ -58,8 +58,8 @@ async fn relabelled_operator_is_admitted(context: &TestContext, cluster: &Cluste
     ensure!(pod_labels.values().any(|value| value == "platform"), "the overlay has no effect");
     let policies: Api<NetworkPolicy> = Api::namespaced(context.client.clone(), &cluster.namespace);
     let policy = policies.get(&labels::common_name(&cluster.name)).await?;
-    let client_port = policy.spec.and_then(|spec| spec.ingress?.into_iter().next()?.from);
-    let peers = client_port.context("the policy admits all Pods")?.into_iter();
+    let client_peers = policy.spec.and_then(|spec| spec.ingress?.into_iter().next()?.from);
+    let peers = client_peers.context("the policy admits all Pods")?.into_iter();
     let cross_namespace_peers = peers.filter(|peer| peer.namespace_selector.is_some());
     let mut selectors = cross_namespace_peers.filter_map(|peer| Selector::try_from(peer.pod_selector?).ok());
     ensure!(

@@ -32,7 +32,7 @@ const UID_RANGE: (i64, i64) = (1_000_650_000, 10_000);
 /// The name of the admission policy that simulates OpenShift.
 const POLICY: &str = "scenario-neighbours";
 /// The name of the Windows worker.
-const WINDOWS: &str = "scenario-windows";
+const WINDOWS_WORKER: &str = "scenario-windows";
 
 async fn run(context: &TestContext) -> Result<()> {
     context.sandbox("adds a worker and drains another")?;
@@ -45,7 +45,7 @@ async fn run(context: &TestContext) -> Result<()> {
         add_windows_worker(context).await?;
         let cluster = create_over_restored_service(context, &namespace).await?;
         for (name, pod) in cluster.pods().await? {
-            ensure!(!json!(pod.spec).to_string().contains(WINDOWS), "{name}'s spec mentions {WINDOWS}");
+            ensure!(!json!(pod.spec).to_string().contains(WINDOWS_WORKER), "{name}'s spec mentions {WINDOWS_WORKER}");
         }
         check_compatibility(&cluster).await.context("after the creation")?;
         remove_windows_worker(context).await?;
@@ -62,13 +62,13 @@ async fn run(context: &TestContext) -> Result<()> {
 async fn add_windows_worker(context: &TestContext) -> Result<()> {
     remove_windows_worker(context).await?;
     let capacity = json!({ "cpu": "64", "memory": "256Gi", "pods": "250" });
-    let labels = json!({ "kubernetes.io/os": "windows", "kubernetes.io/hostname": WINDOWS });
+    let labels = json!({ "kubernetes.io/os": "windows", "kubernetes.io/hostname": WINDOWS_WORKER });
     let status = json!({ "capacity": capacity, "allocatable": capacity, "conditions": [{ "type": "Ready", "status": "True" }] });
-    let node = json!({ "metadata": { "name": WINDOWS, "labels": labels }, "status": status });
+    let node = json!({ "metadata": { "name": WINDOWS_WORKER, "labels": labels }, "status": status });
     let nodes = Api::<Node>::all(context.client.clone());
     nodes.create(&PostParams::default(), &serde_json::from_value(node)?).await?;
     eventually("the new worker to accept Pods", LIMIT, async || {
-        let taints = nodes.get(WINDOWS).await?.spec.and_then(|spec| spec.taints).unwrap_or_default();
+        let taints = nodes.get(WINDOWS_WORKER).await?.spec.and_then(|spec| spec.taints).unwrap_or_default();
         ensure!(taints.is_empty(), "the worker still has the taints {taints:?}");
         Ok(())
     })
@@ -76,7 +76,7 @@ async fn add_windows_worker(context: &TestContext) -> Result<()> {
 }
 
 async fn remove_windows_worker(context: &TestContext) -> Result<()> {
-    context.kubectl(&["delete", "node", WINDOWS, "--ignore-not-found"]).await.map(drop)
+    context.kubectl(&["delete", "node", WINDOWS_WORKER, "--ignore-not-found"]).await.map(drop)
 }
 
 /// Creates a cluster with required spread, in a namespace where Velero has restored an earlier
@@ -154,8 +154,8 @@ fn ensure_evictable(pod: &Pod) -> Result<()> {
 /// and GKE Autopilot rejects it.
 fn ensure_not_pinned(pod: &Pod) -> Result<()> {
     let spec = pod.spec.clone().unwrap_or_default();
-    let nodes = spec.affinity.and_then(|a| a.node_affinity);
-    let required = json!(nodes.and_then(|n| n.required_during_scheduling_ignored_during_execution));
+    let node_affinity = spec.affinity.and_then(|a| a.node_affinity);
+    let required = json!(node_affinity.and_then(|n| n.required_during_scheduling_ignored_during_execution));
     let selector = spec.node_selector.unwrap_or_default();
     let names_worker = |text: &str| text.contains("kubernetes.io/hostname") || text.contains("metadata.name");
     ensure!(

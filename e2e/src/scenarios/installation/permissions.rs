@@ -32,7 +32,7 @@ pub(crate) const ACCOUNT: &str = "system:serviceaccount:valkey-operator-system:v
 /// `OwnerReferencesPermissionEnforcement` admission plugin requires them to set owner references.
 const NEVER_AUDITED: [&str; 2] = ["update valkey.io/valkeyclusters/finalizers", "delete /configmaps"];
 /// Permissions that are needed only in rare cases, which no scenario causes reliably.
-const RARE: [(&str, &str); 1] =
+const RARELY_USED: [(&str, &str); 1] =
     [("list /events", "when a Pod has not started after 10 s and its status gives no reason")];
 const LIMIT: Duration = Duration::from_mins(2);
 
@@ -73,7 +73,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let granted = granted();
     audited.within(&granted)?;
     let never_audited: BTreeSet<String> = NEVER_AUDITED.map(str::to_owned).into();
-    let rare: BTreeSet<String> = RARE.map(|(permission, _)| permission.to_owned()).into();
+    let rare: BTreeSet<String> = RARELY_USED.map(|(permission, _)| permission.to_owned()).into();
     ensure!(
         rare.is_subset(&granted),
         "these rare permissions should be granted: {}",
@@ -138,10 +138,10 @@ pub(crate) struct AuditedRequests {
 }
 
 /// A cluster-scoped resource.
-const WORKERS: &str = "nodes";
+const NODES_RESOURCE: &str = "nodes";
 const ALL_NAMESPACES: &str = "(all namespaces)";
 /// The JSON pointer to the sending Pod's UID in an audit event.
-const SENDER: &str = "/user/extra/authentication.kubernetes.io~1pod-uid/0";
+const SENDER_UID_POINTER: &str = "/user/extra/authentication.kubernetes.io~1pod-uid/0";
 
 impl AuditedRequests {
     /// Checks that no request was denied and only `granted` permissions were used.
@@ -197,7 +197,7 @@ impl AuditedRequests {
             return;
         }
         self.requests += 1;
-        if field("/objectRef/resource") != WORKERS {
+        if field("/objectRef/resource") != NODES_RESOURCE {
             let namespace = match field("/objectRef/namespace") {
                 "" => ALL_NAMESPACES,
                 name => name,
@@ -224,7 +224,7 @@ impl AuditedRequests {
 }
 
 fn is_sent_by(event: &Value, pod_uids: &BTreeSet<String>) -> bool {
-    event.pointer(SENDER).and_then(Value::as_str).is_some_and(|uid| pod_uids.contains(uid))
+    event.pointer(SENDER_UID_POINTER).and_then(Value::as_str).is_some_and(|uid| pod_uids.contains(uid))
 }
 
 #[cfg(test)]

@@ -87,8 +87,8 @@ async fn start_cert_manager(context: &TestContext, sandbox: &Sandbox, plugin: &P
 fn with_local_names(values: &str, bucket: &BackupStorage) -> Result<Value> {
     let mut values: Value = serde_saphyr::from_str(values)?;
     let s3 = json!({ "endpoint": bucket.spec.pointer("/s3/endpoint"), "caSecretName": "s3-ca" });
-    let local = json!({ "spec": { "image": "docker.io/valkey/valkey:9.1.2", "backup": { "storage": { "s3": s3 } } } });
-    json_patch::merge(&mut values, &local);
+    let overrides = json!({ "spec": { "image": "docker.io/valkey/valkey:9.1.2", "backup": { "storage": { "s3": s3 } } } });
+    json_patch::merge(&mut values, &overrides);
     Ok(values)
 }
 

@@ -57,11 +57,11 @@ async fn run(context: &TestContext) -> Result<()> {
         formations.iter().any(|f| f.met_directly),
         "the operator should introduce nodes directly instead of relying on gossip"
     );
-    let (answered, started): (Vec<_>, Vec<_>) = formations.iter().map(Formation::durations).unzip();
-    let median = outage_report::median(started);
+    let (since_reply, since_start): (Vec<_>, Vec<_>) = formations.iter().map(Formation::durations).unzip();
+    let median = outage_report::median(since_start);
     context.say(format_args!(
         "median formation time: {:.2} s from the last server's first reply, {:.2} s from its start",
-        outage_report::median(answered).as_secs_f64(),
+        outage_report::median(since_reply).as_secs_f64(),
         median.as_secs_f64()
     ));
     ensure!(
@@ -97,8 +97,8 @@ pub(crate) async fn create_and_check(
     replicas: usize,
 ) -> Result<Formation> {
     let cluster = context.cluster(json!({ "shards": shards, "replicas": replicas })).await?;
-    let (times, ready) =
-        tokio::try_join!(watch(&cluster, shards, replicas), kubectl_wait(context, &cluster))?;
+    let (formation, ready) =
+        tokio::try_join!(measure_formation(&cluster, shards, replicas), kubectl_wait(context, &cluster))?;
     // `kubectl wait` has returned, so check once without retrying.
     let nodes: Vec<_> = cluster.addresses().await?.into_values().collect();
     let check = cluster.check_nodes_once(&nodes).await?;
@@ -119,17 +119,17 @@ pub(crate) async fn create_and_check(
     if (shards, replicas) == (3, 1) {
         check_altered_labels(context, &cluster).await.context("altered labels")?;
     }
-    let (answered, started) = times.durations();
+    let (since_reply, since_start) = formation.durations();
     context.say(format_args!(
         "{shards}x{replicas}: the last server starts after {:.2} s, all answer after {:.2} s, formed {:.2} s later ({:.2} s after the start), Ready after {:.2} s",
-        times.started.as_secs_f64(),
-        times.answered.as_secs_f64(),
-        answered.as_secs_f64(),
-        started.as_secs_f64(),
+        formation.started.as_secs_f64(),
+        formation.answered.as_secs_f64(),
+        since_reply.as_secs_f64(),
+        since_start.as_secs_f64(),
         ready.as_secs_f64()
     ));
     context.clean().await?;
-    Ok(times)
+    Ok(formation)
 }
 
 fn expected(shards: usize, replicas: usize) -> Expected {
@@ -149,10 +149,10 @@ async fn kubectl_wait(context: &TestContext, cluster: &Cluster) -> Result<Durati
 }
 
 /// Polls the servers as soon as they have addresses, until they form one cluster.
-async fn watch(cluster: &Cluster, shards: usize, replicas: usize) -> Result<Formation> {
+async fn measure_formation(cluster: &Cluster, shards: usize, replicas: usize) -> Result<Formation> {
     let members = shards * (1 + replicas);
     let mut answered = BTreeSet::new();
-    let mut times: Option<Duration> = None;
+    let mut all_answered_at: Option<Duration> = None;
     let mut had_low_timeout = false;
     while cluster.applied.elapsed() < LIMIT {
         let addresses: Vec<SocketAddr> = cluster.addresses().await?.into_values().collect();
@@ -161,17 +161,17 @@ async fn watch(cluster: &Cluster, shards: usize, replicas: usize) -> Result<Form
             answered.extend(check.answered().map(|(addr, _, _)| addr));
             let mut timeouts = check.answered().filter_map(|(_, facts, _)| facts.node_timeout_ms);
             had_low_timeout |= timeouts.any(|ms| ms < u64::from(NODE_TIMEOUT_MS));
-            if times.is_none() {
-                times = (answered.len() == members).then(|| cluster.applied.elapsed());
+            if all_answered_at.is_none() {
+                all_answered_at = (answered.len() == members).then(|| cluster.applied.elapsed());
             }
-            if let Some(last) = times
+            if let Some(last_reply) = all_answered_at
                 && check.problems().is_empty()
                 && check.shards().len() == shards
             {
                 let formed = cluster.applied.elapsed();
-                let started = last_start(cluster).await?.min(last);
+                let started = last_start(cluster).await?.min(last_reply);
                 let met_directly = introduced_pairs(cluster).await? >= u64::try_from(members)?;
-                return Ok(Formation { started, answered: last, formed, had_low_timeout, met_directly });
+                return Ok(Formation { started, answered: last_reply, formed, had_low_timeout, met_directly });
             }
         }
         tokio::time::sleep(TICK / 2).await;
@@ -204,8 +204,8 @@ async fn last_start(cluster: &Cluster) -> Result<Duration> {
 }
 
 fn parse_uptime(info: &str) -> Option<Duration> {
-    let lines = info_fields(info);
-    let number = |name: &str| lines.get(name)?.parse::<u64>().ok();
+    let fields = info_fields(info);
+    let number = |name: &str| fields.get(name)?.parse::<u64>().ok();
     let subsecond = Duration::from_micros(number("server_time_usec")? % 1_000_000);
     Some(Duration::from_secs(number("uptime_in_seconds")?) + subsecond)
 }
@@ -278,15 +278,15 @@ async fn check_spread(context: &TestContext, cluster: &Cluster, check: &ClusterC
     let (pods, addresses, workers) =
         (cluster.pods().await?, cluster.addresses().await?, cluster.workers().await?);
     let primaries: Vec<SocketAddr> = check.shards().iter().filter_map(|s| s.primary_addr).collect();
-    let mut load: BTreeMap<&String, usize> = cluster_workers(&workers);
+    let mut primaries_by_worker: BTreeMap<&String, usize> = zero_per_worker(&workers);
     for (pod, worker) in &workers {
         if addresses.get(pod).is_some_and(|a| primaries.contains(a)) {
-            *load.entry(worker).or_default() += 1;
+            *primaries_by_worker.entry(worker).or_default() += 1;
         }
     }
     let (most, least) =
-        (load.values().max().copied().unwrap_or(0), load.values().min().copied().unwrap_or(0));
-    ensure!(most - least <= 1, "primaries are spread unevenly over the workers: {load:?}");
+        (primaries_by_worker.values().max().copied().unwrap_or(0), primaries_by_worker.values().min().copied().unwrap_or(0));
+    ensure!(most - least <= 1, "primaries are spread unevenly over the workers: {primaries_by_worker:?}");
     let all = Api::<Node>::all(context.client.clone()).list(&ListParams::default()).await?.items;
     let is_schedulable = |node: &Node| {
         let spec = node.spec.as_ref();
@@ -302,15 +302,15 @@ async fn check_spread(context: &TestContext, cluster: &Cluster, check: &ClusterC
         return Ok(());
     }
     let shard = |pod: &Pod| pod.labels().get(labels::SHARD_INDEX).cloned();
-    let mut places = BTreeSet::new();
+    let mut placements = BTreeSet::new();
     for (name, pod) in &pods {
-        let place = (shard(pod), workers.get(name));
-        ensure!(places.insert(place.clone()), "two copies of a shard are on one worker: {place:?}");
+        let placement = (shard(pod), workers.get(name));
+        ensure!(placements.insert(placement.clone()), "two copies of a shard are on one worker: {placement:?}");
     }
     Ok(())
 }
 
 /// Returns every worker that has a Pod, with a count of zero.
-fn cluster_workers(workers: &BTreeMap<String, String>) -> BTreeMap<&String, usize> {
+fn zero_per_worker(workers: &BTreeMap<String, String>) -> BTreeMap<&String, usize> {
     workers.values().map(|worker| (worker, 0)).collect()
 }

@@ -38,7 +38,7 @@ const STARTUP_DELETIONS: (usize, usize) = (2, 4);
 const SHORT_GRACE: i64 = 25;
 /// Extra time for the garbage collector. Without the operator, Pods can take their whole grace period
 /// to exit.
-const LEEWAY: Duration = Duration::from_secs(15);
+const GC_MARGIN: Duration = Duration::from_secs(15);
 const LIMIT: Duration = Duration::from_mins(2);
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -93,9 +93,9 @@ async fn wait_until_gone(
 ) -> Result<Duration> {
     let namespace = &cluster.namespace;
     let services: Api<Service> = Api::namespaced(context.client.clone(), namespace);
-    let maps: Api<ConfigMap> = Api::namespaced(context.client.clone(), namespace);
+    let config_maps: Api<ConfigMap> = Api::namespaced(context.client.clone(), namespace);
     let secrets: Api<Secret> = Api::namespaced(context.client.clone(), namespace);
-    let common = labels::common_name(&cluster.name);
+    let common_name = labels::common_name(&cluster.name);
     eventually("everything to be gone", limit, async || {
         let pods = cluster.pods().await?;
         ensure!(pods.is_empty(), "{} Pods remain", pods.len());
@@ -103,8 +103,8 @@ async fn wait_until_gone(
             cluster.api().get_metadata_opt(&cluster.name).await?.is_none(),
             "the ValkeyCluster still exists"
         );
-        ensure!(services.get_metadata_opt(&common).await?.is_none(), "the Service still exists");
-        ensure!(maps.get_metadata_opt(&common).await?.is_none(), "the ConfigMap still exists");
+        ensure!(services.get_metadata_opt(&common_name).await?.is_none(), "the Service still exists");
+        ensure!(config_maps.get_metadata_opt(&common_name).await?.is_none(), "the ConfigMap still exists");
         let secret = secrets.get_metadata_opt(&labels::secret_name(&cluster.name)).await?;
         ensure!(secret.is_none(), "the Secret still exists");
         Ok(began.elapsed())
@@ -133,12 +133,12 @@ async fn check_propagation_policy(context: &TestContext, policy: PropagationPoli
 /// cluster's nodes.
 async fn check_same_name_again(context: &TestContext) -> Result<()> {
     let cluster = create_ready_cluster(context).await?;
-    let before = ids(&cluster).await?;
+    let before = node_ids(&cluster).await?;
     delete(&cluster, PropagationPolicy::Background).await?;
     let next = context.apply(&cluster.namespace, &cluster.name, spec(context)).await?;
     let took = next.ready(next.applied, LIMIT).await?;
     next.wait_healthy(shards(context), 1, LIMIT).await?;
-    let after = ids(&next).await?;
+    let after = node_ids(&next).await?;
     ensure!(after.iter().all(|id| !before.contains(id)), "a node of the old cluster is in the new one");
     context.say(format_args!("deleted and applied again: Ready after {:.1} s", took.as_secs_f64()));
     Ok(())
@@ -153,8 +153,8 @@ async fn check_starting_server(context: &TestContext) -> Result<()> {
         let cluster = context.cluster(spec(context)).await?;
         eventually("a Pod to be scheduled", LIMIT, async || {
             let pods = cluster.pods().await?;
-            let bound = |p: &Pod| p.spec.as_ref().is_some_and(|s| s.node_name.is_some());
-            ensure!(pods.values().any(bound), "none of the {} Pods is scheduled", pods.len());
+            let is_scheduled = |p: &Pod| p.spec.as_ref().is_some_and(|s| s.node_name.is_some());
+            ensure!(pods.values().any(is_scheduled), "none of the {} Pods is scheduled", pods.len());
             Ok(())
         })
         .await?;
@@ -170,7 +170,7 @@ async fn check_starting_server(context: &TestContext) -> Result<()> {
     Ok(())
 }
 
-async fn ids(cluster: &Cluster) -> Result<Vec<String>> {
+async fn node_ids(cluster: &Cluster) -> Result<Vec<String>> {
     let check = cluster.check().await?;
     Ok(check.answered().flat_map(|(_, f, _)| f.view.lines.iter().map(|l| l.id.clone())).collect())
 }
@@ -178,7 +178,7 @@ async fn ids(cluster: &Cluster) -> Result<Vec<String>> {
 /// Checks that orphaned Pods keep running, and that a new cluster with the same name never joins them.
 async fn check_orphaned_pods(context: &TestContext) -> Result<()> {
     let cluster = create_ready_cluster(context).await?;
-    let (before, uids) = (ids(&cluster).await?, cluster.uids().await?);
+    let (before, uids) = (node_ids(&cluster).await?, cluster.uids().await?);
     delete(&cluster, PropagationPolicy::Orphan).await?;
     eventually("the cluster to be gone", LIMIT, async || {
         ensure!(
@@ -290,7 +290,7 @@ async fn without_operator(context: &TestContext) -> Result<()> {
         pods.values().filter_map(|p| p.spec.as_ref()?.termination_grace_period_seconds).max().unwrap_or(30);
     operator_install::scale_operator(&context.client, 0).await?;
     let began = delete(&cluster, PropagationPolicy::Background).await?;
-    let limit = Duration::from_secs(grace.unsigned_abs()) + LEEWAY;
+    let limit = Duration::from_secs(grace.unsigned_abs()) + GC_MARGIN;
     wait_for_no_pods(&cluster, "the Pods to be gone without an operator", limit).await?;
     let took = began.elapsed();
     operator_install::scale_operator(&context.client, 2).await?;

@@ -34,7 +34,7 @@ const WATCH_DURATION: Duration = Duration::from_mins(1);
 /// How long after Ready the final events and status update may still be written.
 const SETTLE_TIME: Duration = Duration::from_secs(3);
 /// The number of clusters in the scrape measurement.
-const CLUSTERS: u32 = 20;
+const CLUSTER_COUNT: u32 = 20;
 const SCRAPE_INTERVAL: Duration = Duration::from_secs(15);
 /// The CPU limit as a fraction of one core. It is doubled in CI, where machines can be slow. The
 /// sandbox runs an unoptimised operator build.
@@ -46,17 +46,17 @@ async fn run(context: &TestContext) -> Result<()> {
     cluster.ready(cluster.applied, Duration::from_mins(2)).await?;
     wait_for_budgets(context, &cluster).await?;
     tokio::time::sleep(SETTLE_TIME).await;
-    let (versions, used) = (resource_versions(context, &cluster).await?, cpu_seconds(context).await?);
-    let from = std::fs::metadata(sandbox.audit_log_path())?.len();
+    let (versions, cpu_before) = (resource_versions(context, &cluster).await?, cpu_seconds(context).await?);
+    let log_offset = std::fs::metadata(sandbox.audit_log_path())?.len();
     tokio::time::sleep(WATCH_DURATION).await;
-    let shares = cpu_shares(context, &used).await?;
+    let shares = cpu_shares(context, &cpu_before).await?;
     let now = self::resource_versions(context, &cluster).await?;
     let changed: Vec<_> = now.iter().filter(|(k, v)| versions.get(*k) != Some(*v)).collect();
     ensure!(
         now.len() == versions.len() && changed.is_empty(),
         "objects changed while the cluster was idle: {changed:?}"
     );
-    let writes = operator_writes(sandbox, from, &cluster)?;
+    let writes = operator_writes(sandbox, log_offset, &cluster)?;
     ensure!(
         writes.is_empty(),
         "the operator sent API writes while the cluster was idle: {}",
@@ -86,13 +86,13 @@ async fn wait_for_budgets(context: &TestContext, cluster: &Cluster) -> Result<()
 /// Measures the operator with many clusters, idle and while Prometheus reads the metrics of all
 /// nodes.
 async fn measure_many_clusters(context: &TestContext, first: &Cluster) -> Result<()> {
-    for n in 1..CLUSTERS {
+    for n in 1..CLUSTER_COUNT {
         let spec = json!({ "shards": 3 });
         let cluster = context.apply(&first.namespace, &format!("more-{n}"), spec).await?;
         cluster.ready(cluster.applied, Duration::from_mins(2)).await?;
     }
     for (what, paths) in [("idle", &[][..]), ("scraped", &["/metrics", "/metrics/nodes"][..])] {
-        let used = cpu_seconds(context).await?;
+        let cpu_before = cpu_seconds(context).await?;
         let mut bytes = 0;
         for _ in 0..WATCH_DURATION.as_secs() / SCRAPE_INTERVAL.as_secs() {
             let next = tokio::time::Instant::now() + SCRAPE_INTERVAL;
@@ -101,10 +101,10 @@ async fn measure_many_clusters(context: &TestContext, first: &Cluster) -> Result
             }
             tokio::time::sleep_until(next).await;
         }
-        for (pod, share) in cpu_shares(context, &used).await? {
+        for (pod, share) in cpu_shares(context, &cpu_before).await? {
             let share = share * 100.0;
             context.say(format_args!(
-                "{CLUSTERS} clusters, {what}: {pod} {share:.2} % of a core, {bytes} bytes"
+                "{CLUSTER_COUNT} clusters, {what}: {pod} {share:.2} % of a core, {bytes} bytes"
             ));
         }
     }
@@ -118,19 +118,19 @@ async fn resource_versions(context: &TestContext, cluster: &Cluster) -> Result<B
     let kinds = "vkc,pods,services,configmaps,secrets,serviceaccounts,poddisruptionbudgets,networkpolicies";
     let text = context.kubectl(&["get", kinds, "-n", &cluster.namespace, format]).await?;
     let lines = text.lines().filter_map(|line| line.split_once(' '));
-    let all: BTreeMap<_, _> = lines.map(|(name, version)| (name.to_owned(), version.to_owned())).collect();
+    let versions: BTreeMap<_, _> = lines.map(|(name, version)| (name.to_owned(), version.to_owned())).collect();
     for kind in ["PodDisruptionBudget/", "NetworkPolicy/"] {
-        ensure!(all.keys().any(|name| name.starts_with(kind)), "there is no {kind}: {:?}", all.keys());
+        ensure!(versions.keys().any(|name| name.starts_with(kind)), "there is no {kind}: {:?}", versions.keys());
     }
-    Ok(all)
+    Ok(versions)
 }
 
-/// Returns the operator's write requests in the audit log after byte offset `from`.
+/// Returns the operator's write requests in the audit log after byte offset `log_offset`.
 ///
 /// Excludes Lease updates, and cleanup in the namespaces of earlier scenarios.
-fn operator_writes(sandbox: &Sandbox, from: u64, cluster: &Cluster) -> Result<Vec<String>> {
+fn operator_writes(sandbox: &Sandbox, log_offset: u64, cluster: &Cluster) -> Result<Vec<String>> {
     let mut file = std::fs::File::open(sandbox.audit_log_path())?;
-    file.seek(SeekFrom::Start(from))?;
+    file.seek(SeekFrom::Start(log_offset))?;
     let mut text = String::new();
     file.read_to_string(&mut text)?;
     let events = text.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());

@@ -36,7 +36,7 @@ const GAP: Duration = Duration::from_millis(500);
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// The write checker's user, and the Secret with its password.
 const USER: &str = "app";
-const LOGIN: &str = "login";
+const LOGIN_SECRET: &str = "login";
 
 async fn run(context: &TestContext) -> Result<()> {
     let (namespace_a, namespace_b) = (context.namespace().await?, context.namespace().await?);
@@ -54,7 +54,7 @@ async fn run(context: &TestContext) -> Result<()> {
         second.wait_healthy(3, 1, LIMIT),
         same_name.wait_healthy(3, 1, LIMIT)
     )?;
-    let known: Vec<BTreeSet<String>> = [&checks.0, &checks.1, &checks.2].into_iter().map(ids).collect();
+    let known: Vec<BTreeSet<String>> = [&checks.0, &checks.1, &checks.2].into_iter().map(listed_node_ids).collect();
     for (i, node_ids) in known.iter().enumerate() {
         ensure!(node_ids.len() == 6, "cluster {i} lists {} ids", node_ids.len());
         for other in known.iter().skip(i + 1) {
@@ -90,7 +90,7 @@ async fn run(context: &TestContext) -> Result<()> {
 /// would write to any node that reuses an address.
 async fn apply(context: &TestContext, namespace: &str, name: &str) -> Result<Cluster> {
     let spec = json!({ "shards": 3, "replicas": 1, "users": [{ "name": USER, "permissions": "~* &* +@all",
-        "passwordSecret": { "name": LOGIN, "keys": [USER] } }] });
+        "passwordSecret": { "name": LOGIN_SECRET, "keys": [USER] } }] });
     let mut cluster = context.apply(namespace, name, spec).await?;
     cluster.login = Credentials { user: Some(USER.to_owned()), password: Some(password(namespace)) };
     context.note(&cluster);
@@ -102,10 +102,10 @@ fn password(namespace: &str) -> String {
 }
 
 async fn write_password(context: &TestContext, namespace: &str) -> Result<()> {
-    let secret = json!({ "apiVersion": "v1", "kind": "Secret", "metadata": { "name": LOGIN },
+    let secret = json!({ "apiVersion": "v1", "kind": "Secret", "metadata": { "name": LOGIN_SECRET },
         "stringData": { USER: password(namespace) } });
     let api: Api<Secret> = Api::namespaced(context.client.clone(), namespace);
-    api.patch(LOGIN, &PatchParams::apply("scenario").force(), &Patch::Apply(&secret)).await?;
+    api.patch(LOGIN_SECRET, &PatchParams::apply("scenario").force(), &Patch::Apply(&secret)).await?;
     Ok(())
 }
 
@@ -174,17 +174,17 @@ async fn reuse_addresses(sandbox: &Sandbox, from: &Cluster, to: &Cluster) -> Res
 /// Deletes every replica and waits until the cluster is fully replicated again. Returns each deleted
 /// replica's worker and address.
 async fn replace_replicas(cluster: &Cluster) -> Result<Vec<(String, IpAddr)>> {
-    let (primaries, workers, all) =
+    let (primaries, workers, addresses) =
         tokio::try_join!(cluster.primaries(), cluster.workers(), cluster.addresses())?;
     let mut freed = Vec::new();
-    for (pod, at) in all.iter().filter(|(pod, _)| !primaries.contains(pod)) {
+    for (pod, address) in addresses.iter().filter(|(pod, _)| !primaries.contains(pod)) {
         cluster.delete_pod(pod).await?;
         let worker = workers.get(pod).with_context(|| format!("{pod} is not scheduled"))?;
-        freed.push((worker.clone(), at.ip()));
+        freed.push((worker.clone(), address.ip()));
     }
     eventually("the deleted Pods to be gone", LIMIT, async || {
         let left = cluster.pods().await?;
-        let old = all.keys().find(|pod| !primaries.contains(pod) && left.contains_key(*pod));
+        let old = addresses.keys().find(|pod| !primaries.contains(pod) && left.contains_key(*pod));
         ensure!(old.is_none(), "{old:?} still exists");
         Ok(())
     })
@@ -196,7 +196,7 @@ async fn replace_replicas(cluster: &Cluster) -> Result<Vec<(String, IpAddr)>> {
 /// Checks that the two clusters neither list nor replicate with each other's nodes.
 async fn check_separation(first: &Cluster, other: &Cluster) -> Result<()> {
     let (first_view, other_view) = tokio::try_join!(first.check(), other.check())?;
-    let (first_ids, other_ids) = (ids(&first_view), ids(&other_view));
+    let (first_ids, other_ids) = (listed_node_ids(&first_view), listed_node_ids(&other_view));
     let shared: Vec<_> = first_ids.intersection(&other_ids).collect();
     ensure!(shared.is_empty(), "{} and {} share nodes: {shared:?}", first.namespace, other.namespace);
     check_replication(first, &first_view, other).await?;
@@ -207,18 +207,18 @@ async fn check_separation(first: &Cluster, other: &Cluster) -> Result<()> {
 /// other cluster.
 async fn check_replication(cluster: &Cluster, check: &ClusterCheck, other: &Cluster) -> Result<()> {
     let (own_addresses, other_addresses) = tokio::try_join!(cluster.addresses(), other.addresses())?;
-    let contains_ip = |all: &BTreeMap<String, SocketAddr>, ip: IpAddr| all.values().any(|at| at.ip() == ip);
+    let contains_ip = |all: &BTreeMap<String, SocketAddr>, ip: IpAddr| all.values().any(|address| address.ip() == ip);
     let owner = &cluster.namespace;
-    for (at, facts, _) in check.answered() {
-        let from = facts.replication.primary_host.as_ref().and_then(|host| host.parse::<IpAddr>().ok());
-        let foreign_source = from.filter(|ip| !contains_ip(&own_addresses, *ip));
+    for (address, facts, _) in check.answered() {
+        let primary_ip = facts.replication.primary_host.as_ref().and_then(|host| host.parse::<IpAddr>().ok());
+        let foreign_source = primary_ip.filter(|ip| !contains_ip(&own_addresses, *ip));
         ensure!(
             foreign_source.is_none(),
-            "{at} in {owner} replicates from {foreign_source:?}, which is outside its cluster"
+            "{address} in {owner} replicates from {foreign_source:?}, which is outside its cluster"
         );
-        let to = facts.replication.replicas.iter().filter_map(|r| r.ip.parse::<IpAddr>().ok());
-        let foreign: Vec<_> = to.filter(|ip| contains_ip(&other_addresses, *ip)).collect();
-        ensure!(foreign.is_empty(), "{at} in {owner} replicates to {foreign:?} in {}", other.namespace);
+        let replica_ips = facts.replication.replicas.iter().filter_map(|r| r.ip.parse::<IpAddr>().ok());
+        let foreign: Vec<_> = replica_ips.filter(|ip| contains_ip(&other_addresses, *ip)).collect();
+        ensure!(foreign.is_empty(), "{address} in {owner} replicates to {foreign:?} in {}", other.namespace);
     }
     Ok(())
 }
@@ -230,8 +230,8 @@ async fn write(cluster: &Cluster) -> Result<()> {
     let sets: Vec<[String; 3]> =
         (0..100).map(|n| ["SET".to_owned(), format!("{name}:{n}"), name.clone()]).collect();
     let (access, mut accepted) = (application_access(cluster).await?, 0);
-    for at in cluster.addresses().await?.into_values() {
-        let mut node = Connection::open(&access, at, REPLY).await?;
+    for address in cluster.addresses().await?.into_values() {
+        let mut node = Connection::open(&access, address, REPLY).await?;
         for set in &sets {
             accepted += usize::from(node.call(set, REPLY).await?.error().is_none());
         }
@@ -245,24 +245,24 @@ async fn write(cluster: &Cluster) -> Result<()> {
 ///
 /// The cluster's own write checker keys are allowed, because the replicas may not have deleted them
 /// yet.
-async fn ensure_only_own_keys(cluster: &Cluster, run: &str) -> Result<()> {
-    let (own, checker) = (format!("{}:", cluster.namespace), format!("valkey-ledger:{run}:"));
-    let (access, mut found) = (application_access(cluster).await?, 0);
-    for (pod, at) in cluster.addresses().await? {
-        let mut node = Connection::open(&access, at, REPLY).await?;
+async fn ensure_only_own_keys(cluster: &Cluster, run_id: &str) -> Result<()> {
+    let (own_prefix, checker_prefix) = (format!("{}:", cluster.namespace), format!("valkey-ledger:{run_id}:"));
+    let (access, mut own_keys) = (application_access(cluster).await?, 0);
+    for (pod, address) in cluster.addresses().await? {
+        let mut node = Connection::open(&access, address, REPLY).await?;
         let keys = node.call(&["KEYS", "*"], REPLY).await?;
         for key in keys.items().with_context(|| format!("{pod}: {keys:?}"))? {
             let key = key.text().unwrap_or_default();
-            let is_own = key.starts_with(&own);
-            ensure!(is_own || key.starts_with(&checker), "{pod} has the key {key} of another cluster");
-            found += usize::from(is_own);
+            let is_own = key.starts_with(&own_prefix);
+            ensure!(is_own || key.starts_with(&checker_prefix), "{pod} has the key {key} of another cluster");
+            own_keys += usize::from(is_own);
         }
     }
-    ensure!(found == 200, "expected 200 copies of the 100 keys, found {found}");
+    ensure!(own_keys == 200, "expected 200 copies of the 100 keys, found {own_keys}");
     Ok(())
 }
 
 /// Returns every node ID that any node lists.
-fn ids(check: &ClusterCheck) -> BTreeSet<String> {
+fn listed_node_ids(check: &ClusterCheck) -> BTreeSet<String> {
     check.answered().flat_map(|(_, facts, _)| facts.view.lines.iter().map(|line| line.id.clone())).collect()
 }

@@ -82,7 +82,7 @@ async fn time_clusters(context: &TestContext) -> Result<(Duration, Duration)> {
     let names: Vec<String> = (0..CLUSTERS).map(|number| format!("c{number}")).collect();
     let began = Instant::now();
     let spec = json!({ "shards": 3, "replicas": 1 });
-    let all = try_join_all(names.iter().map(|name| context.apply(&namespace, name, spec.clone()))).await?;
+    let clusters = try_join_all(names.iter().map(|name| context.apply(&namespace, name, spec.clone()))).await?;
     // Not `status.formed`, which is set when the formation begins.
     let is_formed = |cluster: &ValkeyCluster| {
         let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
@@ -90,7 +90,7 @@ async fn time_clusters(context: &TestContext) -> Result<(Duration, Duration)> {
     };
     watch_until(Api::namespaced(context.client.clone(), &namespace), CLUSTERS, is_formed).await?;
     let formed = began.elapsed();
-    for cluster in &all {
+    for cluster in &clusters {
         cluster.ready(began, LIMIT).await?;
     }
     Ok((formed, began.elapsed()))

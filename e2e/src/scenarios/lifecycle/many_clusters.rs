@@ -26,7 +26,7 @@ const FAULT_DURATION: Duration = Duration::from_secs(15);
 /// The maximum factor by which the healthy clusters may slow down.
 const MAX_SLOWDOWN: u32 = 2;
 /// Durations below this always pass, because noise dominates them.
-const NOISE: Duration = Duration::from_millis(200);
+const NOISE_FLOOR: Duration = Duration::from_millis(200);
 
 async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.sandbox("suspends, isolates and kills servers")?;
@@ -69,7 +69,7 @@ async fn run(context: &TestContext) -> Result<()> {
     ));
     let factor = if context.suite == Suite::Ci { 10 * MAX_SLOWDOWN } else { MAX_SLOWDOWN };
     ensure!(
-        during <= (before * factor).max(NOISE),
+        during <= (before * factor).max(NOISE_FLOOR),
         "the broken cluster slowed changes from {before:?} to {during:?}"
     );
     Ok(())
@@ -81,11 +81,11 @@ fn spec(policy: &str) -> Value {
 
 /// Changes a setting of one cluster after another, and returns how long each took to be Ready.
 async fn time_setting_changes(clusters: &[Cluster], policy: &str) -> Result<Vec<Duration>> {
-    let mut all = Vec::new();
+    let mut durations = Vec::new();
     for cluster in clusters {
         let began = Instant::now();
         cluster.change(spec(policy)).await?;
-        all.push(cluster.ready(began, LIMIT).await.with_context(|| cluster.name.clone())?);
+        durations.push(cluster.ready(began, LIMIT).await.with_context(|| cluster.name.clone())?);
     }
-    Ok(all)
+    Ok(durations)
 }

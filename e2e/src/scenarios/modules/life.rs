@@ -105,11 +105,11 @@ async fn search_peers(subject: &Subject<'_>) -> Result<Vec<Value>> {
     let Cluster { namespace, name, .. } = &subject.cluster;
     let policies = Api::<NetworkPolicy>::namespaced(subject.trial.context.client.clone(), namespace);
     let rules = policies.get(&labels::common_name(name)).await?.spec.and_then(|spec| spec.ingress);
-    let opening = rules
+    let search_rules = rules
         .into_iter()
         .flatten()
         .filter(|rule| rule.ports.iter().flatten().any(|port| json!(port.port) == json!(SEARCH_PORT)));
-    Ok(opening.map(|rule| json!(rule.from)).collect())
+    Ok(search_rules.map(|rule| json!(rule.from)).collect())
 }
 
 /// Checks that the policy opens the search port only to members.
@@ -132,13 +132,13 @@ async fn check_failover_waits_for_indexes(subject: &Subject<'_>) -> Result<()> {
     let request =
         |pod: Option<&str>| json!({ "metadata": { "annotations": { "valkey.io/hand-over": pod } } });
     patch(cluster, request(Some(&replica))).await?;
-    let waits = |cr: &ValkeyCluster| {
+    let is_waiting = |cr: &ValkeyCluster| {
         cr.status
             .iter()
             .flat_map(|status| &status.waiting)
             .any(|step| step.message.ends_with("to build its search indexes"))
     };
-    cluster.wait_for_status("the planned failover to wait for the indexes", limit, waits).await?;
+    cluster.wait_for_status("the planned failover to wait for the indexes", limit, is_waiting).await?;
     ensure!(cluster.primary_of(0).await? == primary, "{replica} was promoted with incomplete indexes");
     server.call(&["FT.BACKFILL"]).await?;
     wait_for_new_primary(cluster, 0, &primary).await?;

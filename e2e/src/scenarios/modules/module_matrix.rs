@@ -105,8 +105,8 @@ async fn second_sync(trial: &Trial<'_>, version: &str, has_limit: bool) -> Resul
     let replica = running_server(trial.context, &cluster, &cluster.replica_of(0, &name).await?).await?;
     let suspended = suspend_server(trial.context.sandbox("suspends a server")?, replica)?;
     primary.call(&["CLIENT", "KILL", "TYPE", "replica"]).await?;
-    let [missed, syncs] = primary.info(["master_repl_offset", "sync_full"]).await?;
-    while primary.info(["repl_backlog_first_byte_offset"]).await? <= [missed + 1] {
+    let [replica_offset, syncs] = primary.info(["master_repl_offset", "sync_full"]).await?;
+    while primary.info(["repl_backlog_first_byte_offset"]).await? <= [replica_offset + 1] {
         notes.write_batch(&mut pipelines, 0).await?;
     }
     suspended.repair()?;

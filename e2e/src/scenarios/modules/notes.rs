@@ -22,11 +22,11 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause after each write.
 const PAUSE: Duration = Duration::from_millis(10);
 /// The size of the continuous writer's notes, in bytes.
-const SMALL: usize = 24;
+const SMALL_NOTE_BYTES: usize = 24;
 /// The size of the notes used to fill a node, in bytes.
-const LARGE: usize = 12_000;
+const LARGE_NOTE_BYTES: usize = 12_000;
 /// The number of notes per pipeline.
-const BATCH: usize = 50;
+const BATCH_SIZE: usize = 50;
 
 /// A key whose value is derived from its number and never changes.
 #[derive(Clone, Copy)]
@@ -67,7 +67,7 @@ impl Notes {
     pub(super) async fn write_while(&mut self, cluster: &Cluster, copies: u16, keep_writing: &Cell<bool>) {
         let mut client = Client { cluster, node: None, connections: BTreeMap::new() };
         while keep_writing.get() {
-            let note = self.next_note(SMALL);
+            let note = self.next_note(SMALL_NOTE_BYTES);
             match client.write(note, copies).await {
                 Ok(()) => self.acknowledged.push(note),
                 Err(_) => client.reset(),
@@ -78,7 +78,7 @@ impl Notes {
 
     /// Writes a batch of large notes and waits for `copies` replicas to confirm it.
     pub(super) async fn write_batch(&mut self, pipelines: &mut Pipelines, copies: u64) -> Result<()> {
-        let notes: Vec<Note> = (0..BATCH).map(|_| self.next_note(LARGE)).collect();
+        let notes: Vec<Note> = (0..BATCH_SIZE).map(|_| self.next_note(LARGE_NOTE_BYTES)).collect();
         let pairs: Vec<_> = notes.iter().map(|note| (note.key(), note.text())).collect();
         let commands: Vec<_> = pairs
             .iter()
@@ -109,21 +109,21 @@ impl Notes {
     /// Checks that each note is on its primary and on all of that shard's replicas. Must not be called
     /// during a slot migration.
     pub(super) async fn ensure_on_all_copies(&self, cluster: &Cluster) -> Result<()> {
-        let (owners, mut found) = (Pipelines::new(cluster, REPLY_TIMEOUT).await?, 0);
+        let (owners, mut verified) = (Pipelines::new(cluster, REPLY_TIMEOUT).await?, 0);
         let routes = cluster.routes().await?;
         let pod_of = |note: &Note| routes.pod_behind(&owners.owner(key_slot(&note.key()))?.ip().to_string());
         for shard in cluster.check().await?.shards() {
             let primary = shard.primary_addr.context("a primary does not reply")?;
-            let is_own = |note: &Note| pod_of(note) == Some(primary.ip());
-            let own: Vec<Note> = self.acknowledged.iter().copied().filter(is_own).collect();
-            read_notes(cluster, primary, &own).await?;
+            let is_in_shard = |note: &Note| pod_of(note) == Some(primary.ip());
+            let shard_notes: Vec<Note> = self.acknowledged.iter().copied().filter(is_in_shard).collect();
+            read_notes(cluster, primary, &shard_notes).await?;
             for replica in &shard.replicas {
-                let has_all = async || read_notes(cluster, replica.addr, &own).await;
+                let has_all = async || read_notes(cluster, replica.addr, &shard_notes).await;
                 eventually("a replica to have all notes", REPLY_TIMEOUT, has_all).await?;
             }
-            found += own.len();
+            verified += shard_notes.len();
         }
-        ensure!(found == self.count(), "only {found} of {} notes have a primary", self.count());
+        ensure!(verified == self.count(), "only {verified} of {} notes have a primary", self.count());
         Ok(())
     }
 
@@ -146,18 +146,18 @@ impl Notes {
 async fn read_notes(cluster: &Cluster, node: SocketAddr, notes: &[Note]) -> Result<()> {
     let mut connection = Connection::open(&cluster.open_access(), node, REPLY_TIMEOUT).await?;
     connection.call(&["READONLY"], REPLY_TIMEOUT).await?;
-    for batch in notes.chunks(BATCH) {
+    for batch in notes.chunks(BATCH_SIZE) {
         let keys: Vec<String> = batch.iter().map(|note| note.key()).collect();
         let commands: Vec<[&str; 2]> = keys.iter().map(|key| ["NOTE.GET", key]).collect();
         let commands: Vec<&[&str]> = commands.iter().map(<[_; 2]>::as_slice).collect();
         for (note, reply) in batch.iter().zip(connection.pipeline(&commands, REPLY_TIMEOUT).await?) {
-            let what =
+            let describe_reply =
                 || reply.error().unwrap_or(if reply.text().is_some() { "a different value" } else { "nil" });
             ensure!(
                 reply.text() == Some(&note.text()),
                 "reading {} from {node} returned {}",
                 note.key(),
-                what()
+                describe_reply()
             );
         }
     }
@@ -175,7 +175,7 @@ struct Client<'a> {
 impl Client<'_> {
     async fn write(&mut self, new_note: Note, copies: u16) -> Result<()> {
         let (key, text, copies_text) = (new_note.key(), new_note.text(), copies.to_string());
-        let (mut node, mut first) = (self.first_node().await?, "PING");
+        let (mut node, mut preamble) = (self.first_node().await?, "PING");
         for _ in 0..4 {
             let connection = match self.connections.entry(node) {
                 Entry::Occupied(open) => open.into_mut(),
@@ -183,7 +183,7 @@ impl Client<'_> {
                     new.insert(Connection::open(&self.cluster.open_access(), node, WRITE_TIMEOUT).await?)
                 }
             };
-            let replies = connection.pipeline(&[&[first], &["NOTE.SET", &key, &text]], WRITE_TIMEOUT).await?;
+            let replies = connection.pipeline(&[&[preamble], &["NOTE.SET", &key, &text]], WRITE_TIMEOUT).await?;
             let Some(error) = replies.last().context("there is no reply")?.error() else {
                 if copies > 0 {
                     let confirmed = connection.call(&["WAIT", &copies_text, "500"], WRITE_TIMEOUT).await?;
@@ -194,12 +194,12 @@ impl Client<'_> {
                 }
                 return Ok(());
             };
-            let (to, word) =
+            let (to, next_preamble) =
                 match Redirect::read(error, &node.ip().to_string()).context("the write was rejected")? {
                     Redirect::Moved(to) => (to, "PING"),
                     Redirect::Ask(to) => (to, "ASKING"),
                 };
-            (node, first) = (SocketAddr::new(to.host.parse()?, to.port), word);
+            (node, preamble) = (SocketAddr::new(to.host.parse()?, to.port), next_preamble);
         }
         bail!("too many redirects")
     }

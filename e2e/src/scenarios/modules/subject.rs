@@ -98,10 +98,10 @@ impl<'a> Subject<'a> {
         };
         let took = self.run_with_writes(what, copies, act_and_recover).await?.as_secs_f64();
         self.notes.ensure_on_all_copies(&self.cluster).await.context(what.to_owned())?;
-        let (all, new) = (self.notes.count(), self.notes.count() - before);
+        let (total, new) = (self.notes.count(), self.notes.count() - before);
         trial
             .context
-            .say(format_args!("{what}: {took:.1} s; all copies have {all} notes, {new} of them new"));
+            .say(format_args!("{what}: {took:.1} s; all copies have {total} notes, {new} of them new"));
         Ok(())
     }
 

@@ -26,14 +26,14 @@ const LIMIT: Duration = Duration::from_mins(2);
 /// Timeout for the missing image to be reported. The kubelet does so within seconds.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(30);
 /// An image that no registry has.
-const NO_IMAGE: &str = "localhost/no-such-ledger:1";
+const MISSING_IMAGE: &str = "localhost/no-such-ledger:1";
 
 async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.sandbox("treats the sandbox as an external cluster")?;
     let options = ClusterOptions { kubeconfig: Some(sandbox.kubeconfig()), ..ClusterOptions::default() };
     let external = ExternalCluster::open(options.clone(), &context.progress).await?;
     let without_image = ExternalCluster::open(
-        ClusterOptions { ledger_image: Some(NO_IMAGE.to_owned()), ..options },
+        ClusterOptions { ledger_image: Some(MISSING_IMAGE.to_owned()), ..options },
         &context.progress,
     )
     .await?;
@@ -93,11 +93,11 @@ async fn check_missing_image(external_context: &TestContext, without_image: &Ext
     let node = "127.0.0.1:6379".parse()?;
     let began = std::time::Instant::now();
     let Err(error) = WriteCheckerPod::start(without_image, &namespace, &[node], 0).await else {
-        bail!("pulling {NO_IMAGE} should fail");
+        bail!("pulling {MISSING_IMAGE} should fail");
     };
     let text = format!("{error:#}");
     ensure!(
-        text.contains(NO_IMAGE) && text.contains("kind load image-archive"),
+        text.contains(MISSING_IMAGE) && text.contains("kind load image-archive"),
         "the error should name the image and the load command: {text}"
     );
     ensure!(began.elapsed() < REPORT_TIMEOUT, "reporting the missing image took {:?}", began.elapsed());

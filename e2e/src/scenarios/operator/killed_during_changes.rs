@@ -32,10 +32,10 @@ const IMAGE_ALIAS: &str = "docker.io/valkey/valkey:9.1";
 
 async fn run(context: &TestContext) -> Result<()> {
     let why = "runs and kills a local operator process in the cluster's network";
-    with_killable_operator(context, why, async |victim| changes(context, victim).await).await
+    with_killable_operator(context, why, async |operator| upgrade_and_drain(context, operator).await).await
 }
 
-async fn changes(context: &TestContext, victim: &mut RestartingOperator<'_>) -> Result<()> {
+async fn upgrade_and_drain(context: &TestContext, operator: &mut RestartingOperator<'_>) -> Result<()> {
     let cluster = context.cluster(spec(IMAGE)).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     let workers = context.workers().await?;
@@ -43,10 +43,10 @@ async fn changes(context: &TestContext, victim: &mut RestartingOperator<'_>) -> 
     for round in 0..context.times(1, 5) {
         let image = if round % 2 == 0 { IMAGE_ALIAS } else { IMAGE };
         let kill_summary =
-            upgrade(&cluster, image, victim).await.with_context(|| format!("upgrade {round}"))?;
+            upgrade(&cluster, image, operator).await.with_context(|| format!("upgrade {round}"))?;
         context.say(format_args!("round {round}: upgraded, {kill_summary}"));
         let worker = workers.get(round % workers.len().max(1)).context("no worker")?;
-        let drained = drain(context, &cluster, worker, victim).await;
+        let drained = drain(context, &cluster, worker, operator).await;
         context.kubectl(&["uncordon", worker]).await?;
         let kill_summary = drained.with_context(|| format!("drain {round} of {worker}"))?;
         cluster.wait_healthy(3, 1, LIMIT).await?;
@@ -59,10 +59,10 @@ fn spec(image: &str) -> Value {
     json!({ "shards": 3, "replicas": 1, "image": image })
 }
 
-async fn upgrade(cluster: &Cluster, image: &str, victim: &mut RestartingOperator<'_>) -> Result<String> {
+async fn upgrade(cluster: &Cluster, image: &str, operator: &mut RestartingOperator<'_>) -> Result<String> {
     let began = Instant::now();
     cluster.change(spec(image)).await?;
-    let kill_summary = victim.kill_repeatedly(KILLS, KILL_WINDOW).await?;
+    let kill_summary = operator.kill_repeatedly(KILLS, KILL_WINDOW).await?;
     let result = async {
         cluster.ready(began, LIMIT).await?;
         cluster.wait_healthy(3, 1, LIMIT).await?;
@@ -81,11 +81,11 @@ async fn drain(
     context: &TestContext,
     cluster: &Cluster,
     worker: &str,
-    victim: &mut RestartingOperator<'_>,
+    operator: &mut RestartingOperator<'_>,
 ) -> Result<String> {
     let arguments = ["drain", worker, "--ignore-daemonsets", "--timeout=170s"];
     let (drained, kill_summary) =
-        tokio::join!(context.kubectl(&arguments), victim.kill_repeatedly(KILLS, KILL_WINDOW));
+        tokio::join!(context.kubectl(&arguments), operator.kill_repeatedly(KILLS, KILL_WINDOW));
     let kill_summary = kill_summary?;
     let result = async {
         drained?;

@@ -25,13 +25,13 @@ const LIMIT: Duration = Duration::from_mins(2);
 
 async fn run(context: &TestContext) -> Result<()> {
     let why = "runs and kills a local operator process in the cluster's network";
-    with_killable_operator(context, why, async |victim| create_clusters(context, victim).await).await
+    with_killable_operator(context, why, async |operator| create_clusters(context, operator).await).await
 }
 
-async fn create_clusters(context: &TestContext, victim: &mut RestartingOperator<'_>) -> Result<()> {
+async fn create_clusters(context: &TestContext, operator: &mut RestartingOperator<'_>) -> Result<()> {
     for round in 0..context.times(1, 20) {
         let cluster = context.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
-        let kill_summary = victim.kill_repeatedly(KILLS, KILL_WINDOW).await?;
+        let kill_summary = operator.kill_repeatedly(KILLS, KILL_WINDOW).await?;
         let ready = cluster.ready(cluster.applied, LIMIT).await.with_context(|| kill_summary.clone())?;
         cluster.wait_healthy(3, 1, LIMIT).await.with_context(|| kill_summary.clone())?;
         let pods = cluster.pods().await?.len();

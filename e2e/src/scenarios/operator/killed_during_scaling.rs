@@ -28,25 +28,25 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 /// Approximate duration of a scaling operation, over which the kills are spread.
 const KILL_WINDOW: Duration = Duration::from_secs(6);
 /// The size of each value, in bytes.
-const SIZE: usize = 2000;
+const VALUE_BYTES: usize = 2000;
 /// The number of writes that a killed primary may lose before replicating them: at most one in flight
 /// per write checker connection to its slots. That is close to the number of connections across all
 /// shards.
-const IN_FLIGHT: u64 = 12;
+const MAX_LOST_WRITES: u64 = 12;
 
 async fn run(context: &TestContext) -> Result<()> {
     let why = "kills a local operator process and processes on the workers";
-    with_killable_operator(context, why, async |victim| changes(context, victim).await).await
+    with_killable_operator(context, why, async |operator| scale_with_kills(context, operator).await).await
 }
 
-async fn changes(context: &TestContext, victim: &mut RestartingOperator<'_>) -> Result<()> {
+async fn scale_with_kills(context: &TestContext, operator: &mut RestartingOperator<'_>) -> Result<()> {
     // Each change migrates 30 MB. The key-by-key run below migrates about a sixteenth of that.
     let filled = FilledCluster::new(context, json!({ "shards": 3, "replicas": 1 }), 60_000).await?;
     for round in 0..context.times(3, 30) {
         let shards = if round % 2 == 0 { 4 } else { 3 };
         let load = Load::start(context, &filled.cluster).await?;
         kubectl_scale(context, &filled.cluster, shards).await?;
-        let kill_summary = victim.kill_repeatedly(1, KILL_WINDOW).await?;
+        let kill_summary = operator.kill_repeatedly(1, KILL_WINDOW).await?;
         filled
             .verify_scaled(
                 context,
@@ -78,14 +78,14 @@ impl FilledCluster {
     async fn new(context: &TestContext, spec: Value, count: usize) -> Result<Self> {
         let cluster = context.cluster(spec).await?;
         cluster.ready(cluster.applied, LIMIT).await?;
-        write_keys(context, &cluster, count, SIZE).await?;
+        write_keys(context, &cluster, count, VALUE_BYTES).await?;
         Ok(Self { cluster, count })
     }
 
     /// Kills the source of one slot migration, then the target of another.
     async fn kill_source_and_target(&self, context: &TestContext) -> Result<()> {
         let cluster = &self.cluster;
-        for (end, what) in
+        for (side, what) in
             [(End::Source, "migration source killed"), (End::Target, "migration target killed")]
         {
             // Start from three shards, whatever the previous rounds have left.
@@ -94,10 +94,10 @@ impl FilledCluster {
             cluster.ready(Instant::now(), LIMIT).await?;
             let load = Load::start(context, cluster).await?;
             kubectl_scale(context, cluster, 4).await?;
-            migration_interrupted::kill_during_migration(context, cluster, (0, 3), end)
+            migration_interrupted::kill_during_migration(context, cluster, (0, 3), side)
                 .await
                 .context(what)?;
-            self.verify_scaled(context, load, 4, (what, IN_FLIGHT)).await?;
+            self.verify_scaled(context, load, 4, (what, MAX_LOST_WRITES)).await?;
         }
         Ok(())
     }

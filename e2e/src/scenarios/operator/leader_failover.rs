@@ -43,10 +43,10 @@ async fn run(context: &TestContext) -> Result<()> {
     let now = cluster.uids().await?;
     ensure!(now.len() == 6, "expected 6 Pods, found {}", now.len());
     ensure!(initial_pods.is_subset(&now), "the new leader replaced Pods that the old leader had created");
-    let next = operator_install::leader_pod(&context.client).await?;
-    ensure!(next != leader, "{leader} still holds the lease");
+    let new_leader = operator_install::leader_pod(&context.client).await?;
+    ensure!(new_leader != leader, "{leader} still holds the lease");
     context.say(format_args!(
-        "{next} took over from {leader}, Ready {:.1} s after the deletion",
+        "{new_leader} took over from {leader}, Ready {:.1} s after the deletion",
         ready.as_secs_f64()
     ));
     ensure!(

@@ -28,7 +28,7 @@ const SHORT_GRACE: u16 = 20;
 const NODE_TIMEOUT: &str = "2000";
 /// The maximum write gap for Valkey's own election after a crash (measured: at most twice the node
 /// timeout).
-const ELECTION_GAP: Duration = Duration::from_secs(5);
+const MAX_ELECTION_GAP: Duration = Duration::from_secs(5);
 
 async fn run(context: &TestContext) -> Result<()> {
     context.require_dedicated_operator("stops the operator").await?;
@@ -60,12 +60,12 @@ async fn evict_primary(context: &TestContext, image: &str, shards: usize) -> Res
     .await;
     load.flowing().await?;
     operator_install::scale_operator(&context.client, 2).await?;
-    let gone = result?;
+    let gone_after = result?;
     cluster.wait_healthy(shards, 1, LIMIT).await?;
-    let what = format!("{image} without an operator, gone after {:.1} s", gone.as_secs_f64());
+    let what = format!("{image} without an operator, gone after {:.1} s", gone_after.as_secs_f64());
     let (report, _) = load.end(context, &what).await?;
     let gap = report.longest_gap();
-    ensure!(gap < context.bound(ELECTION_GAP), "the longest gap is {gap:?}: {}", report.summary());
+    ensure!(gap < context.bound(MAX_ELECTION_GAP), "the longest gap is {gap:?}: {}", report.summary());
     ensure!(report.lost() == 0, "acknowledged writes are lost: {}", report.summary());
     Ok(())
 }

@@ -210,9 +210,9 @@ async fn simulate_old_release(context: &TestContext, cluster: &Cluster) -> Resul
 
 /// Writes an old release's configuration to the ConfigMap, using the operator's field manager.
 async fn write_old_config_map(context: &TestContext, cluster: &Cluster) -> Result<()> {
-    let maps: Api<ConfigMap> = Api::namespaced(context.client.clone(), &cluster.namespace);
+    let config_maps: Api<ConfigMap> = Api::namespaced(context.client.clone(), &cluster.namespace);
     let name = labels::common_name(&cluster.name);
-    let live = maps.get(&name).await?;
+    let live = config_maps.get(&name).await?;
     let mut data = live.data.context("an empty ConfigMap")?;
     for text in data.values_mut() {
         text.insert_str(0, OLD_CONFIG_LINE);
@@ -220,16 +220,16 @@ async fn write_old_config_map(context: &TestContext, cluster: &Cluster) -> Resul
     let metadata = json!({ "name": name, "labels": live.metadata.labels, "annotations": live.metadata.annotations,
         "ownerReferences": live.metadata.owner_references });
     let body = json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data });
-    maps.patch(&name, &PatchParams::apply(labels::OPERATOR).force(), &Patch::Apply(&body)).await?;
+    config_maps.patch(&name, &PatchParams::apply(labels::OPERATOR).force(), &Patch::Apply(&body)).await?;
     Ok(())
 }
 
 /// Checks that the ConfigMap, network policy, disruption budgets, status and ACL permissions match the
 /// current version.
 async fn assert_migrated(context: &TestContext, cluster: &Cluster) -> Result<()> {
-    let maps: Api<ConfigMap> = Api::namespaced(context.client.clone(), &cluster.namespace);
+    let config_maps: Api<ConfigMap> = Api::namespaced(context.client.clone(), &cluster.namespace);
     let name = labels::common_name(&cluster.name);
-    let text = serde_json::to_string(&maps.get(&name).await?.data)?;
+    let text = serde_json::to_string(&config_maps.get(&name).await?.data)?;
     ensure!(!text.contains("An earlier operator"), "{text}");
     policies(context, cluster).get(&name).await.context("there is no network policy")?;
     for shard in (0..3).map(Shard) {
@@ -264,10 +264,10 @@ fn policies(context: &TestContext, cluster: &Cluster) -> Api<NetworkPolicy> {
 
 /// Sends a command to a node as the operator's user. Returns the reply's strings, one per line.
 async fn query_node(cluster: &Cluster, pod: &str, command: &[&str]) -> Result<String> {
-    let at = cluster.address(pod).await?;
-    let mut connection = Connection::open(&cluster.access().await?, at, REPLY_TIMEOUT).await?;
-    let answer = connection.call(command, REPLY_TIMEOUT).await?;
-    ensure!(answer.error().is_none(), "{pod}: {:?}", answer.error());
-    let items = answer.items().unwrap_or_default();
+    let address = cluster.address(pod).await?;
+    let mut connection = Connection::open(&cluster.access().await?, address, REPLY_TIMEOUT).await?;
+    let reply = connection.call(command, REPLY_TIMEOUT).await?;
+    ensure!(reply.error().is_none(), "{pod}: {:?}", reply.error());
+    let items = reply.items().unwrap_or_default();
     Ok(items.iter().filter_map(|item| item.text()).collect::<Vec<_>>().join("\n"))
 }

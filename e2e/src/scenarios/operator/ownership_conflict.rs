@@ -43,10 +43,10 @@ fn metadata(name: &str) -> Value {
 
 /// Checks that nothing is created while another manager holds the name.
 async fn ensure_blocked(cluster: &Cluster, expected_text: &str) -> Result<()> {
-    let foreign = |cr: &valkey_cluster_operator::api::ValkeyCluster| {
+    let reports_conflict = |cr: &valkey_cluster_operator::api::ValkeyCluster| {
         cr.status.as_ref().is_some_and(|s| s.reason == REASON && s.message.contains(expected_text))
     };
-    cluster.wait_for_status("the status to name the other manager", LIMIT, foreign).await?;
+    cluster.wait_for_status("the status to name the other manager", LIMIT, reports_conflict).await?;
     ensure!(cluster.pods().await?.is_empty(), "no Pods should be created during the conflict");
     Ok(())
 }

@@ -32,11 +32,11 @@ pub(crate) async fn check_no_secret_leaks(
         .kubectl(&["logs", "-n", operator_install::NAMESPACE, "-l", operator_install::SELECTOR, "--tail=-1"])
         .await?;
     ensure!(log.contains(&cluster.namespace), "the operator's log does not mention {}", cluster.namespace);
-    let json = ["get", "-n", &cluster.namespace, OBJECTS, "-o", "json", "--show-managed-fields"];
-    let objects = context.kubectl(&json).await?;
+    let args = ["get", "-n", &cluster.namespace, OBJECTS, "-o", "json", "--show-managed-fields"];
+    let objects = context.kubectl(&args).await?;
     for (place, text) in [("the operator's log", log), (OBJECTS, objects)] {
-        let found = secrets.iter().filter(|secret| text.contains(secret.as_str())).count();
-        ensure!(found == 0, "{found} of {} secrets leaked into {place}", secrets.len());
+        let leaked = secrets.iter().filter(|secret| text.contains(secret.as_str())).count();
+        ensure!(leaked == 0, "{leaked} of {} secrets leaked into {place}", secrets.len());
     }
     context.say(format_args!(
         "none of the {} secrets appears in the operator's log or in {OBJECTS}",

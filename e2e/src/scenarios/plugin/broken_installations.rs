@@ -37,7 +37,7 @@ const WARNINGS: [&str; 4] =
 
 /// kubectl commands that break the installation, each with the expected finding. They are cumulative,
 /// and the operator is reinstalled afterwards.
-const CHANGES: [(&[&str], &str); 5] = [
+const BREAKING_COMMANDS: [(&[&str], &str); 5] = [
     (&["delete", "clusterrolebinding", "valkey-cluster-operator"], "the operator is missing permissions"),
     (
         &[
@@ -61,11 +61,11 @@ async fn run(context: &TestContext) -> Result<()> {
     cluster.ready(cluster.applied, TIMEOUT).await?;
     let is_expected = |f: &Finding| f.level == "ok" || WARNINGS.iter().any(|text| f.text.contains(text));
     eventually("Kubernetes to count the members as Ready", TIMEOUT, async || {
-        let all = findings(&plugin)?;
-        ensure!(all.iter().all(is_expected), "unexpected findings for a healthy installation: {all:?}");
+        let reported = findings(&plugin)?;
+        ensure!(reported.iter().all(is_expected), "unexpected findings for a healthy installation: {reported:?}");
         ensure!(
-            all.iter().any(|f| f.text.ends_with("follow a redirect")),
-            "the client connection check did not run: {all:?}"
+            reported.iter().any(|f| f.text.ends_with("follow a redirect")),
+            "the client connection check did not run: {reported:?}"
         );
         Ok(())
     })
@@ -92,26 +92,26 @@ struct Finding {
 
 fn findings(plugin: &Plugin) -> Result<Vec<Finding>> {
     let output = plugin.output(&["check", "demo", "-o", "json"])?;
-    let all: Vec<Value> = serde_json::from_slice(&output.stdout)
+    let entries: Vec<Value> = serde_json::from_slice(&output.stdout)
         .with_context(|| String::from_utf8_lossy(&output.stderr).into_owned())?;
-    let found = all.iter().map(|finding| {
+    let parsed = entries.iter().map(|finding| {
         let field = |name| finding.get(name).and_then(Value::as_str).unwrap_or_default().to_owned();
         Finding { level: field("level"), text: field("text"), next: field("next") }
     });
-    Ok(found.collect())
+    Ok(parsed.collect())
 }
 
 /// Waits for a failure or warning that contains `text`, and checks that it suggests a next step.
 pub(super) async fn wait_for_finding(context: &TestContext, plugin: &Plugin, text: &str) -> Result<()> {
     let description = format!("the finding {text:?}");
-    let found = eventually(&description, TIMEOUT, async || {
-        let mut all = findings(plugin)?;
-        let index = all.iter().position(|f| f.text.contains(text) && f.level != "ok");
-        index.map(|index| all.swap_remove(index)).with_context(|| format!("{all:?}"))
+    let finding = eventually(&description, TIMEOUT, async || {
+        let mut reported = findings(plugin)?;
+        let index = reported.iter().position(|f| f.text.contains(text) && f.level != "ok");
+        index.map(|index| reported.swap_remove(index)).with_context(|| format!("{reported:?}"))
     });
-    let found = found.await?;
-    ensure!(!found.next.is_empty(), "no next step: {found:?}");
-    context.say(format_args!("{}: {} -> {}", found.level, found.text, found.next));
+    let finding = finding.await?;
+    ensure!(!finding.next.is_empty(), "no next step: {finding:?}");
+    context.say(format_args!("{}: {} -> {}", finding.level, finding.text, finding.next));
     Ok(())
 }
 
@@ -184,7 +184,7 @@ async fn broken_installation(context: &TestContext, plugin: &Plugin) -> Result<(
     wait_for_finding(context, plugin, "it is scaled to 0").await?;
     let waited = plugin.output(&["status", "demo", "--until", "Ready", "--timeout", "2s"])?;
     ensure!(waited.status.code() == Some(1), "a stale status should not count as Ready: {waited:?}");
-    for (change, text) in CHANGES {
+    for (change, text) in BREAKING_COMMANDS {
         context.kubectl(change).await?;
         wait_for_finding(context, plugin, text).await?;
     }

@@ -80,7 +80,7 @@ async fn forecast_and_apply(
         pods_created: predicted.replaced + predicted.added,
         slots_moved: predicted.slots,
     };
-    let (pods, slots) = (cluster.uids().await?, owners(cluster).await?);
+    let (pods, slots) = (cluster.uids().await?, slots_by_shard(cluster).await?);
     assign(spec, &[change])?;
     cluster.change(spec.clone()).await?;
     plugin.run(&["status", "demo", "--until", "Ready"])?;
@@ -95,15 +95,15 @@ async fn forecast_and_apply(
     let (pods_deleted, pods_created) = (pods.difference(&now).count(), now.difference(&pods).count());
     Ok((
         predicted,
-        Cost { pods_deleted, pods_created, slots_moved: moved_slots(&slots, &owners(cluster).await?) },
+        Cost { pods_deleted, pods_created, slots_moved: moved_slots(&slots, &slots_by_shard(cluster).await?) },
     ))
 }
 
 /// Checks that `plan` warns when a change drops all keys.
 async fn check_purge_forecast(plugin: &Plugin, cluster: &Cluster, mut spec: Value) -> Result<()> {
     let changes = ["purgeKeysOnRebalance=true", "shards=2"];
-    let words = ["plan", "demo", "-o", "json", "--set", changes[0], "--set", changes[1]];
-    let predicted: Forecast = serde_json::from_str(&plugin.run(&words)?)?;
+    let args = ["plan", "demo", "-o", "json", "--set", changes[0], "--set", changes[1]];
+    let predicted: Forecast = serde_json::from_str(&plugin.run(&args)?)?;
     let before = count_keys(cluster).await?;
     ensure!(
         predicted.drops_keys && before > 0,
@@ -125,7 +125,7 @@ fn assign(spec: &mut Value, changes: &[&str]) -> Result<()> {
 }
 
 /// Returns each shard's slots according to the status.
-async fn owners(cluster: &Cluster) -> Result<BTreeMap<i32, Slots>> {
+async fn slots_by_shard(cluster: &Cluster) -> Result<BTreeMap<i32, Slots>> {
     let status = cluster.get().await?.status.unwrap_or_default();
     let slots = |text: &str| text.parse::<Slots>().map_err(|why| anyhow::anyhow!("{text}: {why}"));
     status.topology.iter().map(|t| Ok((t.shard, slots(&t.slots)?))).collect()

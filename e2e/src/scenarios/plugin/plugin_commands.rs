@@ -27,7 +27,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 /// The plugin's exit code when it cannot read a cluster.
-const UNREADABLE: i32 = 3;
+const EXIT_UNREADABLE: i32 = 3;
 /// Each command, the arguments that follow the cluster name, and the expected exit code.
 const COMMANDS: [(&str, &[&str], i32); 14] = [
     ("status", &[], 0),
@@ -92,7 +92,7 @@ async fn check_permissions(
     let explained = printed.contains("requires permission to get valkeyclusters")
         && printed.contains("kubectl valkey rights");
     ensure!(
-        refused.status.code() == Some(UNREADABLE) && explained,
+        refused.status.code() == Some(EXIT_UNREADABLE) && explained,
         "the command should fail and explain the missing permission: {printed}"
     );
     let roles: Api<Role> = Api::namespaced(context.client.clone(), &plugin.namespace);
@@ -110,7 +110,7 @@ async fn check_permissions(
     roles.delete(ACCOUNT, &DeleteParams::default()).await?;
     eventually("the Role's deletion to take effect", LIMIT, async || {
         ensure!(
-            plugin.run_restricted(&["status", "demo"])?.status.code() == Some(UNREADABLE),
+            plugin.run_restricted(&["status", "demo"])?.status.code() == Some(EXIT_UNREADABLE),
             "the Role still grants access"
         );
         Ok(())
@@ -122,7 +122,7 @@ async fn check_permissions(
 /// Checks that a misspelled cluster name or command gets a suggestion.
 fn check_typo_suggestions(plugin: &Plugin) -> Result<()> {
     expect_all_reject(plugin, "dmo", "similar names: demo")?;
-    expect_exit(plugin, &["status", "dmo"], UNREADABLE, &plugin.namespace)?;
+    expect_exit(plugin, &["status", "dmo"], EXIT_UNREADABLE, &plugin.namespace)?;
     expect_exit(plugin, &["statsu", "demo"], 2, "status")?;
     expect_exit(plugin, &["plan", "demo", "--set", "shards"], 2, "shards=5")?;
     let all = plugin.run(&["status", "-A"])?;
@@ -135,7 +135,7 @@ fn check_kubectl_conventions(plugin: &Plugin) -> Result<()> {
     expect_exit(
         plugin,
         &["status", "demo", "--as", "nobody"],
-        UNREADABLE,
+        EXIT_UNREADABLE,
         "requires permission to get valkeyclusters",
     )?;
     plugin.run(&["status", "demo", "--as", "nobody", "--as-group", "system:masters", "--as-uid", "7"])?;
@@ -160,7 +160,7 @@ fn expect_exit(plugin: &Plugin, args: &[&str], code: i32, expected: &str) -> Res
 /// Checks that every command rejects the cluster `name` with the `expected` message.
 fn expect_all_reject(plugin: &Plugin, name: &str, expected: &str) -> Result<()> {
     COMMANDS.into_iter().try_for_each(|(command, extra_args, _)| {
-        expect_exit(plugin, &[&[command, name], extra_args].concat(), UNREADABLE, expected)
+        expect_exit(plugin, &[&[command, name], extra_args].concat(), EXIT_UNREADABLE, expected)
     })
 }
 

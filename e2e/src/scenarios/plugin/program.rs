@@ -82,40 +82,40 @@ impl Plugin {
         })
     }
 
-    fn command(&self, words: &[&str]) -> Command {
+    fn command(&self, args: &[&str]) -> Command {
         let mut command = self.sandbox.kubectl_command();
-        command.env("PATH", &self.path).arg("valkey").args(["-n", &self.namespace]).args(words);
+        command.env("PATH", &self.path).arg("valkey").args(["-n", &self.namespace]).args(args);
         command
     }
 
     /// Runs a command as administrator, and returns its output.
-    pub(crate) fn run(&self, words: &[&str]) -> Result<String> {
-        stdout_of_success(&self.command(words), &self.output(words)?)
+    pub(crate) fn run(&self, args: &[&str]) -> Result<String> {
+        stdout_of_success(&self.command(args), &self.output(args)?)
     }
 
     /// Runs a command as administrator, whatever its exit code.
     ///
     /// # Errors
     /// If it times out.
-    pub(crate) fn output(&self, words: &[&str]) -> Result<Output> {
-        let mut command = self.command(words);
+    pub(crate) fn output(&self, args: &[&str]) -> Result<Output> {
+        let mut command = self.command(args);
         tokio::task::block_in_place(|| run_for_output(&mut command, LIMIT, None))
     }
 
     /// Returns the command whose output is recorded during an upgrade for the documentation.
     pub(super) fn upgrade(&self) -> Recorded<'_> {
-        let words = ["status", "demo", "-w"];
+        let args = ["status", "demo", "-w"];
         Recorded {
             name: "status-upgrade",
-            typed: format!("kubectl valkey {}", words.join(" ")),
-            command: self.command(&words),
+            typed: format!("kubectl valkey {}", args.join(" ")),
+            command: self.command(&args),
             namespace: &self.namespace,
         }
     }
 
     /// Runs a command as the restricted account.
-    pub(super) fn run_restricted(&self, words: &[&str]) -> Result<Output> {
-        let mut command = self.command(words);
+    pub(super) fn run_restricted(&self, args: &[&str]) -> Result<Output> {
+        let mut command = self.command(args);
         command.env("KUBECONFIG", &self.restricted_kubeconfig);
         tokio::task::block_in_place(|| run_for_output(&mut command, LIMIT, None))
     }

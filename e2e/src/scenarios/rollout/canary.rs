@@ -27,32 +27,32 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-const OLD: &str = "docker.io/valkey/valkey:8.0";
-const NEW: &str = "docker.io/valkey/valkey:8.1";
+const OLD_IMAGE: &str = "docker.io/valkey/valkey:8.0";
+const NEW_IMAGE: &str = "docker.io/valkey/valkey:8.1";
 const LIMIT: Duration = Duration::from_mins(2);
 
 async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.sandbox("runs the plugin")?;
-    let cluster = context.cluster(json!({ "shards": 3, "replicas": 1, "image": OLD })).await?;
+    let cluster = context.cluster(json!({ "shards": 3, "replicas": 1, "image": OLD_IMAGE })).await?;
     settled(&cluster).await?;
     let plugin = Plugin::new(context, sandbox, &cluster.namespace).await?;
     let load = Load::start(context, &cluster).await?;
-    update(&plugin, &cluster, NEW, Some(0), [OLD, OLD, OLD]).await?;
-    update(&plugin, &cluster, NEW, Some(1), [NEW, OLD, OLD]).await?;
-    update(&plugin, &cluster, NEW, Some(0), [NEW, OLD, OLD]).await?;
-    update(&plugin, &cluster, OLD, Some(0), [OLD, OLD, OLD]).await?;
-    update(&plugin, &cluster, NEW, Some(1), [NEW, OLD, OLD]).await?;
+    update(&plugin, &cluster, NEW_IMAGE, Some(0), [OLD_IMAGE, OLD_IMAGE, OLD_IMAGE]).await?;
+    update(&plugin, &cluster, NEW_IMAGE, Some(1), [NEW_IMAGE, OLD_IMAGE, OLD_IMAGE]).await?;
+    update(&plugin, &cluster, NEW_IMAGE, Some(0), [NEW_IMAGE, OLD_IMAGE, OLD_IMAGE]).await?;
+    update(&plugin, &cluster, OLD_IMAGE, Some(0), [OLD_IMAGE, OLD_IMAGE, OLD_IMAGE]).await?;
+    update(&plugin, &cluster, NEW_IMAGE, Some(1), [NEW_IMAGE, OLD_IMAGE, OLD_IMAGE]).await?;
     for command in ["status", "check"] {
         let printed = String::from_utf8(plugin.output(&[command, "demo"])?.stdout)?;
         ensure!(printed.contains("spec.canaryShards"), "{command} does not mention the canary:\n{printed}");
     }
     let _cordon = Change::Drain.make(context, &cluster).await?;
-    ensure_images(&cluster, [NEW, OLD, OLD]).await.context("after a drain")?;
+    ensure_images(&cluster, [NEW_IMAGE, OLD_IMAGE, OLD_IMAGE]).await.context("after a drain")?;
     load.stop_and_check_data(context, "a canary, its rollback and a drain", 2).await?;
 
     lose_shard(context, &cluster, 2).await?;
-    ensure_images(&cluster, [NEW, OLD, OLD]).await.context("after the loss of a shard")?;
-    update(&plugin, &cluster, NEW, None, [NEW, NEW, NEW]).await
+    ensure_images(&cluster, [NEW_IMAGE, OLD_IMAGE, OLD_IMAGE]).await.context("after the loss of a shard")?;
+    update(&plugin, &cluster, NEW_IMAGE, None, [NEW_IMAGE, NEW_IMAGE, NEW_IMAGE]).await
 }
 
 /// Sets the image and `canaryShards`. Checks the resulting images, and that `plan` predicted the number
@@ -61,14 +61,14 @@ async fn update(
     plugin: &Plugin,
     cluster: &Cluster,
     image: &str,
-    limit: Option<u16>,
+    canary_shards: Option<u16>,
     expected: [&str; 3],
 ) -> Result<()> {
-    let change = format!("image={image},canaryShards={}", json!(limit));
+    let change = format!("image={image},canaryShards={}", json!(canary_shards));
     let plan: Forecast =
         serde_json::from_str(&plugin.run(&["plan", "demo", "--set", &change, "-o", "json"])?)?;
     let before = cluster.uids().await?;
-    patch(cluster, json!({ "image": image, "canaryShards": limit })).await?;
+    patch(cluster, json!({ "image": image, "canaryShards": canary_shards })).await?;
     settled(cluster).await?;
     let replaced = before.difference(&cluster.uids().await?).count();
     ensure!(

@@ -47,11 +47,11 @@ async fn run(context: &TestContext) -> Result<()> {
         cluster.wait_healthy(3, 1, LIMIT).await?;
     }
     ensure!(errors.is_empty(), "{}", errors.join("; "));
-    let both = drain_two_workers(context, &cluster, &workers).await;
+    let result = drain_two_workers(context, &cluster, &workers).await;
     for worker in &workers {
         context.kubectl(&["uncordon", worker]).await?;
     }
-    both.context("draining two workers concurrently")
+    result.context("draining two workers concurrently")
 }
 
 /// Drains two of three workers concurrently. All members must move to the remaining worker without
@@ -121,11 +121,11 @@ async fn drain(context: &TestContext, cluster: &Cluster, worker: &str, all_worke
 /// Returns the number of primaries on each of these workers.
 async fn primaries(cluster: &Cluster, workers: &[&String]) -> Result<BTreeMap<String, usize>> {
     let placement = cluster.workers().await?;
-    let mut out: BTreeMap<String, usize> = workers.iter().map(|w| ((*w).clone(), 0)).collect();
+    let mut counts: BTreeMap<String, usize> = workers.iter().map(|w| ((*w).clone(), 0)).collect();
     for shard in 0..3 {
         if let Some(worker) = placement.get(&cluster.primary_of(shard).await?) {
-            *out.entry(worker.clone()).or_default() += 1;
+            *counts.entry(worker.clone()).or_default() += 1;
         }
     }
-    Ok(out)
+    Ok(counts)
 }

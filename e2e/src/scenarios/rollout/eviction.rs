@@ -63,7 +63,7 @@ async fn lose_primary(
     } else {
         cluster.delete_pod(&primary).await?;
     }
-    let gone = eventually("the Pod to be gone", LIMIT, async || {
+    let gone_after = eventually("the Pod to be gone", LIMIT, async || {
         let pods = cluster.pods().await?;
         if pods.values().any(|p| p.uid().as_deref() == Some(&uid)) {
             bail!("{primary} is still there");
@@ -73,7 +73,7 @@ async fn lose_primary(
     .await?;
     cluster.wait_healthy(shards, replicas, LIMIT).await?;
     cluster.ready(began, LIMIT).await?;
-    context.say(format_args!("{what}: gone after {:.1} s", gone.as_secs_f64()));
+    context.say(format_args!("{what}: gone after {:.1} s", gone_after.as_secs_f64()));
     let pods = cluster.addresses().await?.len();
     ensure!(pods == shards * (replicas + 1), "{pods} Pods for {shards}x{replicas}");
     failovers.ensure_planned(context).await?;

@@ -56,8 +56,8 @@ async fn drain_without_capacity(context: &TestContext) -> Result<()> {
     ensure_refused(&cluster, &only_copy).await.context("with an exhausted quota")?;
 
     quota::remove_limit(context, &cluster.namespace).await?;
-    let members = format!("--pod-selector={}={}", labels::CLUSTER, cluster.name);
-    context.kubectl(&["drain", &worker, &members, "--timeout=120s"]).await?;
+    let pod_selector = format!("--pod-selector={}={}", labels::CLUSTER, cluster.name);
+    context.kubectl(&["drain", &worker, &pod_selector, "--timeout=120s"]).await?;
     cluster.wait_healthy(2, 0, LIMIT).await?;
     cluster.ready(Instant::now(), LIMIT).await?;
     cordon.repair()?;

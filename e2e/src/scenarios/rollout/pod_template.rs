@@ -27,16 +27,16 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 const LIMIT: Duration = Duration::from_mins(4);
 /// Two memory limits, and the percentage of the limit that becomes `maxmemory`.
-const SMALL: &str = "1Gi";
-const LARGE: &str = "2Gi";
+const SMALL_LIMIT: &str = "1Gi";
+const LARGE_LIMIT: &str = "2Gi";
 const MAXMEMORY_PERCENT: u64 = 65;
 /// The zone label on workers.
-const ZONE: &str = "topology.kubernetes.io/zone";
+const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 
 async fn run(context: &TestContext) -> Result<()> {
-    let cluster = context.cluster(spec(SMALL, "blue")).await?;
+    let cluster = context.cluster(spec(SMALL_LIMIT, "blue")).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
-    wait_for_spec(context, &cluster, SMALL, "blue").await?;
+    wait_for_spec(context, &cluster, SMALL_LIMIT, "blue").await?;
     check_maxmemory(&cluster, 1 << 30).await?;
     let load = Load::start(context, &cluster).await?;
     check_metadata_change(context, &cluster).await?;
@@ -74,8 +74,8 @@ async fn wait_for_spec(context: &TestContext, cluster: &Cluster, memory: &str, c
             ensure!(teams == [&format!("team-{colour}")], "{name} has the labels {teams:?}");
             let actual = pod.annotations().get("example.com/colour");
             ensure!(actual.is_some_and(|c| c == colour), "{name} has the colour {actual:?}");
-            let found = scenario_variable(&pod);
-            ensure!(found.as_deref() == Some(memory), "{name} has SCENARIO={found:?}");
+            let variable = scenario_variable(&pod);
+            ensure!(variable.as_deref() == Some(memory), "{name} has SCENARIO={variable:?}");
         }
         let service = services.get(&labels::common_name(&cluster.name)).await?;
         ensure!(
@@ -99,8 +99,8 @@ fn scenario_variable(pod: &Pod) -> Option<String> {
 /// Checks that labels and annotations change on the existing Pods.
 async fn check_metadata_change(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let (before, began) = (cluster.uids().await?, Instant::now());
-    cluster.change(spec(SMALL, "red")).await?;
-    wait_for_spec(context, cluster, SMALL, "red").await?;
+    cluster.change(spec(SMALL_LIMIT, "red")).await?;
+    wait_for_spec(context, cluster, SMALL_LIMIT, "red").await?;
     context.say(format_args!("labels and annotations updated in {:.1} s", began.elapsed().as_secs_f64()));
     ensure!(cluster.uids().await? == before, "a metadata change should not replace Pods");
     Ok(())
@@ -124,10 +124,10 @@ async fn check_maxmemory(cluster: &Cluster, limit: u64) -> Result<()> {
 /// Changes a container, which triggers a rolling update of every Pod.
 async fn check_container_change(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let (before, began) = (cluster.uids().await?, Instant::now());
-    cluster.change(spec(LARGE, "red")).await?;
+    cluster.change(spec(LARGE_LIMIT, "red")).await?;
     cluster.ready(began, LIMIT).await?;
     cluster.wait_healthy(3, 1, LIMIT).await?;
-    wait_for_spec(context, cluster, LARGE, "red").await?;
+    wait_for_spec(context, cluster, LARGE_LIMIT, "red").await?;
     check_maxmemory(cluster, 2 << 30).await?;
     ensure!(cluster.uids().await?.is_disjoint(&before), "every Pod should have been replaced");
     context.say(format_args!(
@@ -167,12 +167,12 @@ async fn in_zones(context: &TestContext) -> Result<()> {
     let workers = context.workers().await?;
     let zone = |worker: &str| format!("zone-of-{worker}");
     for worker in &workers {
-        let label = format!("{ZONE}={}", zone(worker));
+        let label = format!("{ZONE_LABEL}={}", zone(worker));
         context.kubectl(&["label", "node", worker, &label, "--overwrite"]).await?;
     }
     let result = check_zone_pinning(context, &workers.iter().map(|w| zone(w)).collect::<Vec<_>>()).await;
     for worker in &workers {
-        context.kubectl(&["label", "node", worker, &format!("{ZONE}-")]).await?;
+        context.kubectl(&["label", "node", worker, &format!("{ZONE_LABEL}-")]).await?;
     }
     result
 }
@@ -205,17 +205,17 @@ async fn check_zone_pinning(context: &TestContext, zones: &[String]) -> Result<(
 /// Checks the zones of the copies. Every shard starts one zone after the previous shard.
 async fn ensure_pinned_zones(cluster: &Cluster, zones: &[String]) -> Result<()> {
     let pods = cluster.pods().await?;
-    let mut found: BTreeMap<usize, BTreeSet<String>> = BTreeMap::new();
+    let mut zones_by_shard: BTreeMap<usize, BTreeSet<String>> = BTreeMap::new();
     for (name, worker) in cluster.workers().await? {
         let shard = pods.get(&name).and_then(|p| p.labels().get(labels::SHARD_INDEX)?.parse().ok());
         let shard = shard.with_context(|| format!("{name} has no shard"))?;
-        found.entry(shard).or_default().insert(format!("zone-of-{worker}"));
+        zones_by_shard.entry(shard).or_default().insert(format!("zone-of-{worker}"));
     }
-    for (shard, actual_zones) in &found {
+    for (shard, actual_zones) in &zones_by_shard {
         let expected = (*shard..*shard + 2).filter_map(|i| zones.get(i % zones.len().max(1)).cloned());
         let expected: BTreeSet<String> = expected.collect();
         ensure!(*actual_zones == expected, "shard {shard} is in {actual_zones:?} but pinned to {expected:?}");
     }
-    ensure!(found.len() == 3, "{} shards have Pods", found.len());
+    ensure!(zones_by_shard.len() == 3, "{} shards have Pods", zones_by_shard.len());
     Ok(())
 }

@@ -26,9 +26,9 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 const LIMIT: Duration = Duration::from_mins(5);
-const FROM: &str = "docker.io/valkey/valkey:9.1.2";
+const OLD_IMAGE: &str = "docker.io/valkey/valkey:9.1.2";
 /// Another tag for the same version, so that every Pod is replaced.
-const TO: &str = "docker.io/valkey/valkey:9.1";
+const NEW_IMAGE: &str = "docker.io/valkey/valkey:9.1";
 /// Timeout for the status to report why members cannot be scheduled.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A grace period in seconds. A terminating member that cannot be replaced waits until 15 s before the
@@ -55,7 +55,7 @@ fn spec_with_scheduling(image: &str, constraints: &Value) -> Value {
 }
 
 async fn run(context: &TestContext) -> Result<()> {
-    let cluster = context.cluster(spec(FROM)).await?;
+    let cluster = context.cluster(spec(OLD_IMAGE)).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     let workers = check_spread(&cluster).await?;
     ensure!(workers.len() == 3, "the scenario needs exactly three schedulable workers, found {workers:?}");
@@ -63,7 +63,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let load = Load::start(context, &cluster).await?;
     load.mark("an upgrade with as many workers as copies");
     let began = Instant::now();
-    cluster.change(spec(TO)).await?;
+    cluster.change(spec(NEW_IMAGE)).await?;
     cluster.ready(began, LIMIT).await?;
     cluster.wait_healthy(3, 2, LIMIT).await?;
     check_spread(&cluster).await?;
@@ -96,7 +96,7 @@ async fn check_unsatisfiable_constraints(context: &TestContext, cluster: &Cluste
         ),
         (json!({ "zone": { "pinning": { "zones": ["scenario"] } } }), "spec.scheduling.zone.pinning"),
     ] {
-        cluster.change(spec_with_scheduling(FROM, &constraints)).await?;
+        cluster.change(spec_with_scheduling(OLD_IMAGE, &constraints)).await?;
         let is_reported = |cr: &ValkeyCluster| {
             cr.status.as_ref().is_some_and(|s| s.reason == "NoWorker" && s.message.contains(expected_text))
         };
@@ -105,7 +105,7 @@ async fn check_unsatisfiable_constraints(context: &TestContext, cluster: &Cluste
             .await?;
     }
     let corrected = Instant::now();
-    cluster.change(spec(FROM)).await?;
+    cluster.change(spec(OLD_IMAGE)).await?;
     cluster.ready(corrected, LIMIT).await?;
     ensure!(cluster.uids().await? == before, "a member was replaced");
     Ok(())
@@ -118,9 +118,9 @@ async fn drain_without_spare(context: &TestContext, cluster: &Cluster, worker: &
     load.mark("drained");
     let began = Instant::now();
     // Other Pods on the worker are not part of this scenario.
-    let members = format!("--pod-selector={}={}", labels::CLUSTER, cluster.name);
+    let pod_selector = format!("--pod-selector={}={}", labels::CLUSTER, cluster.name);
     let result = async {
-        context.kubectl(&["drain", worker, &members, "--timeout=120s"]).await?;
+        context.kubectl(&["drain", worker, &pod_selector, "--timeout=120s"]).await?;
         let took = began.elapsed();
         ensure!(
             took >= MIN_TERMINATION_WAIT,
@@ -196,8 +196,8 @@ async fn check_spread(cluster: &Cluster) -> Result<BTreeSet<String>> {
     for (name, pod) in pods.iter().filter(|(_, p)| p.metadata.deletion_timestamp.is_none()) {
         let shard = pod.metadata.labels.as_ref().and_then(|l| l.get("valkey.io/shard-index")).cloned();
         let worker = pod.spec.as_ref().and_then(|s| s.node_name.clone()).unwrap_or_default();
-        let new = by_shard.entry(shard.unwrap_or_default()).or_default().insert(worker.clone());
-        ensure!(new, "{name} shares worker {worker} with another copy of its shard");
+        let is_first_on_worker = by_shard.entry(shard.unwrap_or_default()).or_default().insert(worker.clone());
+        ensure!(is_first_on_worker, "{name} shares worker {worker} with another copy of its shard");
     }
     Ok(by_shard.into_values().flatten().collect())
 }

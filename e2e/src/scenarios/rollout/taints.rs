@@ -28,11 +28,11 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 /// The Cluster Autoscaler's soft taint for a removal candidate, which can stay for hours.
-const CANDIDATE: &str = "DeletionCandidateOfClusterAutoscaler=1:PreferNoSchedule";
+const CANDIDATE_TAINT: &str = "DeletionCandidateOfClusterAutoscaler=1:PreferNoSchedule";
 /// The cluster autoscaler's taint for a worker that it is removing.
-const REMOVED: &str = "ToBeDeletedByClusterAutoscaler=1:NoSchedule";
+const REMOVAL_TAINT: &str = "ToBeDeletedByClusterAutoscaler=1:NoSchedule";
 /// Karpenter's taint for a worker that it is removing.
-const DISRUPTED: &str = "karpenter.sh/disrupted=:NoSchedule";
+const KARPENTER_TAINT: &str = "karpenter.sh/disrupted=:NoSchedule";
 /// The taint that a user sets to declare that a worker is powered off.
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service=nodeshutdown:NoExecute";
 /// The maximum time to restore all copies after the out-of-service taint. The operator need not wait
@@ -57,7 +57,7 @@ async fn check_removal_candidate(context: &TestContext, cluster: &Cluster) -> Re
     // Without the taint, this worker would be the first to get a new member.
     let (worker, before) =
         placement.iter().min_by_key(|(_, pods)| pods.len()).context("there is no worker")?;
-    let tainted = taint_worker(context, worker, CANDIDATE).await?;
+    let tainted = taint_worker(context, worker, CANDIDATE_TAINT).await?;
     let began = Instant::now();
     kubectl_scale(context, cluster, 3).await?;
     cluster.wait_healthy(3, 1, LIMIT).await?;
@@ -79,9 +79,9 @@ async fn check_removal_candidate(context: &TestContext, cluster: &Cluster) -> Re
 async fn check_removal(context: &TestContext, cluster: &Cluster) -> Result<()> {
     let (_, _, worker) = primary_on(cluster, |_| true).await?;
     let load = Load::start(context, cluster).await?;
-    load.mark(REMOVED);
+    load.mark(REMOVAL_TAINT);
     let began = Instant::now();
-    let tainted = taint_worker(context, &worker, REMOVED).await?;
+    let tainted = taint_worker(context, &worker, REMOVAL_TAINT).await?;
     eventually("the worker to be empty", LIMIT, async || {
         let left = pods_by_worker(context, cluster).await?.remove(&worker).unwrap_or_default();
         ensure!(left.is_empty(), "{left:?} are still on {worker}");
@@ -103,9 +103,9 @@ async fn check_cancelled_removal(context: &TestContext, cluster: &Cluster) -> Re
     let (worker, original_members) =
         placement.iter().max_by_key(|(_, pods)| pods.len()).context("there is no worker")?;
     let load = Load::start(context, cluster).await?;
-    load.mark(DISRUPTED);
+    load.mark(KARPENTER_TAINT);
     let began = Instant::now();
-    let tainted = taint_worker(context, worker, DISRUPTED).await?;
+    let tainted = taint_worker(context, worker, KARPENTER_TAINT).await?;
     eventually("the first replacement Pod", LIMIT, async || {
         ensure!(!pods(cluster).await?.is_subset(&before), "no new Pod exists yet");
         Ok(())
@@ -141,16 +141,16 @@ async fn check_out_of_service(context: &TestContext, sandbox: &Sandbox, cluster:
     let leader = leader_worker(context).await?;
     let (shard, primary, worker) = primary_on(cluster, |w| w != leader).await?;
     let mut faults = Vec::new();
-    let after = outage_report::measure_fault(context, cluster, (3, 1), OUT_OF_SERVICE, async |_| {
+    let outage = outage_report::measure_fault(context, cluster, (3, 1), OUT_OF_SERVICE, async |_| {
         faults.push(power_off(sandbox, &worker)?);
         faults.push(taint_worker(context, &worker, OUT_OF_SERVICE).await?);
         wait_for_new_primary(cluster, shard, &primary).await.map(drop)
     })
     .await?;
     ensure!(
-        after.recovery_time <= context.bound(MAX_RECOVERY_TIME),
+        outage.recovery_time <= context.bound(MAX_RECOVERY_TIME),
         "recovery took {:?}",
-        after.recovery_time
+        outage.recovery_time
     );
     faults.into_iter().try_for_each(FaultGuard::repair)?;
     wait_for_worker(context, &worker).await?;
@@ -169,12 +169,12 @@ async fn pods_by_worker(
     context: &TestContext,
     cluster: &Cluster,
 ) -> Result<BTreeMap<String, BTreeSet<String>>> {
-    let mut out: BTreeMap<String, BTreeSet<String>> =
+    let mut by_worker: BTreeMap<String, BTreeSet<String>> =
         context.workers().await?.into_iter().map(|w| (w, BTreeSet::new())).collect();
     for pod in cluster.pods().await?.into_values() {
         if let (Some(uid), Some(worker)) = (pod.uid(), pod.spec.and_then(|s| s.node_name)) {
-            out.entry(worker).or_default().insert(uid);
+            by_worker.entry(worker).or_default().insert(uid);
         }
     }
-    Ok(out)
+    Ok(by_worker)
 }

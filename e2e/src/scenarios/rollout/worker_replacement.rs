@@ -36,9 +36,9 @@ async fn run(context: &TestContext) -> Result<()> {
     };
     let result = result.await;
     // Restore and uncordon all workers for the next scenario, whatever the result.
-    let power = [old, new].map(|(_, m)| tokio::task::block_in_place(|| sandbox.start(m, &context.progress)));
+    let restarts = [old, new].map(|(_, m)| tokio::task::block_in_place(|| sandbox.start(m, &context.progress)));
     context.kubectl(&["uncordon", old.0, new.0]).await?;
-    power.into_iter().collect::<Result<()>>()?;
+    restarts.into_iter().collect::<Result<()>>()?;
     result
 }
 

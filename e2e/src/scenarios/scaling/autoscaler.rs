@@ -36,13 +36,13 @@ const MIN_SHARDS: u16 = 3;
 /// counted, the autoscaler would ask for ten.
 const SHARDS_UNDER_LOAD: u16 = 5;
 /// The CPU request, in millicores.
-const REQUEST: u32 = 200;
+const REQUEST_MILLICORES: u32 = 200;
 /// The target CPU utilisation, as a percentage of the request.
-const TARGET: u32 = 60;
+const TARGET_PERCENT: u32 = 60;
 /// The total load in millicores, including the servers' other work: 1.6 times the target. If the
 /// autoscaler first stops at four shards, they are still 20% over target, well beyond its 10%
 /// tolerance.
-const LOAD_MILLICORES: u32 = MIN_SHARDS as u32 * REQUEST * TARGET * 160 / 10_000;
+const LOAD_MILLICORES: u32 = MIN_SHARDS as u32 * REQUEST_MILLICORES * TARGET_PERCENT * 160 / 10_000;
 /// Timeout for the metrics server's first results, which take two kubelet scrapes.
 const METRICS_TIMEOUT: Duration = Duration::from_mins(3);
 /// Timeout for an autoscaler decision. In the sandbox, it runs every 5 s on the last 10 s of metrics.
@@ -64,10 +64,10 @@ async fn run(context: &TestContext) -> Result<()> {
     let idle = mean_primary_cpu(context, &cluster).await?;
     context.say(format_args!("{idle:.0} millicores for each primary before the load"));
     autoscale(context, &cluster).await?;
-    let burn = CpuLoad::start(&cluster).await?;
-    check_scale_out(context, &cluster, &load, &burn).await?;
+    let cpu_load = CpuLoad::start(&cluster).await?;
+    check_scale_out(context, &cluster, &load, &cpu_load).await?;
     let began = Instant::now();
-    burn.set(0);
+    cpu_load.set(0);
     wait_for_shards(&cluster, MIN_SHARDS, DECISION_TIMEOUT).await.context("after the load")?;
     wait_until_scaled(context, &cluster, &load, MIN_SHARDS, began).await?;
     let (report, _) = load.end(context, "scaled by an autoscaler").await?;
@@ -80,7 +80,7 @@ async fn run(context: &TestContext) -> Result<()> {
 }
 
 fn spec() -> Value {
-    json!({ "replicas": 1, "shards": MIN_SHARDS, "resources": { "requests": { "cpu": format!("{REQUEST}m") } } })
+    json!({ "replicas": 1, "shards": MIN_SHARDS, "resources": { "requests": { "cpu": format!("{REQUEST_MILLICORES}m") } } })
 }
 
 /// Checks that the cluster grows under load, and keeps its size while the load lasts.
@@ -88,10 +88,10 @@ async fn check_scale_out(
     context: &TestContext,
     cluster: &Cluster,
     load: &Load,
-    burn: &CpuLoad,
+    cpu_load: &CpuLoad,
 ) -> Result<()> {
     let began = Instant::now();
-    burn.set(LOAD_MILLICORES);
+    cpu_load.set(LOAD_MILLICORES);
     if context.suite == Suite::Ci {
         // On a busy machine the load gets less CPU than it asks for, so accept any scale-out.
         let scaled_out = async || {
@@ -164,7 +164,7 @@ async fn autoscale(context: &TestContext, cluster: &Cluster) -> Result<()> {
             "minReplicas": MIN_SHARDS,
             "maxReplicas": SHARDS_UNDER_LOAD + 1,
             "metrics": [{ "type": "Resource", "resource": {
-                "name": "cpu", "target": { "type": "Utilization", "averageUtilization": TARGET } } }],
+                "name": "cpu", "target": { "type": "Utilization", "averageUtilization": TARGET_PERCENT } } }],
             "behavior": {
                 "scaleUp": { "stabilizationWindowSeconds": 0 },
                 "scaleDown": { "stabilizationWindowSeconds": 30 }
@@ -187,8 +187,8 @@ async fn mean_primary_cpu(context: &TestContext, cluster: &Cluster) -> Result<f6
         let mut sum = 0.0;
         for pod in &primaries {
             let mut items = list.pointer("/items").and_then(Value::as_array).into_iter().flatten();
-            let named = |i: &&Value| i.pointer("/metadata/name").is_some_and(|n| n == pod.as_str());
-            let item = items.find(named).with_context(|| format!("no metrics for {pod}"))?;
+            let is_for_pod = |i: &&Value| i.pointer("/metadata/name").is_some_and(|n| n == pod.as_str());
+            let item = items.find(is_for_pod).with_context(|| format!("no metrics for {pod}"))?;
             let usage = item.pointer("/containers/0/usage/cpu").and_then(Value::as_str).unwrap_or_default();
             let millicores =
                 parse_thousandths(usage).with_context(|| format!("invalid CPU usage {usage:?}"))?;

@@ -40,14 +40,14 @@ pub(crate) async fn kill_during_migration(
     context: &TestContext,
     cluster: &Cluster,
     (from, to): (u16, u16),
-    end: End,
+    side: End,
 ) -> Result<()> {
     let sandbox = context.sandbox("kills processes on workers")?;
     let source = cluster.primary_of(from).await?;
     let target =
         eventually("the new shard to have a server", LIMIT, async || new_shard_primary(cluster, to).await)
             .await?;
-    let victim = if end == End::Source { &source } else { &target };
+    let victim = if side == End::Source { &source } else { &target };
     let victim = eventually("the victim's container to run", LIMIT, async || {
         running_server(context, cluster, victim).await
     })
@@ -68,7 +68,7 @@ pub(crate) async fn kill_during_migration(
     let took = blocked_at.elapsed();
     blocker.await?;
     ensure!(took < BLOCK_DURATION, "the kill came too late, {took:?} after the migration started");
-    context.say(format_args!("{end:?} killed {} ms after the migration started", took.as_millis()));
+    context.say(format_args!("{side:?} killed {} ms after the migration started", took.as_millis()));
     Ok(())
 }
 
@@ -77,11 +77,11 @@ async fn new_shard_primary(cluster: &Cluster, shard: u16) -> Result<String> {
     let check = cluster.check().await?;
     let primaries: Vec<SocketAddr> =
         check.answered().filter(|(_, _, me)| me.primary).map(|(at, ..)| at).collect();
-    let (pods, all, shard) = (cluster.pods().await?, cluster.addresses().await?, shard.to_string());
+    let (pods, addresses, shard) = (cluster.pods().await?, cluster.addresses().await?, shard.to_string());
     let is_in_shard =
         |pod: &str| pods.get(pod).is_some_and(|p| p.labels().get(labels::SHARD_INDEX) == Some(&shard));
     let (shard_primaries, replicas): (Vec<_>, Vec<_>) =
-        all.iter().filter(|(pod, _)| is_in_shard(pod)).partition(|(_, at)| primaries.contains(at));
+        addresses.iter().filter(|(pod, _)| is_in_shard(pod)).partition(|(_, at)| primaries.contains(at));
     ensure!(
         shard_primaries.len() == 1 && !replicas.is_empty(),
         "shard {shard} has primaries {shard_primaries:?} and replicas {replicas:?}"
@@ -112,7 +112,7 @@ async fn is_migrating(node: &mut Connection) -> Result<bool> {
 /// Whether a slot migration job is still in progress.
 fn is_running(job: &Reply) -> bool {
     let items = job.items().unwrap_or_default();
-    let at = items.iter().position(|item| item.text() == Some("state"));
-    let state = at.and_then(|at| items.get(at + 1)?.text());
+    let index = items.iter().position(|item| item.text() == Some("state"));
+    let state = index.and_then(|index| items.get(index + 1)?.text());
     state.is_some_and(|state| !["success", "failed", "cancelled"].contains(&state))
 }

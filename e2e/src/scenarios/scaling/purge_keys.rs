@@ -28,16 +28,16 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 /// Another tag for the same version, so that Pods are replaced and slot migration stays atomic.
 const OTHER_IMAGE: &str = "docker.io/valkey/valkey:9.1";
 /// Enough to distinguish an emptied cluster from one that was not emptied.
-const KEYS: usize = 3000;
+const KEY_COUNT: usize = 3000;
 /// The number of changes that drop the keys.
-const CHANGES: i32 = 3;
+const EXPECTED_PURGES: i32 = 3;
 /// The size of each value, in bytes.
-const SIZE: usize = 100;
+const VALUE_BYTES: usize = 100;
 
 async fn run(context: &TestContext) -> Result<()> {
     let cluster = context.cluster(spec(3, true, None)).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
-    write_keys(context, &cluster, KEYS, SIZE).await?;
+    write_keys(context, &cluster, KEY_COUNT, VALUE_BYTES).await?;
     check_pod_loss_keeps_keys(context, &cluster).await?;
     for shards in [4, 3] {
         let began = Instant::now();
@@ -45,14 +45,14 @@ async fn run(context: &TestContext) -> Result<()> {
         ensure_purged(context, &cluster, shards, began)
             .await
             .with_context(|| format!("scaling to {shards} shards"))?;
-        write_keys(context, &cluster, KEYS, SIZE).await?;
+        write_keys(context, &cluster, KEY_COUNT, VALUE_BYTES).await?;
     }
     let began = Instant::now();
     cluster.change(spec(3, true, Some(OTHER_IMAGE))).await?;
     ensure_purged(context, &cluster, 3, began).await.context("changing the image")?;
-    write_keys(context, &cluster, KEYS, SIZE).await?;
+    write_keys(context, &cluster, KEY_COUNT, VALUE_BYTES).await?;
     let reported = purge_events(context, &cluster).await?;
-    ensure!(reported == CHANGES, "expected three purge events, found {reported}");
+    ensure!(reported == EXPECTED_PURGES, "expected three purge events, found {reported}");
     check_without_purge(context, &cluster).await
 }
 
@@ -116,7 +116,7 @@ async fn purge_events(context: &TestContext, cluster: &Cluster) -> Result<i32> {
             .inspect(|e| context.say(e.note.clone().unwrap_or_default()))
             .map(|e| e.series.as_ref().map_or(1, |s| s.count))
             .sum();
-        ensure!(count >= CHANGES, "only {count} purges were reported");
+        ensure!(count >= EXPECTED_PURGES, "only {count} purges were reported");
         Ok(count)
     })
     .await

@@ -23,20 +23,20 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 /// A `maxmemory` that is too small for two shards to absorb the third shard's data.
-const SMALL: &str = "32mb";
-const LARGE: &str = "128mb";
+const SMALL_MAXMEMORY: &str = "32mb";
+const LARGE_MAXMEMORY: &str = "128mb";
 /// The key count and the value size in bytes, for 20 MB in each of three shards.
 const KEYS: (usize, usize) = (3750, 16_000);
 /// How long to check that nothing changes after the rejection.
 const WATCH_DURATION: Duration = Duration::from_secs(5);
 
 async fn run(context: &TestContext) -> Result<()> {
-    let cluster = context.cluster(spec(3, SMALL)).await?;
+    let cluster = context.cluster(spec(3, SMALL_MAXMEMORY)).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
     write_keys(context, &cluster, KEYS.0, KEYS.1).await?;
     let before = state(&cluster).await?;
     check_low_memory_limit(&cluster).await?;
-    cluster.change(spec(2, SMALL)).await?;
+    cluster.change(spec(2, SMALL_MAXMEMORY)).await?;
     let generation = cluster.get().await?.metadata.generation;
     cluster.wait_for_status("the status to reject the scale-in", LIMIT, is_rejected).await?;
     tokio::time::sleep(WATCH_DURATION).await;
@@ -47,14 +47,14 @@ async fn run(context: &TestContext) -> Result<()> {
     ensure!(after == before, "the cluster should be unchanged, but {before:?} became {after:?}");
     context.say(format_args!("refused: {}", cr.status.unwrap_or_default().message));
     let began = Instant::now();
-    cluster.change(spec(2, LARGE)).await?;
+    cluster.change(spec(2, LARGE_MAXMEMORY)).await?;
     cluster.ready(began, LIMIT).await.context("with more memory")?;
     cluster.wait_healthy(2, 0, LIMIT).await?;
     check_even_slots(&cluster, 2).await?;
     let left = count_keys(&cluster).await?;
     ensure!(usize::try_from(left) == Ok(KEYS.0), "{left} of {} keys remain", KEYS.0);
     context.say(format_args!(
-        "with {LARGE} instead of {SMALL}: two shards after {:.1} s",
+        "with {LARGE_MAXMEMORY} instead of {SMALL_MAXMEMORY}: two shards after {:.1} s",
         began.elapsed().as_secs_f64()
     ));
     Ok(())
@@ -64,7 +64,7 @@ async fn run(context: &TestContext) -> Result<()> {
 /// created, and the status suggests a sufficient limit.
 async fn check_low_memory_limit(cluster: &Cluster) -> Result<()> {
     let resources = json!({ "limits": { "memory": "32Mi" } });
-    let low = json!({ "shards": 3, "replicas": 0, "config": { "maxmemory": SMALL }, "resources": resources });
+    let low = json!({ "shards": 3, "replicas": 0, "config": { "maxmemory": SMALL_MAXMEMORY }, "resources": resources });
     let before = cluster.uids().await?;
     cluster.change(low).await?;
     let is_rejected = |cr: &ValkeyCluster| {

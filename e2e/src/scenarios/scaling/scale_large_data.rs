@@ -30,7 +30,7 @@ const WRITABLE_DELAY: Duration = Duration::from_secs(2);
 /// Number of keys in the full suite.
 const FULL_SUITE_KEYS: usize = 125_000;
 /// The size of each value, in bytes.
-const SIZE: usize = 4096;
+const VALUE_BYTES: usize = 4096;
 /// The longest time without an acknowledged write to a key.
 const GAP: Duration = Duration::from_millis(500);
 
@@ -41,7 +41,7 @@ async fn run(context: &TestContext) -> Result<()> {
         measure_overhead(context, &cluster, shards).await?;
     }
     // 120 MB, or 500 MB in the full suite.
-    write_keys(context, &cluster, context.times(30_000, FULL_SUITE_KEYS), SIZE).await?;
+    write_keys(context, &cluster, context.times(30_000, FULL_SUITE_KEYS), VALUE_BYTES).await?;
     let watching = KubectlWatch::start(context, &cluster)?;
     scale_out_and_in(context, &cluster).await?;
     for line in watching.end()? {
@@ -58,7 +58,7 @@ async fn key_by_key(context: &TestContext) -> Result<()> {
     context.clean().await?;
     let cluster = context.cluster(json!({ "shards": 3, "replicas": 1, "image": OLD_IMAGE })).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
-    write_keys(context, &cluster, FULL_SUITE_KEYS, SIZE).await?;
+    write_keys(context, &cluster, FULL_SUITE_KEYS, VALUE_BYTES).await?;
     scale_out_and_in(context, &cluster).await
 }
 

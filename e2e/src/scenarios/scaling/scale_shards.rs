@@ -60,15 +60,15 @@ async fn change_shards(
     context: &TestContext,
     method: &str,
     extra_fields: Value,
-    (first, next): (u16, &[u16]),
+    (initial_shards, targets): (u16, &[u16]),
     new_image: Option<&str>,
 ) -> Result<()> {
-    let cluster = context.cluster(spec(first, &extra_fields)).await?;
+    let cluster = context.cluster(spec(initial_shards, &extra_fields)).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
-    check_scale_selector(&cluster, first).await?;
+    check_scale_selector(&cluster, initial_shards).await?;
     functions_and_databases::load_function(&cluster).await?;
     let mut other_db_keys = 0;
-    for shards in next.iter().copied() {
+    for shards in targets.iter().copied() {
         // The scale-out uses atomic migration. Keys in a second database make the scale-in go key by
         // key.
         if new_image.is_none() && shards == 3 {
@@ -174,8 +174,8 @@ pub(crate) async fn check_scale_selector(cluster: &Cluster, shards: u16) -> Resu
         let scale = cluster.api().get_scale(&cluster.name).await?;
         let status = scale.status.unwrap_or_default();
         let selector = status.selector.unwrap_or_default();
-        let found = cluster.pod_api().list(&ListParams::default().labels(&selector)).await?;
-        let names: Vec<String> = found.items.iter().map(ResourceExt::name_any).collect();
+        let pods = cluster.pod_api().list(&ListParams::default().labels(&selector)).await?;
+        let names: Vec<String> = pods.items.iter().map(ResourceExt::name_any).collect();
         ensure!(
             names.len() == usize::from(shards) && status.replicas == i32::from(shards),
             "{selector} matches {names:?}, and the scale subresource reports {} shards",
@@ -188,8 +188,8 @@ pub(crate) async fn check_scale_selector(cluster: &Cluster, shards: u16) -> Resu
 
 /// Runs `kubectl scale vkc/NAME --replicas=N`.
 pub(crate) async fn kubectl_scale(context: &TestContext, cluster: &Cluster, shards: u16) -> Result<()> {
-    let (what, count) = (format!("vkc/{}", cluster.name), format!("--replicas={shards}"));
-    let output = context.kubectl(&["scale", "-n", &cluster.namespace, &what, &count]).await?;
+    let (resource, replicas_flag) = (format!("vkc/{}", cluster.name), format!("--replicas={shards}"));
+    let output = context.kubectl(&["scale", "-n", &cluster.namespace, &resource, &replicas_flag]).await?;
     ensure!(output.contains("scaled"), "kubectl scale says {output:?}");
     Ok(())
 }

@@ -48,7 +48,7 @@ async fn run(context: &TestContext) -> Result<()> {
     cluster.wait_for_status("the slot to be stuck", LIMIT, is_stuck).await?;
     ensure_no_open_slots(&cluster).await?;
 
-    open_with_keys_on_target(&cluster, &small, &heavy).await?;
+    half_migrate_slot(&cluster, &small, &heavy).await?;
     back_up(&cluster).await?;
     let backup = cluster.get().await?.status.and_then(|status| status.backup);
     let stored = backup.and_then(|backup| Some(backup.recent.first()?.keys));
@@ -72,14 +72,14 @@ async fn run(context: &TestContext) -> Result<()> {
 
 /// Leaves the slot half-migrated, as an operator would if it did not check key sizes first. The `heavy`
 /// key is too large to move back.
-async fn open_with_keys_on_target(cluster: &Cluster, small: &str, heavy: &str) -> Result<()> {
+async fn half_migrate_slot(cluster: &Cluster, small: &str, heavy: &str) -> Result<()> {
     patch(cluster, json!({ "spec": { "paused": true } })).await?;
     let is_paused = |cr: &ValkeyCluster| {
         cr.status.as_ref().is_some_and(|status| status.observed_generation == cr.metadata.generation)
     };
     cluster.wait_for_status("the pause", LIMIT, is_paused).await?;
     let (mut source, mut target) = (Server::primary(cluster, 0).await?, Server::primary(cluster, 1).await?);
-    let (slot, from, to) = (SLOT.to_string(), own_line(&mut source).await?, own_line(&mut target).await?);
+    let (slot, from, to) = (SLOT.to_string(), cluster_nodes_line(&mut source).await?, cluster_nodes_line(&mut target).await?);
     target.call(&["CLUSTER", "SETSLOT", &slot, "IMPORTING", &from[..40]]).await?;
     source.call(&["CLUSTER", "SETSLOT", &slot, "MIGRATING", &to[..40]]).await?;
     target.call(&["ASKING"]).await?;
@@ -91,14 +91,14 @@ async fn open_with_keys_on_target(cluster: &Cluster, small: &str, heavy: &str) -
 
 async fn ensure_no_open_slots(cluster: &Cluster) -> Result<()> {
     for pod in cluster.addresses().await?.keys() {
-        let line = own_line(&mut Server::of_pod(cluster, pod).await?).await?;
+        let line = cluster_nodes_line(&mut Server::of_pod(cluster, pod).await?).await?;
         ensure!(!line.contains('['), "{pod} has a half-migrated slot: {line}");
     }
     Ok(())
 }
 
 /// Returns the server's own line from `CLUSTER NODES`, which starts with its node ID.
-async fn own_line(server: &mut Server) -> Result<String> {
+async fn cluster_nodes_line(server: &mut Server) -> Result<String> {
     let nodes = server.call(&["CLUSTER", "NODES"]).await?;
     Ok(nodes.text().unwrap_or_default().lines().filter(|line| line.contains("myself")).collect())
 }

@@ -75,12 +75,12 @@ async fn apply_and_wait(cluster: &Cluster, pki: &Pki, shards: usize, restarted: 
 /// Prints each application's statistics, and collects its errors and lost writes.
 pub(crate) struct Report<'s> {
     context: &'s TestContext,
-    faults: Vec<String>,
+    violations: Vec<String>,
 }
 
 impl<'s> Report<'s> {
     pub(crate) fn new(context: &'s TestContext) -> Self {
-        Self { context, faults: Vec::new() }
+        Self { context, violations: Vec::new() }
     }
 
     /// Stops the applications, and checks that none saw an error or lost a write.
@@ -90,9 +90,9 @@ impl<'s> Report<'s> {
             self.add("last read", name, application.end().await?);
         }
         ensure!(
-            self.faults.is_empty(),
+            self.violations.is_empty(),
             "applications saw errors or lost writes:\n{}",
-            self.faults.join("\n")
+            self.violations.join("\n")
         );
         Ok(())
     }
@@ -114,7 +114,7 @@ impl<'s> Report<'s> {
         );
         self.context.say(&line);
         if lost + count > 0 {
-            self.faults.push(format!("{line}: {errors:?}"));
+            self.violations.push(format!("{line}: {errors:?}"));
         }
     }
 }

@@ -41,7 +41,7 @@ const LIMIT: Duration = Duration::from_mins(2);
 /// Timeout for connecting and for each reply.
 const TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause between the client's writes.
-const PAUSE: Duration = Duration::from_millis(20);
+const WRITE_INTERVAL: Duration = Duration::from_millis(20);
 
 async fn run(context: &TestContext) -> Result<()> {
     context.sandbox("queries the cluster DNS server from outside Kubernetes")?;
@@ -80,8 +80,8 @@ async fn switch_to_hostnames_and_back(
     drop(stop);
     let mut client = client.await?;
     eventually("the client to reach every node by its original host name", LIMIT, async || {
-        let found = client.ping_all_nodes().await?;
-        ensure!(found == names, "the nodes announce {found:?} instead of {names:?}");
+        let announced = client.ping_all_nodes().await?;
+        ensure!(announced == names, "the nodes announce {announced:?} instead of {names:?}");
         Ok(())
     })
     .await?;
@@ -101,15 +101,15 @@ async fn switch_to_hostnames_and_back(
     load.stop_and_check(context, "switching to host names and back", 2, GAP).await
 }
 
-fn spec(pki: &Pki, endpoints: &str) -> Value {
-    json!({ "shards": 3, "replicas": 1, "networking": networking_spec(pki, endpoints) })
+fn spec(pki: &Pki, endpoint_type: &str) -> Value {
+    json!({ "shards": 3, "replicas": 1, "networking": networking_spec(pki, endpoint_type) })
 }
 
 /// Returns `spec.networking` with TLS and the given preferred endpoint type.
-pub(super) fn networking_spec(pki: &Pki, endpoints: &str) -> Value {
+pub(super) fn networking_spec(pki: &Pki, endpoint_type: &str) -> Value {
     let mut networking = pki.networking();
     if let Some(networking) = networking.as_object_mut() {
-        networking.insert("discovery".to_owned(), json!({ "preferredEndpointType": endpoints }));
+        networking.insert("discovery".to_owned(), json!({ "preferredEndpointType": endpoint_type }));
     }
     networking
 }
@@ -120,15 +120,15 @@ async fn switch_endpoint_type(
     context: &TestContext,
     cluster: &Cluster,
     pki: &Pki,
-    endpoints: &str,
+    endpoint_type: &str,
 ) -> Result<()> {
-    let (pods, began, by_name) = (cluster.uids().await?, Instant::now(), endpoints == "Hostname");
+    let (pods, began, by_name) = (cluster.uids().await?, Instant::now(), endpoint_type == "Hostname");
     let mut unknown = 0;
-    cluster.change(spec(pki, endpoints)).await?;
+    cluster.change(spec(pki, endpoint_type)).await?;
     eventually("all nodes to announce the configured endpoint type", LIMIT, async || {
         let access = cluster.open_access();
-        for (name, at) in cluster.addresses().await? {
-            let mut node = Connection::open(&access, at, TIMEOUT).await?;
+        for (name, socket_addr) in cluster.addresses().await? {
+            let mut node = Connection::open(&access, socket_addr, TIMEOUT).await?;
             let hosts = hosts(&node.call(&["CLUSTER", "SLOTS"], TIMEOUT).await?);
             unknown += hosts.iter().filter(|host| *host == "?").count();
             let has_expected_type = |host: &String| host.parse::<IpAddr>().is_err() == by_name;
@@ -139,7 +139,7 @@ async fn switch_endpoint_type(
     .await?;
     ensure!(unknown == 0, "nodes answered \"?\" {unknown} times");
     context.say(format_args!(
-        "nodes announce {endpoints} endpoints after {:.1} s",
+        "nodes announce {endpoint_type} endpoints after {:.1} s",
         began.elapsed().as_secs_f64()
     ));
     cluster.ready(began, LIMIT).await?;
@@ -194,8 +194,8 @@ impl Dns {
             _ => None,
         };
         let rest = answer.get(query.len()..).unwrap_or_default();
-        let found = rest.windows(10 + usize::from(length)).find_map(address);
-        found.with_context(|| format!("{name} has no address"))
+        let resolved = rest.windows(10 + usize::from(length)).find_map(address);
+        resolved.with_context(|| format!("{name} has no address"))
     }
 }
 
@@ -245,13 +245,13 @@ impl HostnameClient {
                     // The topology may have changed, so start over from the Service.
                     Err(_) => self.owners.clear(),
                 }
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(WRITE_INTERVAL).await;
             }
             if self.stopped.has_changed().is_err() {
                 break;
             }
             self.written += 1;
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(WRITE_INTERVAL).await;
         }
         self
     }
@@ -294,10 +294,10 @@ impl HostnameClient {
     }
 
     async fn connect(&mut self, host: &str) -> Result<Connection> {
-        let at = SocketAddr::new(self.dns.address(host).await?, CLIENT_PORT);
+        let socket_addr = SocketAddr::new(self.dns.address(host).await?, CLIENT_PORT);
         let connector = self.pki.connector_to(self.access.connector.clone(), host)?;
         let access = Access { connector, ..self.access.clone() };
-        let node = Connection::open(&access, at, TIMEOUT).await;
+        let node = Connection::open(&access, socket_addr, TIMEOUT).await;
         if let Err(why) = &node
             && why.to_string().contains("certificate")
         {

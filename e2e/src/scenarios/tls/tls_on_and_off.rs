@@ -57,7 +57,7 @@ async fn run(context: &TestContext) -> Result<()> {
     plain.change(spec()).await?;
     plain.ready(Instant::now(), LIMIT).await?;
     plain.wait_healthy(usize::from(SHARDS), 1, LIMIT).await?;
-    let seeds: Vec<IpAddr> = plain.addresses().await?.into_values().map(|at| at.ip()).collect();
+    let seeds: Vec<IpAddr> = plain.addresses().await?.into_values().map(|address| address.ip()).collect();
     let sampler = sampler(&plain, &secured).await?;
     let (stop, stopped) = watch::channel(seeds);
     let writer = Writer::new([plain.open_access(), secured.open_access()], stopped);
@@ -90,15 +90,15 @@ async fn run(context: &TestContext) -> Result<()> {
     let (stats, history) = (client.await??, sampler.stop().await?);
     context.say(format_args!(
         "{} writes acknowledged, {} lost; at the two switches the client waited {:?}, otherwise {:?} at most",
-        stats.acked, stats.lost, stats.switches, stats.longest
+        stats.acked, stats.lost, stats.switch_gaps, stats.longest
     ));
     ensure!(stats.lost == 0, "{} acknowledged writes are lost", stats.lost);
     ensure!(
-        stats.switches.len() == 2,
+        stats.switch_gaps.len() == 2,
         "the client should switch transport twice, but did so {} times",
-        stats.switches.len()
+        stats.switch_gaps.len()
     );
-    let longest = stats.switches.iter().max().copied().unwrap_or_default();
+    let longest = stats.switch_gaps.iter().max().copied().unwrap_or_default();
     ensure!(longest < context.bound(MAX_SWITCH_GAP), "a client had to wait for {longest:?}");
     let degraded = history.longest_below(2).into_values().max().unwrap_or_default();
     context
@@ -165,10 +165,10 @@ async fn wait_for_transport(
     .await?;
     cluster.wait_healthy(usize::from(SHARDS), 1, LIMIT).await?;
     cluster.ready(Instant::now(), LIMIT).await?;
-    let idle = |cr: &valkey_cluster_operator::api::ValkeyCluster| {
+    let is_idle = |cr: &valkey_cluster_operator::api::ValkeyCluster| {
         cr.status.as_ref().is_some_and(|s| s.operation.is_none())
     };
-    cluster.wait_for_status("the operation to finish", LIMIT, idle).await?;
+    cluster.wait_for_status("the operation to finish", LIMIT, is_idle).await?;
     context.say(format_args!(
         "{expected_pods} Pods, {} with certificates",
         pods_with_certificates(cluster).await?
@@ -181,7 +181,7 @@ struct WriteStats {
     acked: u64,
     lost: u64,
     /// The write gap at each transport switch.
-    switches: Vec<Duration>,
+    switch_gaps: Vec<Duration>,
     /// The longest write gap at any other time.
     longest: Duration,
 }
@@ -202,7 +202,7 @@ struct Writer {
 
 impl Writer {
     fn new(transports: [Access; 2], seeds: watch::Receiver<Vec<IpAddr>>) -> Self {
-        let stats = WriteStats { acked: 0, lost: 0, switches: Vec::new(), longest: Duration::ZERO };
+        let stats = WriteStats { acked: 0, lost: 0, switch_gaps: Vec::new(), longest: Duration::ZERO };
         let keys = (0..KEYS).map(|i| (format!("counter:{i}"), 0)).collect();
         let last_transport = watch::Sender::new(0);
         Self {
@@ -239,7 +239,7 @@ impl Writer {
             if self.last_transport.send_replace(self.transport) == self.transport {
                 self.stats.longest = self.stats.longest.max(last.elapsed());
             } else {
-                self.stats.switches.push(last.elapsed());
+                self.stats.switch_gaps.push(last.elapsed());
             }
             last = Instant::now();
             self.acked.insert(key.clone(), value);
@@ -247,8 +247,8 @@ impl Writer {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
         for (key, value) in self.acked.clone() {
-            let found = self.send_to_owner(&["GET", &key]).await.and_then(|r| r.text()?.parse::<u64>().ok());
-            self.stats.lost += value - found.unwrap_or_default().min(value);
+            let stored = self.send_to_owner(&["GET", &key]).await.and_then(|r| r.text()?.parse::<u64>().ok());
+            self.stats.lost += value - stored.unwrap_or_default().min(value);
         }
         Ok(self.stats)
     }
@@ -257,12 +257,12 @@ impl Writer {
     async fn send_to_owner(&mut self, command: &[&str]) -> Option<Reply> {
         let slot = key_slot(command.get(1)?);
         let owner = self.map.as_ref()?.of(slot)?.primary.clone();
-        let at = SocketAddr::new(owner.host.parse().ok()?, owner.port);
-        if !self.open.contains_key(&at) {
-            let opened = Connection::open(self.transports.get(self.transport)?, at, TIMEOUT).await.ok()?;
-            self.open.insert(at, opened);
+        let address = SocketAddr::new(owner.host.parse().ok()?, owner.port);
+        if !self.open.contains_key(&address) {
+            let opened = Connection::open(self.transports.get(self.transport)?, address, TIMEOUT).await.ok()?;
+            self.open.insert(address, opened);
         }
-        self.open.get_mut(&at)?.call(command, TIMEOUT).await.ok()
+        self.open.get_mut(&address)?.call(command, TIMEOUT).await.ok()
     }
 
     /// Asks all nodes for the slot owners, over both transports, and takes the first reply.
@@ -274,7 +274,7 @@ impl Writer {
         let seeds = self.seeds.borrow().clone();
         let transports = self.transports.iter().enumerate();
         let queries = transports.flat_map(|(transport, access)| {
-            seeds.iter().map(move |ip| owners(transport, access, *ip).boxed())
+            seeds.iter().map(move |ip| fetch_slot_map(transport, access, *ip).boxed())
         });
         match select_ok(queries).await {
             Ok(((map, transport), _)) => (self.map, self.transport) = (Some(map), transport),
@@ -284,7 +284,7 @@ impl Writer {
 }
 
 /// Returns the slot owners that this node reports over this transport.
-async fn owners(transport: usize, access: &Access, ip: IpAddr) -> Result<(SlotMap, usize)> {
+async fn fetch_slot_map(transport: usize, access: &Access, ip: IpAddr) -> Result<(SlotMap, usize)> {
     let mut node = Connection::open(access, SocketAddr::new(ip, CLIENT_PORT), TIMEOUT).await?;
     let reply = node.call(&["CLUSTER", "SLOTS"], TIMEOUT).await?;
     Ok((SlotMap::read(&reply, &ip.to_string()).map_err(anyhow::Error::msg)?, transport))

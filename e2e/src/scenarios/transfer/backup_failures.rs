@@ -58,7 +58,7 @@ async fn check_misconfigured_storage(
     let login = json!({ "AWS_ACCESS_KEY_ID": KEY_ID, "AWS_SECRET_ACCESS_KEY": "wrong" });
     write_secret(context, namespace, "wrong", login).await?;
     write_secret(context, namespace, "other-ca", json!({ "ca.crt": Ca::new("other")?.pem })).await?;
-    let full = BackupStorage::volume(context, namespace, "small", Some(8192)).await?;
+    let tiny_volume = BackupStorage::volume(context, namespace, "small", Some(8192)).await?;
     // Kubernetes may not bind the claim until its next resync, which must not count against the
     // operator.
     let bound = "--for=jsonpath={.status.phase}=Bound";
@@ -73,7 +73,7 @@ async fn check_misconfigured_storage(
         (bucket_with("secretName", "wrong")?, "SignatureDoesNotMatch"),
         (bucket_with("secretName", "missing")?, "the Secret missing does not exist"),
         (bucket_with("caSecretName", "other-ca")?, "certificate"),
-        (full.spec.clone(), "No space left"),
+        (tiny_volume.spec.clone(), "No space left"),
         (json!({ "persistentVolumeClaim": { "claimName": "missing" } }), "\"missing\" not found"),
     ] {
         cluster.change(json!({ "shards": 3, "replicas": 1, "backup": { "storage": storage } })).await?;

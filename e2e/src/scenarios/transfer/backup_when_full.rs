@@ -52,8 +52,8 @@ async fn round_trip(context: &TestContext, namespace: &str, replicas: u16, value
     let spec = json!({ "shards": 2, "replicas": replicas, "resources": resources, "restore": restore });
     let restored = context.apply(namespace, "restored", spec).await?;
     let ready = restored.ready(restored.applied, LIMIT).await?.as_secs_f64();
-    let found = count_keys(&restored).await?;
-    ensure!(found == keys, "{found} of {keys} keys are restored");
+    let restored_keys = count_keys(&restored).await?;
+    ensure!(restored_keys == keys, "{restored_keys} of {keys} keys are restored");
     context.say(format_args!(
         "2×{replicas} with {values:?}: backed up in {took:.1} s under {rate} writes/s, {keys} keys restored in {ready:.1} s"
     ));

@@ -78,7 +78,7 @@ async fn run(context: &TestContext) -> Result<()> {
     let cluster = create_cluster(context, &namespace, &bucket).await?;
     let mut recipes = Vec::new();
     for (library, program) in LIBRARIES.iter().zip(&programs) {
-        recipes.push(Recipe::start(library, program, sandbox, &cluster)?);
+        recipes.push(RecipeProgram::start(library, program, sandbox, &cluster)?);
     }
 
     expect_confirmations(&mut recipes, "first").await?;
@@ -123,7 +123,7 @@ async fn fail_over(cluster: &Cluster) -> Result<()> {
 }
 
 /// Retries a write to each shard until it is confirmed, as an application would.
-async fn expect_confirmations(recipes: &mut [Recipe], member: &str) -> Result<()> {
+async fn expect_confirmations(recipes: &mut [RecipeProgram], member: &str) -> Result<()> {
     for recipe in recipes {
         for (_, key) in KEYS {
             eventually(&format!("{} to confirm a write to {key}", recipe.name), LIMIT, async || {
@@ -138,8 +138,8 @@ async fn expect_confirmations(recipes: &mut [Recipe], member: &str) -> Result<()
 }
 
 /// Retries a write until its `WAITAOF` times out, since an error would not show what `WAITAOF` returns.
-async fn expect_timeouts(recipes: &mut [Recipe], key: &str) -> Result<()> {
-    let time_out = async |recipe: &mut Recipe| {
+async fn expect_timeouts(recipes: &mut [RecipeProgram], key: &str) -> Result<()> {
+    let time_out = async |recipe: &mut RecipeProgram| {
         eventually(&format!("{} to time out on {key}", recipe.name), LIMIT, async || {
             match recipe.write_without_bucket(key, SHORT_WAIT).await {
                 Ok(answer) if answer != "timeout" => bail!("{answer}"),
@@ -153,7 +153,7 @@ async fn expect_timeouts(recipes: &mut [Recipe], key: &str) -> Result<()> {
 }
 
 /// Closes the recipes' connections while all of them are blocked in `WAITAOF`.
-async fn interrupt_writes(recipes: &mut [Recipe], cluster: &Cluster, shard: u16, key: &str) -> Result<()> {
+async fn interrupt_writes(recipes: &mut [RecipeProgram], cluster: &Cluster, shard: u16, key: &str) -> Result<()> {
     let mut primary = Server::primary(cluster, shard).await?;
     let [already_blocked] = primary.info(["blocked_clients"]).await?;
     let expected = already_blocked + u64::try_from(recipes.len())?;
@@ -171,13 +171,13 @@ async fn interrupt_writes(recipes: &mut [Recipe], cluster: &Cluster, shard: u16,
 }
 
 /// A running recipe program.
-struct Recipe {
+struct RecipeProgram {
     name: &'static str,
     log: PathBuf,
     process: Process,
 }
 
-impl Recipe {
+impl RecipeProgram {
     fn start(library: &Library, program: &Path, sandbox: &Sandbox, cluster: &Cluster) -> Result<Self> {
         let worker = sandbox.workers().next().context("the sandbox has no worker")?;
         let mut shell = sandbox.command_in_worker(worker, "sh")?;

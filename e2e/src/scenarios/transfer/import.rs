@@ -182,9 +182,9 @@ async fn load_files(
     } else {
         BackupStorage::volume(context, namespace, "export", None).await?
     };
-    for (at, server) in source.servers.iter().enumerate() {
+    for (index, server) in source.servers.iter().enumerate() {
         call(&source.access, server.address, &["SAVE"]).await?;
-        storage.put(&format!("export-{at}.rdb"), &std::fs::read(server.folder.join("dump.rdb"))?)?;
+        storage.put(&format!("export-{index}.rdb"), &std::fs::read(server.folder.join("dump.rdb"))?)?;
     }
     let mut location = storage.spec.clone();
     location.as_object_mut().context("the storage spec should be an object")?.remove("encryption");
@@ -219,20 +219,20 @@ async fn write_counters(writer: &mut Pipelines) -> Result<usize> {
 
 /// Kills the import's replication connections twice while it follows the source.
 async fn disconnect_twice(cluster: &Cluster, access: &Access, nodes: &[SocketAddr]) -> Result<()> {
-    let follows = |cr: &ValkeyCluster| {
+    let is_following = |cr: &ValkeyCluster| {
         cr.status.as_ref().and_then(|status| status.restore.as_ref()?.lag_bytes).is_some()
     };
     for _ in 0..2 {
-        cluster.wait_for_status("the import to follow the source", LIMIT, follows).await?;
+        cluster.wait_for_status("the import to follow the source", LIMIT, is_following).await?;
         eventually("a replication link to disconnect", LIMIT, async || {
-            let mut cut = 0;
+            let mut killed = 0;
             for node in nodes {
-                cut += call(access, *node, &["CLIENT", "KILL", "TYPE", "replica"])
+                killed += call(access, *node, &["CLIENT", "KILL", "TYPE", "replica"])
                     .await?
                     .number()
                     .unwrap_or_default();
             }
-            ensure!(cut > 0, "the source has no replica");
+            ensure!(killed > 0, "the source has no replica");
             Ok(())
         })
         .await?;
@@ -240,8 +240,8 @@ async fn disconnect_twice(cluster: &Cluster, access: &Access, nodes: &[SocketAdd
     Ok(())
 }
 
-async fn call(access: &Access, node: SocketAddr, words: &[&str]) -> Result<Reply> {
-    let reply = Connection::open(access, node, LIMIT).await?.call(words, LIMIT).await?;
-    ensure!(reply.error().is_none(), "{words:?}: {reply:?}");
+async fn call(access: &Access, node: SocketAddr, args: &[&str]) -> Result<Reply> {
+    let reply = Connection::open(access, node, LIMIT).await?.call(args, LIMIT).await?;
+    ensure!(reply.error().is_none(), "{args:?}: {reply:?}");
     Ok(reply)
 }

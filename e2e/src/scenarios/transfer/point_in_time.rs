@@ -38,11 +38,11 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
-const OLDER: &str = "docker.io/valkey/valkey:8.1.1";
-const NEWER: &str = "docker.io/valkey/valkey:9.1.2";
+const OLD_IMAGE: &str = "docker.io/valkey/valkey:8.1.1";
+const NEW_IMAGE: &str = "docker.io/valkey/valkey:9.1.2";
 const LIBRARY: &str = include_str!("point_in_time/step.lua");
 /// The names of the keys that each step writes, without the hash tag prefix.
-const KEYS: [&str; 10] =
+const KEY_NAMES: [&str; 10] =
     ["last", "text", "list", "set", "sorted", "hash", "stream", "estimate", "session", "former"];
 /// The number of hash tags. Each change moves some of them.
 const TAGS: usize = 16;
@@ -57,12 +57,12 @@ fn now() -> Moment {
 }
 
 async fn run(context: &TestContext) -> Result<()> {
-    for last_image in [OLDER, NEWER] {
+    for last_image in [OLD_IMAGE, NEW_IMAGE] {
         let namespace = context.namespace().await?;
         let bucket = BackupStorage::bucket(context, &namespace).await?;
         let backup = json!({ "storage": bucket.spec, "continuous": true });
-        let spec = json!({ "shards": 2, "replicas": 1, "image": OLDER, "backup": backup });
-        let cluster = if last_image == NEWER {
+        let spec = json!({ "shards": 2, "replicas": 1, "image": OLD_IMAGE, "backup": backup });
+        let cluster = if last_image == NEW_IMAGE {
             context.apply_tls(&namespace, "demo", spec).await?
         } else {
             context.apply(&namespace, "demo", spec).await?
@@ -120,7 +120,7 @@ async fn change(context: &TestContext, cluster: &Cluster, image: &str) -> Result
         settle(shards).await?;
     }
     patch(cluster, json!({ "metadata": { "annotations": { ROTATE: "1" } } })).await?;
-    let pod = eventually("the replacement journal Pod", LIMIT, async || {
+    let journal_worker = eventually("the replacement journal Pod", LIMIT, async || {
         let name = continuous_status(&cluster.get().await?)
             .and_then(|status| status.pod)
             .context("the status names no journal Pod")?;
@@ -133,7 +133,7 @@ async fn change(context: &TestContext, cluster: &Cluster, image: &str) -> Result
             .and_then(|spec| spec.node_name)
             .context("the journal Pod is not scheduled")
     });
-    let worker = pod.await?;
+    let worker = journal_worker.await?;
     let cordon = cordon_worker(context, &worker).await?;
     let pod_selector = format!("--pod-selector=app.kubernetes.io/instance={}", cluster.name);
     context.kubectl(&["drain", &worker, &pod_selector, "--ignore-daemonsets", "--timeout=170s"]).await?;
@@ -143,7 +143,7 @@ async fn change(context: &TestContext, cluster: &Cluster, image: &str) -> Result
 
 /// Returns a step's command, and a key in the same slot for routing.
 fn step(number: usize, expiry: Moment) -> (Vec<String>, String) {
-    let keys = KEYS.map(|name| format!("{{{}}}{name}", number % TAGS));
+    let keys = KEY_NAMES.map(|name| format!("{{{}}}{name}", number % TAGS));
     let start = ["FCALL".to_owned(), "step".to_owned(), keys.len().to_string()];
     let words = start.into_iter().chain(keys.clone()).chain([(number + 1).to_string(), expiry.0.to_string()]);
     (words.collect(), format!("{{{}}}", number % TAGS))

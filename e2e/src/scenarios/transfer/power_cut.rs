@@ -98,7 +98,7 @@ async fn run_power_outage(
     let took = began.elapsed().as_secs_f64();
     let restore = last_restore(&cluster.get().await?).context("the restore is gone from the status")?;
     ensure!(restore.warning.is_none(), "the refill finished with a warning: {restore:?}");
-    let (confirmed, lost) = compare(cluster, &counters).await?;
+    let (confirmed, lost) = check_counters(cluster, &counters).await?;
     context.say(format_args!(
         "Ready {took:.1} s after the power returned; all {confirmed} confirmed writes are there, and {:.2} s of other writes were lost",
         lost.as_secs_f64()
@@ -107,12 +107,12 @@ async fn run_power_outage(
     Ok(())
 }
 
-/// Increments a counter until its node is gone. If `durable` is `Some(n)`, uses `WAITAOF` and stops
+/// Increments a counter until its node is gone. If `max_durable_writes` is `Some(n)`, uses `WAITAOF` and stops
 /// after `n` writes.
-async fn count_up(cluster: &Cluster, key: &str, durable: Option<usize>, acks: &Acknowledged) -> Result<()> {
+async fn count_up(cluster: &Cluster, key: &str, max_durable_writes: Option<usize>, acks: &Acknowledged) -> Result<()> {
     let mut pipelines = Pipelines::new(cluster, REPLY_TIMEOUT).await?;
-    while durable.is_none_or(|max_writes| acks.borrow().len() < max_writes) {
-        let replies = if durable.is_some() {
+    while max_durable_writes.is_none_or(|max_writes| acks.borrow().len() < max_writes) {
+        let replies = if max_durable_writes.is_some() {
             write_durably(&mut pipelines, key, &[&["INCR", key]]).await?
         } else {
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -126,7 +126,7 @@ async fn count_up(cluster: &Cluster, key: &str, durable: Option<usize>, acks: &A
 
 /// Checks that no confirmed write was lost. Returns the number of confirmed writes, and the longest
 /// window of unconfirmed writes that any counter lost.
-async fn compare(cluster: &Cluster, counters: &[(String, bool, Acknowledged)]) -> Result<(usize, Duration)> {
+async fn check_counters(cluster: &Cluster, counters: &[(String, bool, Acknowledged)]) -> Result<(usize, Duration)> {
     let (mut pipelines, mut confirmed, mut lost) = (Pipelines::new(cluster, LIMIT).await?, 0, Duration::ZERO);
     for (key, is_durable, acks) in counters {
         let replies = pipelines.send(&[Command { slot: key_slot(key), words: vec!["GET", key] }]).await?;

@@ -80,7 +80,7 @@ async fn run(context: &TestContext) -> Result<()> {
         wait_for_journal(&cluster).await?;
         let plugin = Plugin::new(context, context.sandbox("runs the plugin")?, &namespace).await?;
         let (members, contents) = (cluster.uids().await?, Contents::of(&cluster).await?);
-        let trial = Trial { context, cluster: &cluster, plugin, victim: *victim, writes: RefCell::default() };
+        let trial = RewindTest { context, cluster: &cluster, plugin, victim: *victim, writes: RefCell::default() };
         while_writing(&cluster, &trial.writes, trial.flush_rewind_and_undo(&contents))
             .await
             .with_context(|| format!("with {victim:?} killed"))?;
@@ -117,13 +117,13 @@ pub(crate) async fn while_writing(
 /// Waits until rewind `number` is done and the cluster is Ready. Returns the time to rewind to in order
 /// to undo it.
 pub(crate) async fn wait_for_rewind(cluster: &Cluster, number: i64) -> Result<Moment> {
-    let ended = |cr: &ValkeyCluster| {
+    let finished_rewind = |cr: &ValkeyCluster| {
         let rewind = cr.status.as_ref()?.rewind.clone()?;
         (rewind.number == number && rewind.has_ended() && condition(cr, "Ready")?.status == "True")
             .then_some(rewind)
     };
     let rewind = eventually("the rewind to end", LIMIT, async || {
-        ended(&cluster.get().await?).context("the rewind is still in progress")
+        finished_rewind(&cluster.get().await?).context("the rewind is still in progress")
     })
     .await?;
     ensure!(rewind.phase == RewindState::Done, "the rewind was rejected: {}", rewind.message);
@@ -136,7 +136,7 @@ pub(crate) async fn annotate(cluster: &Cluster, number: i64, to: Moment) -> Resu
     patch(cluster, json!({ "metadata": { "annotations": { REWIND: request.to_string() } } })).await
 }
 
-struct Trial<'a> {
+struct RewindTest<'a> {
     context: &'a TestContext,
     cluster: &'a Cluster,
     plugin: Plugin,
@@ -144,7 +144,7 @@ struct Trial<'a> {
     writes: RefCell<Vec<Write>>,
 }
 
-impl Trial<'_> {
+impl RewindTest<'_> {
     async fn flush_rewind_and_undo(&self, contents: &Contents) -> Result<()> {
         let cluster = self.cluster;
         self.write_for(Duration::from_secs(4)).await?;

@@ -35,8 +35,8 @@ pub(super) async fn filled_cluster(context: &TestContext, namespace: &str, spec:
 }
 
 /// Applies a merge patch to the cluster, like `kubectl patch --type=merge`.
-pub(crate) async fn patch(cluster: &Cluster, part: Value) -> Result<()> {
-    cluster.api().patch(&cluster.name, &PatchParams::default(), &Patch::Merge(part)).await?;
+pub(crate) async fn patch(cluster: &Cluster, body: Value) -> Result<()> {
+    cluster.api().patch(&cluster.name, &PatchParams::default(), &Patch::Merge(body)).await?;
     Ok(())
 }
 
@@ -84,10 +84,10 @@ pub(crate) async fn write_durably(
     key: &str,
     commands: &[&[&str]],
 ) -> Result<Vec<Reply>> {
-    let all = commands.iter().copied().chain([&["WAITAOF", "0", "1", "10000"][..]]);
-    let all: Vec<Command<'_>> =
-        all.map(|words| Command { slot: key_slot(key), words: words.to_vec() }).collect();
-    let mut replies = pipelines.send(&all).await?;
+    let batch = commands.iter().copied().chain([&["WAITAOF", "0", "1", "10000"][..]]);
+    let batch: Vec<Command<'_>> =
+        batch.map(|words| Command { slot: key_slot(key), words: words.to_vec() }).collect();
+    let mut replies = pipelines.send(&batch).await?;
     let copies = replies.pop().and_then(|reply| reply.items()?.last()?.number());
     let mut nested = replies.iter().flat_map(|reply| reply.items().unwrap_or(std::slice::from_ref(reply)));
     ensure!(nested.all(|reply| reply.error().is_none()), "{replies:?}");

@@ -125,10 +125,10 @@ impl ChaosOptions {
     }
 
     fn rounds(self, workers: usize) -> Box<dyn Iterator<Item = Round>> {
-        let mut all = Schedule::new(self.seed, workers, self.initial_size(), self.mix());
+        let mut schedule = Schedule::new(self.seed, workers, self.initial_size(), self.mix());
         match self.round {
-            None => Box::new(all),
-            Some(number) => Box::new(all.nth(number.get() - 1).into_iter().cycle()),
+            None => Box::new(schedule),
+            Some(number) => Box::new(schedule.nth(number.get() - 1).into_iter().cycle()),
         }
     }
 }
@@ -185,11 +185,11 @@ async fn run_rounds(context: &TestContext, namespace: &str, options: ChaosOption
         rounds += 1;
         context.say(&round);
         checker.mark(&round.to_string());
-        let settled = async {
+        let recovery = async {
             injector.run_round(&round).await?;
             settle(context, &cluster, &checker, &round).await
         };
-        let took = settled.await.with_context(|| format!("{options}: {round}"))?;
+        let took = recovery.await.with_context(|| format!("{options}: {round}"))?;
         context.say(format_args!(
             "round {}: recovered {:.1} s after the faults were repaired",
             round.number,

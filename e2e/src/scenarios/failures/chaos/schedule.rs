@@ -170,7 +170,7 @@ impl Schedule {
         if self.rng.random_bool(0.6) { MemberRole::Primary(shard) } else { MemberRole::Replica(shard) }
     }
 
-    fn seconds(&mut self, min: u64, max: u64) -> Duration {
+    fn random_duration(&mut self, min: u64, max: u64) -> Duration {
         Duration::from_millis(self.rng.random_range(min * 1000..=max * 1000))
     }
 
@@ -186,13 +186,13 @@ impl Schedule {
     fn planned_work(&mut self) -> Fault {
         let worker = self.rng.random_range(0..self.workers);
         let work = match self.rng.random_range(0..16) {
-            0..=2 => Work::Drain(worker, self.seconds(10, 30)),
+            0..=2 => Work::Drain(worker, self.random_duration(10, 30)),
             3 => Work::Evict(self.member()),
             4 => Work::Backup,
-            5 | 6 => Work::FreezeBackup(self.seconds(5, 25)),
-            7 | 8 => Work::FreezeOperator(self.seconds(3, 25)),
-            9 => Work::PauseCluster(self.seconds(5, 20)),
-            10 => Work::Quota(self.seconds(5, 20)),
+            5 | 6 => Work::FreezeBackup(self.random_duration(5, 25)),
+            7 | 8 => Work::FreezeOperator(self.random_duration(3, 25)),
+            9 => Work::PauseCluster(self.random_duration(5, 20)),
+            10 => Work::Quota(self.random_duration(5, 20)),
             11 | 12 => {
                 self.is_balanced = !self.is_balanced;
                 Work::Balance(self.is_balanced)
@@ -214,13 +214,13 @@ impl Schedule {
             0..=2 => Fault::Delete(self.member()),
             3 | 4 => Fault::ForceDelete(self.member()),
             5..=7 => Fault::Kill(self.member()),
-            8 => Fault::Pause(self.member(), self.seconds(1, 20)),
-            9 | 10 => Fault::Isolate(self.member(), self.seconds(1, 25)),
-            11 | 12 => Fault::PowerOff(worker, self.seconds(2, 30)),
-            13 | 14 => Fault::Partition(worker, self.seconds(1, 30)),
-            15 => Fault::Cordon(worker, self.seconds(5, 30)),
+            8 => Fault::Pause(self.member(), self.random_duration(1, 20)),
+            9 | 10 => Fault::Isolate(self.member(), self.random_duration(1, 25)),
+            11 | 12 => Fault::PowerOff(worker, self.random_duration(2, 30)),
+            13 | 14 => Fault::Partition(worker, self.random_duration(1, 30)),
+            15 => Fault::Cordon(worker, self.random_duration(5, 30)),
             16 => Fault::KillOperator { both: self.rng.random_bool(0.4) },
-            17 => Fault::HangApi(self.seconds(2, 25)),
+            17 => Fault::HangApi(self.random_duration(2, 25)),
             18 => {
                 let (shards, replicas) = (self.rng.random_range(2..=4), self.rng.random_range(1..=2));
                 self.size = Size { shards, replicas };
@@ -231,7 +231,7 @@ impl Schedule {
             // Durations on both sides of the node timeout.
             22..=24 => Fault::Busy(
                 MemberRole::Primary(self.rng.random_range(0..self.size.shards)),
-                self.seconds(1, 10),
+                self.random_duration(1, 10),
             ),
             _ => Fault::Restart,
         }
@@ -246,7 +246,7 @@ impl Iterator for Schedule {
         // A single planned change is known to be safe, so always combine several.
         let minimum = if self.mix == Mix::PlannedWork { 2 } else { 1 };
         let faults =
-            (0..self.rng.random_range(minimum..=MAX_FAULTS)).map(|_| (self.seconds(0, 6), self.fault()));
+            (0..self.rng.random_range(minimum..=MAX_FAULTS)).map(|_| (self.random_duration(0, 6), self.fault()));
         let faults = faults.collect();
         Some(Round { number: self.number, faults, size: self.size })
     }
@@ -263,20 +263,20 @@ impl fmt::Display for MemberRole {
 
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let s = |d: &Duration| d.as_secs_f64();
+        let secs = |d: &Duration| d.as_secs_f64();
         match self {
             Self::Delete(member) => write!(f, "delete {member}"),
             Self::ForceDelete(member) => write!(f, "force-delete {member}"),
             Self::Kill(member) => write!(f, "kill {member}"),
-            Self::Pause(member, d) => write!(f, "suspend {member} for {:.1} s", s(d)),
-            Self::Busy(member, d) => write!(f, "keep {member} busy for {:.1} s", s(d)),
-            Self::Isolate(member, d) => write!(f, "isolate {member} for {:.1} s", s(d)),
-            Self::PowerOff(at, d) => write!(f, "worker {} powered off for {:.1} s", at + 1, s(d)),
-            Self::Partition(at, d) => write!(f, "worker {} partitioned for {:.1} s", at + 1, s(d)),
-            Self::Cordon(at, d) => write!(f, "worker {} cordoned for {:.1} s", at + 1, s(d)),
+            Self::Pause(member, d) => write!(f, "suspend {member} for {:.1} s", secs(d)),
+            Self::Busy(member, d) => write!(f, "keep {member} busy for {:.1} s", secs(d)),
+            Self::Isolate(member, d) => write!(f, "isolate {member} for {:.1} s", secs(d)),
+            Self::PowerOff(index, d) => write!(f, "worker {} powered off for {:.1} s", index + 1, secs(d)),
+            Self::Partition(index, d) => write!(f, "worker {} partitioned for {:.1} s", index + 1, secs(d)),
+            Self::Cordon(index, d) => write!(f, "worker {} cordoned for {:.1} s", index + 1, secs(d)),
             Self::KillOperator { both: true } => write!(f, "kill both operators"),
             Self::KillOperator { both: false } => write!(f, "kill the operator leader"),
-            Self::HangApi(d) => write!(f, "the API server hangs for {:.1} s", s(d)),
+            Self::HangApi(d) => write!(f, "the API server hangs for {:.1} s", secs(d)),
             Self::Resize(size) => write!(f, "resize to {size}"),
             Self::Restart => write!(f, "replace every member"),
             Self::Planned(work) => work.fmt(f),
@@ -286,15 +286,15 @@ impl fmt::Display for Fault {
 
 impl fmt::Display for Work {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let s = |d: &Duration| d.as_secs_f64();
+        let secs = |d: &Duration| d.as_secs_f64();
         match self {
-            Self::Drain(at, d) => write!(f, "drain worker {} for {:.1} s", at + 1, s(d)),
+            Self::Drain(index, d) => write!(f, "drain worker {} for {:.1} s", index + 1, secs(d)),
             Self::Evict(member) => write!(f, "evict {member}"),
             Self::Backup => write!(f, "back up"),
-            Self::FreezeBackup(d) => write!(f, "a backup freezes for {:.1} s", s(d)),
-            Self::FreezeOperator(d) => write!(f, "the operator freezes for {:.1} s", s(d)),
-            Self::PauseCluster(d) => write!(f, "pause the cluster for {:.1} s", s(d)),
-            Self::Quota(d) => write!(f, "the quota is full for {:.1} s", s(d)),
+            Self::FreezeBackup(d) => write!(f, "a backup freezes for {:.1} s", secs(d)),
+            Self::FreezeOperator(d) => write!(f, "the operator freezes for {:.1} s", secs(d)),
+            Self::PauseCluster(d) => write!(f, "pause the cluster for {:.1} s", secs(d)),
+            Self::Quota(d) => write!(f, "the quota is full for {:.1} s", secs(d)),
             Self::Balance(true) => write!(f, "set spec.balance"),
             Self::Balance(false) => write!(f, "remove spec.balance"),
         }
@@ -304,8 +304,8 @@ impl fmt::Display for Work {
 impl fmt::Display for Round {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "round {}:", self.number)?;
-        for (after, fault) in &self.faults {
-            write!(f, " +{:.1} s {fault};", after.as_secs_f64())?;
+        for (delay, fault) in &self.faults {
+            write!(f, " +{:.1} s {fault};", delay.as_secs_f64())?;
         }
         Ok(())
     }

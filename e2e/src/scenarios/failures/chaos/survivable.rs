@@ -26,11 +26,11 @@ pub(crate) fn keeps_a_copy_of_every_shard(
         && shards.iter().all(|shard| {
             let untouched = shard.primary_addr.is_none_or(|addr| stays(&addr))
                 && shard.replicas.iter().all(|r| !gone.contains(&r.addr));
-            let primary = shard.primary_addr.is_some_and(|addr| stays(&addr));
-            let replica = shard.replicas.iter().any(|r| r.behind.is_none() && stays(&r.addr));
+            let keeps_primary = shard.primary_addr.is_some_and(|addr| stays(&addr));
+            let keeps_replica = shard.replicas.iter().any(|r| r.behind.is_none() && stays(&r.addr));
             // An acknowledged write is on the primary and one replica. At least one of the two must
             // survive.
-            untouched || primary || (shard.primary_addr.is_some() && replica)
+            untouched || keeps_primary || (shard.primary_addr.is_some() && keeps_replica)
         })
 }
 
@@ -92,10 +92,10 @@ mod tests {
 
     fn cluster_nodes_line(n: usize, viewer: usize) -> String {
         let myself = if n == viewer { "myself," } else { "" };
-        let at = format!("id{n} 127.0.1.{n}:7000@17000 {myself}");
+        let prefix = format!("id{n} 127.0.1.{n}:7000@17000 {myself}");
         match n.checked_sub(10) {
-            Some(primary_number) => format!("{at}slave id{primary_number} 0 0 {primary_number} connected\n"),
-            None => format!("{at}master - 0 0 {n} connected {}-{}\n", n * 1000, n * 1000 + 999),
+            Some(primary_number) => format!("{prefix}slave id{primary_number} 0 0 {primary_number} connected\n"),
+            None => format!("{prefix}master - 0 0 {n} connected {}-{}\n", n * 1000, n * 1000 + 999),
         }
     }
 

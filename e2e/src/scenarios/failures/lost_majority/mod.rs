@@ -38,7 +38,7 @@ pub(crate) const SHAPES: [Shape; 5] =
 /// The maximum write gap if the operator leader survives.
 pub(crate) const GAP: Duration = Duration::from_secs(5);
 /// Like [`GAP`], but for `Safe` mode, which may wait for the node timeout.
-const SAFE_GAP: Duration = Duration::from_secs(10);
+const MAX_SAFE_GAP: Duration = Duration::from_secs(10);
 /// The maximum write gap if the leader is lost too, so that its Lease must expire first.
 pub(crate) const GAP_WITH_LEADER: Duration = Duration::from_secs(20);
 /// The maximum time for which two nodes may accept writes to the same slot in `Fast` mode.
@@ -82,14 +82,14 @@ async fn check_round(context: &TestContext, round: Round, shapes: &[Shape]) -> R
 
 fn check_outcome(context: &TestContext, round: Round, outcome: &Outcome) -> Result<()> {
     let Outcome { shape, gap, findings, reported } = outcome;
-    let longest_gap = match (round.with_leader, shape.is_safe) {
+    let max_gap = match (round.with_leader, shape.is_safe) {
         (true, _) => GAP_WITH_LEADER,
-        (false, true) => SAFE_GAP,
+        (false, true) => MAX_SAFE_GAP,
         (false, false) => GAP,
     };
-    ensure!(*gap <= context.bound(longest_gap), "writes stalled for {gap:?}");
-    let longest_overlap = if shape.is_safe { Duration::ZERO } else { context.bound(OVERLAP) };
-    ensure!(findings.overlap <= longest_overlap, "two nodes accepted writes for {:?}", findings.overlap);
+    ensure!(*gap <= context.bound(max_gap), "writes stalled for {gap:?}");
+    let max_overlap = if shape.is_safe { Duration::ZERO } else { context.bound(OVERLAP) };
+    ensure!(findings.overlap <= max_overlap, "two nodes accepted writes for {:?}", findings.overlap);
     ensure!(findings.lost_although_confirmed == 0, "fully replicated writes were lost: {findings:?}");
     if round.loss == WorkerLoss::Network && round.with_most_primaries {
         ensure!(findings.fenced > 0, "a fence should have rejected a write");

@@ -67,10 +67,10 @@ pub(crate) struct Round {
 
 impl fmt::Display for Round {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let what = if self.loss == WorkerLoss::Power { "power" } else { "network" };
+        let resource = if self.loss == WorkerLoss::Power { "power" } else { "network" };
         let share = if self.with_most_primaries { "most" } else { "fewest" };
         let leader = if self.with_leader { " and the leader" } else { "" };
-        write!(f, "the worker with the {share} primaries{leader} loses its {what}")
+        write!(f, "the worker with the {share} primaries{leader} loses its {resource}")
     }
 }
 

@@ -20,7 +20,7 @@ use sandbox::Sandbox;
 
 /// The environment variable that sets how many worker returns to measure, counting one per cluster. If
 /// it is set, nothing else is tested.
-const RETURNS: &str = "RETURNS";
+const RETURNS_ENV_VAR: &str = "RETURNS";
 /// The number of clusters that measure each return concurrently.
 const CONCURRENT_CLUSTERS: usize = 5;
 /// How long the worker is partitioned. TCP retransmits 12.6 s and 25.4 s after the partition starts, so
@@ -31,10 +31,10 @@ const WATCH_DURATION: Duration = Duration::from_mins(1);
 /// The write checker mark that is set when the worker returns.
 pub(crate) const RETURN_MARK: &str = "back";
 
-/// Returns the count from [`RETURNS`], if that variable is set.
+/// Returns the count from [`RETURNS_ENV_VAR`], if that variable is set.
 pub(crate) fn requested_count() -> Result<Option<usize>> {
-    let Ok(text) = std::env::var(RETURNS) else { return Ok(None) };
-    text.parse().map(Some).with_context(|| format!("{RETURNS}={text} is not a number"))
+    let Ok(text) = std::env::var(RETURNS_ENV_VAR) else { return Ok(None) };
+    text.parse().map(Some).with_context(|| format!("{RETURNS_ENV_VAR}={text} is not a number"))
 }
 
 /// Returns the longest write gap since the worker returned.
@@ -90,7 +90,7 @@ async fn measure_return(
     wait_for_worker(context, &worker).await?;
     let gaps: Vec<Duration> = reports.iter().map(gap_since_return).collect::<Result<_>>()?;
     let with_primary = join_all(clusters.iter().map(|cluster| primary_on(cluster, |w| w == worker))).await;
-    let with_primary = with_primary.iter().filter(|found| found.is_ok()).count();
+    let with_primary = with_primary.iter().filter(|primary| primary.is_ok()).count();
     context.say(format_args!(
         "{worker} is back and hosts primaries for {with_primary} of {} clusters again: gaps {gaps:?}",
         clusters.len()

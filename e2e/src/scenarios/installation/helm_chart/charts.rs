@@ -16,7 +16,7 @@ use crate::scenarios::installation::helm::{CLUSTER, Helm, OPERATOR};
 /// Tells `helm template` that admission policies are available, as they are since Kubernetes 1.30.
 const WITH_POLICIES: &str = "--api-versions=admissionregistration.k8s.io/v1/ValidatingAdmissionPolicy";
 /// Options that must be rejected: the chart, the option, and a substring of the error.
-const REFUSED: [[&str; 3]; 7] = [
+const REJECTED_OPTIONS: [[&str; 3]; 7] = [
     [OPERATOR, "--set=replicaCount=1", "'replicaCount' not allowed"],
     [CLUSTER, "--set=spec.replicaCount=1", "'replicaCount' not allowed"],
     [CLUSTER, "--set=spec.shards=0", "/spec/shards"],
@@ -40,8 +40,8 @@ pub(super) fn check_charts(helm: &Helm) -> Result<()> {
     for chart in [OPERATOR, CLUSTER] {
         ensure!(helm.run(&["show", "readme", chart])?.contains("helm install"), "{chart} has no README");
     }
-    for [chart, option, why] in REFUSED {
-        helm.expect_failure(&["template", "a", chart, option], why)?;
+    for [chart, option, expected_error] in REJECTED_OPTIONS {
+        helm.expect_failure(&["template", "a", chart, option], expected_error)?;
     }
     let unprotected =
         helm.run(&["template", "a", OPERATOR, WITH_POLICIES, "--set=deletionProtection=false"])?;
@@ -98,13 +98,13 @@ struct Case {
 
 impl Case {
     fn matches(&self, object: &Value) -> bool {
-        let has = |found: &Value| match (found, &self.ends) {
+        let is_expected = |actual: &Value| match (actual, &self.ends) {
             (Value::String(text), Some(end)) => text.ends_with(end),
             (Value::Array(items), _) => items.contains(&self.has),
-            _ => *found == self.has,
+            _ => *actual == self.has,
         };
         object.get("kind").is_some_and(|kind| *kind == self.kind)
-            && self.at.as_ref().is_none_or(|at| object.pointer(at).is_some_and(has))
+            && self.at.as_ref().is_none_or(|at| object.pointer(at).is_some_and(is_expected))
     }
 }
 

@@ -26,7 +26,7 @@ pub(super) fn check_cluster_release(helm: &Helm, sandbox: &Sandbox, namespace: &
         [&["upgrade", "--install", RELEASE, CLUSTER, "--namespace", namespace][..], &VALUES].concat();
     let upgrade_with = |values| [&upgrade[..], &["--set", values]].concat();
     let scale = |shards| sandbox.kubectl(["scale", OBJECT, "-n", namespace, "--replicas", shards]);
-    let has_size = |expected: &str| {
+    let ensure_size = |expected: &str| {
         let size = "-ojsonpath={.spec.shards} shards, {.spec.replicas} replicas";
         let size = sandbox.kubectl(["get", OBJECT, "-n", namespace, size])?;
         ensure!(size.trim() == expected, "the cluster has {size} instead of {expected}");
@@ -35,13 +35,13 @@ pub(super) fn check_cluster_release(helm: &Helm, sandbox: &Sandbox, namespace: &
     helm.run(&upgrade_with("spec.shards=2"))?;
     scale("4")?;
     helm.run(&upgrade_with("spec.shards=2,spec.replicas=2"))?;
-    has_size("4 shards, 2 replicas")?;
+    ensure_size("4 shards, 2 replicas")?;
     helm.run(&helm.with_force(&upgrade_with("spec.shards=5")))?;
-    has_size("5 shards, 1 replicas")?;
+    ensure_size("5 shards, 1 replicas")?;
     scale("6")?;
     helm.run(&upgrade_with("spec.shards=null"))?;
     helm.run(&["uninstall", RELEASE, "--namespace", namespace])?;
-    has_size("6 shards, 1 replicas")?;
+    ensure_size("6 shards, 1 replicas")?;
     sandbox.kubectl(["delete", OBJECT, "-n", namespace]).map(drop)
 }
 

@@ -14,7 +14,7 @@ use serde_json::{Map, Value, json};
 use crate::harness::load::outage_report::LIMIT;
 
 /// Prometheus Operator kinds, whose CRDs the sandbox does not have.
-const SKIPPED: &str = "ServiceMonitor,PrometheusRule";
+const SKIPPED_KINDS: &str = "ServiceMonitor,PrometheusRule";
 /// An invalid manifest, used to verify that the schemas catch errors.
 const MISSPELLED: &str = "apiVersion: v1\nkind: Service\nmetadata: {name: a}\nspec: {clusterIp: None}\n";
 
@@ -30,7 +30,7 @@ pub(super) fn validate_manifests(sandbox: &Sandbox, manifests: &str, progress: &
         let file = folder.join("manifests.yaml");
         fs::write(&file, text)?;
         let mut command = Command::new(&program);
-        command.args(["-strict", "-summary", "-skip", SKIPPED, "-schema-location"]);
+        command.args(["-strict", "-summary", "-skip", SKIPPED_KINDS, "-schema-location"]);
         run_for_stdout(
             command.arg(folder.join("{{.ResourceKind}}-{{.ResourceAPIVersion}}.json")).arg(file),
             LIMIT,
@@ -46,16 +46,16 @@ fn write_schemas(openapi: &str, folder: &Path) -> Result<()> {
     let mut openapi: Value = serde_json::from_str(openapi)?;
     let definitions =
         openapi.get_mut("definitions").and_then(Value::as_object_mut).context("no definitions")?;
-    let all = folder.join("definitions.json");
+    let definitions_file = folder.join("definitions.json");
     for (name, schema) in &mut *definitions {
         make_strict(schema.as_object_mut().context("the schema should be an object")?);
         let field = |key| schema.pointer(&format!("/x-kubernetes-group-version-kind/0/{key}"))?.as_str();
         if let Some((kind, version)) = field("kind").zip(field("version")) {
-            let reference = json!({ "$ref": format!("file://{}#/definitions/{name}", all.display()) });
+            let reference = json!({ "$ref": format!("file://{}#/definitions/{name}", definitions_file.display()) });
             fs::write(folder.join(format!("{}-{version}.json", kind.to_lowercase())), reference.to_string())?;
         }
     }
-    Ok(fs::write(all, json!({ "definitions": definitions }).to_string())?)
+    Ok(fs::write(definitions_file, json!({ "definitions": definitions }).to_string())?)
 }
 
 /// Adds two API server rules that the published schemas omit: unknown fields are invalid, and

@@ -47,13 +47,13 @@ const GIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.sandbox("reinstalls the operator with Helm")?;
-    let new = |version| Helm::new(version, sandbox.kubeconfig(), &context.progress);
+    let new_helm = |version| Helm::new(version, sandbox.kubeconfig(), &context.progress);
     let versions: &[HelmVersion] = match context.suite {
         Suite::Ci => &[HelmVersion::V4],
         Suite::Full => &HelmVersion::ALL,
     };
     let helms: Vec<Helm> =
-        tokio::task::block_in_place(|| versions.iter().copied().map(new).collect::<Result<_>>())?;
+        tokio::task::block_in_place(|| versions.iter().copied().map(new_helm).collect::<Result<_>>())?;
     let folder = std::env::temp_dir().join(format!("valkey-charts-{}", std::process::id()));
     forget_release(sandbox)?;
     let result = async {

@@ -14,7 +14,7 @@ use valkey_cluster_operator::resources::{PodIds, labels};
 const FOREIGN: &str = "foreign";
 
 /// The paths where any value is harmless, as JSON pointer fragments without array indices.
-const HARMLESS: [&str; 36] = [
+const HARMLESS_PATHS: [&str; 36] = [
     // How a container with a permitted image is run.
     "/containers/args",
     "/containers/command",
@@ -62,14 +62,14 @@ const HARMLESS: [&str; 36] = [
 /// Returns variants of the spec that each contain one foreign value, in a string field or as a label or
 /// annotation key.
 pub(super) fn with_foreign_values(spec: &Value) -> Vec<(String, Value)> {
-    let mut all = Vec::new();
+    let mut variants = Vec::new();
     for (pointer, value) in leaves(spec) {
         let Some(text) = value.as_str() else { continue };
         let mut changed = spec.clone();
         if let Some(field) = changed.pointer_mut(&pointer) {
             *field = json!(foreign_like(text));
         }
-        all.push((pointer.clone(), changed));
+        variants.push((pointer.clone(), changed));
 
         let (parent, _) = pointer.rsplit_once('/').unwrap_or_default();
         if parent.ends_with("labels") || parent.to_lowercase().ends_with("annotations") {
@@ -77,10 +77,10 @@ pub(super) fn with_foreign_values(spec: &Value) -> Vec<(String, Value)> {
             if let Some(Value::Object(map)) = changed.pointer_mut(parent) {
                 map.insert(FOREIGN.to_owned(), json!(FOREIGN));
             }
-            all.push((parent.to_owned(), changed));
+            variants.push((parent.to_owned(), changed));
         }
     }
-    all
+    variants
 }
 
 /// Returns a foreign value in the same format as `text`, so that it passes API validation.
@@ -93,7 +93,7 @@ fn foreign_like(text: &str) -> String {
     }
 }
 
-/// Returns the paths outside [`HARMLESS`] that contain the foreign value. Covers the objects that the
+/// Returns the paths outside [`HARMLESS_PATHS`] that contain the foreign value. Covers the objects that the
 /// operator creates, and the names of objects that the operator or a Pod reads.
 pub(super) fn unsafe_paths_reached(admitted: &DynamicObject) -> Result<BTreeSet<String>> {
     let cluster: ValkeyCluster = serde_json::from_value(serde_json::to_value(admitted)?)?;
@@ -111,12 +111,12 @@ pub(super) fn unsafe_paths_reached(admitted: &DynamicObject) -> Result<BTreeSet<
     }
     let mut reached = BTreeSet::new();
     for (pointer, value) in leaves(&json!(objects)) {
-        let steps: Vec<&str> = pointer.split('/').filter(|step| step.parse::<usize>().is_err()).collect();
-        let place = steps.join("/").replace("/initContainers/", "/containers/");
+        let segments: Vec<&str> = pointer.split('/').filter(|step| step.parse::<usize>().is_err()).collect();
+        let path = segments.join("/").replace("/initContainers/", "/containers/");
         if value.as_str().is_some_and(|text| text.contains(FOREIGN))
-            && !HARMLESS.iter().any(|part| place.contains(part))
+            && !HARMLESS_PATHS.iter().any(|part| path.contains(part))
         {
-            reached.insert(place);
+            reached.insert(path);
         }
     }
     Ok(reached)

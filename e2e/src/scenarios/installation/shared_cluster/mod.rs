@@ -37,7 +37,7 @@ const AUTHOR: &str = "author";
 /// The name of the policy and of its binding, for an operator in the namespace `shared`.
 const POLICY: &str = "valkey-shared-cluster.shared";
 /// Chart values that permit the specs from `testkit::every_field`.
-const PERMITTED: &str = "sharedCluster.sidecarImages={registry.example/sidecar:*},sharedCluster.serviceAccounts={valkey-*},\
+const ALLOWLIST_VALUES: &str = "sharedCluster.sidecarImages={registry.example/sidecar:*},sharedCluster.serviceAccounts={valkey-*},\
     sharedCluster.serviceTypes={LoadBalancer},sharedCluster.priorityClasses={valkey-*},sharedCluster.taints={valkey},\
     sharedCluster.endpoints={https://storage.example,https://*.storage.example,http://proxy.example:3128,old.example:6379}";
 
@@ -83,7 +83,7 @@ async fn check_policy(context: &TestContext, sandbox: &Sandbox) -> Result<()> {
     check_defaults(&author, &unlabelled_author).await?;
     check_preexisting_cluster(&author).await?;
 
-    install(PERMITTED)?;
+    install(ALLOWLIST_VALUES)?;
     eventually("the new allowlists to apply", LIMIT, async || {
         author.try_to_create(&account).await?.map_err(anyhow::Error::msg)
     })
@@ -113,9 +113,9 @@ async fn check_defaults(author: &Author, unlabelled_author: &Author) -> Result<(
         user.try_to_create(&ordinary).await?.map_err(anyhow::Error::msg)?;
     }
     let cases: Vec<(String, Value)> = serde_saphyr::from_str(include_str!("refused.yaml"))?;
-    for (words, mut spec) in cases {
+    for (expected, mut spec) in cases {
         json_patch::merge(&mut spec, &json!({ "shards": 1 }));
-        unlabelled_author.ensure_rejected(&spec, &words).await?;
+        unlabelled_author.ensure_rejected(&spec, &expected).await?;
     }
     for (spec, value) in open_network_specs().iter().zip(["egressRules", "egressRules", "foreignClients"]) {
         author.ensure_rejected(spec, value).await?;
@@ -230,16 +230,16 @@ impl Author {
         }
     }
 
-    /// Checks that the policy rejects `spec` with a message that contains `words`.
-    async fn ensure_rejected(&self, spec: &Value, words: &str) -> Result<()> {
+    /// Checks that the policy rejects `spec` with a message that contains `expected`.
+    async fn ensure_rejected(&self, spec: &Value, expected: &str) -> Result<()> {
         let why = self
             .try_to_create(spec)
             .await?
             .err()
             .with_context(|| format!("{spec} should have been rejected"))?;
         ensure!(
-            why.contains(POLICY) && why.contains(words),
-            "{spec} was rejected without mentioning {words:?}: {why}"
+            why.contains(POLICY) && why.contains(expected),
+            "{spec} was rejected without mentioning {expected:?}: {why}"
         );
         Ok(())
     }

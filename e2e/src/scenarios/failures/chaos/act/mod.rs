@@ -94,8 +94,8 @@ impl<'a> FaultInjector<'a> {
     /// If a fault cannot be injected or repaired.
     pub(crate) async fn run_round(&mut self, round: &Round) -> Result<()> {
         let mut state = RoundState::default();
-        for (after, fault) in &round.faults {
-            self.sleep_and_repair(*after, &mut state).await?;
+        for (delay, fault) in &round.faults {
+            self.sleep_and_repair(*delay, &mut state).await?;
             match self.inject(*fault, &mut state).await {
                 Ok(None) => {}
                 Ok(Some(why)) => self.context.say(format_args!("skipped: {fault}: {why}")),
@@ -106,7 +106,7 @@ impl<'a> FaultInjector<'a> {
                 Err(why) => return Err(why.context(fault.to_string())),
             }
         }
-        while let Some(until) = state.active_faults.iter().map(|b| b.until).max() {
+        while let Some(until) = state.active_faults.iter().map(|active| active.until).max() {
             self.sleep_and_repair(until.saturating_duration_since(Instant::now()), &mut state).await?;
         }
         self.wait_for_workers().await
@@ -116,8 +116,8 @@ impl<'a> FaultInjector<'a> {
     async fn sleep_and_repair(&self, time: Duration, state: &mut RoundState) -> Result<()> {
         let end = Instant::now() + time;
         loop {
-            while let Some(at) = state.due() {
-                match state.active_faults.remove(at).remedy {
+            while let Some(index) = state.due() {
+                match state.active_faults.remove(index).remedy {
                     Remedy::Machine(remedy) | Remedy::Api(remedy) => remedy.repair()?,
                     Remedy::Cordon(worker) => drop(self.context.kubectl(&["uncordon", &worker]).await?),
                     Remedy::Pause => self.change(json!({ "paused": false })).await?,
@@ -128,7 +128,7 @@ impl<'a> FaultInjector<'a> {
             if Instant::now() >= end {
                 return Ok(());
             }
-            let next = state.repairable().map(|b| b.until).min().unwrap_or(end).min(end);
+            let next = state.repairable().map(|active| active.until).min().unwrap_or(end).min(end);
             tokio::time::sleep(next.saturating_duration_since(Instant::now())).await;
         }
     }
@@ -163,8 +163,8 @@ impl<'a> FaultInjector<'a> {
                 tokio::spawn(async move { server.attempt(&["EVAL", BUSY_SCRIPT, "0", &seconds]).await });
                 state.add_fault(time, Remedy::Nothing);
             }
-            Fault::PowerOff(at, time) | Fault::Partition(at, time) => {
-                let worker = self.worker(at)?;
+            Fault::PowerOff(index, time) | Fault::Partition(index, time) => {
+                let worker = self.worker(index)?;
                 let worker_pods =
                     self.pods().await?.into_values().filter(|p| p.worker.as_ref() == Some(&worker));
                 let gone: BTreeSet<SocketAddr> = worker_pods.map(|p| p.addr).collect();
@@ -183,8 +183,8 @@ impl<'a> FaultInjector<'a> {
                 };
                 state.add_fault(time, Remedy::Machine(remedy));
             }
-            Fault::Cordon(at, time) => {
-                let worker = self.worker(at)?;
+            Fault::Cordon(index, time) => {
+                let worker = self.worker(index)?;
                 self.context.kubectl(&["cordon", &worker]).await?;
                 state.add_fault(time, Remedy::Cordon(worker));
             }
@@ -241,17 +241,17 @@ impl<'a> FaultInjector<'a> {
     async fn kill_operators(&self, both: bool) -> Result<()> {
         let pods: Api<Pod> = Api::namespaced(self.context.client.clone(), operator_install::NAMESPACE);
         let leader = operator_install::leader_pod(&self.context.client).await.unwrap_or_default();
-        let now = DeleteParams::default().grace_period(0);
+        let force = DeleteParams::default().grace_period(0);
         for pod in operator_install::operator_pods(&self.context.client).await? {
             if both || pod.name_any() == leader {
-                pods.delete(&pod.name_any(), &now).await?;
+                pods.delete(&pod.name_any(), &force).await?;
             }
         }
         Ok(())
     }
 
-    fn worker(&self, at: usize) -> Result<String> {
-        self.workers.get(at).cloned().context("there is no such worker")
+    fn worker(&self, index: usize) -> Result<String> {
+        self.workers.get(index).cloned().context("there is no such worker")
     }
 
     /// Returns a responsive member that currently has the target role.
@@ -263,10 +263,10 @@ impl<'a> FaultInjector<'a> {
             MemberRole::Replica(shard) => (shard, false),
         };
         let responsive: BTreeSet<SocketAddr> = check.answered().map(|(addr, ..)| addr).collect();
-        let found = self.pods().await?.into_iter().find(|(_, p)| {
+        let member = self.pods().await?.into_iter().find(|(_, p)| {
             p.shard == Some(shard) && primaries.contains(&p.addr) == primary && responsive.contains(&p.addr)
         });
-        Ok(found)
+        Ok(member)
     }
 
     /// Returns the members that are not terminating, with their addresses.
@@ -307,13 +307,13 @@ struct Member {
 impl RoundState {
     /// Whether the API server is suspended, which blocks all lookups.
     fn is_api_down(&self) -> bool {
-        self.active_faults.iter().any(|b| matches!(b.remedy, Remedy::Api(_)))
+        self.active_faults.iter().any(|active| matches!(active.remedy, Remedy::Api(_)))
     }
 
     /// Returns the faults that can be repaired now.
     fn repairable(&self) -> impl Iterator<Item = &ActiveFault> {
         let api_down = self.is_api_down();
-        self.active_faults.iter().filter(move |b| !api_down || matches!(b.remedy, Remedy::Api(_)))
+        self.active_faults.iter().filter(move |active| !api_down || matches!(active.remedy, Remedy::Api(_)))
     }
 
     /// Returns the index of a fault that is due for repair.
@@ -321,7 +321,7 @@ impl RoundState {
         let (api_down, now) = (self.is_api_down(), Instant::now());
         self.active_faults
             .iter()
-            .position(|b| b.until <= now && (!api_down || matches!(b.remedy, Remedy::Api(_))))
+            .position(|active| active.until <= now && (!api_down || matches!(active.remedy, Remedy::Api(_))))
     }
 
     fn add_fault(&mut self, time: Duration, remedy: Remedy) {

@@ -25,8 +25,8 @@ impl FaultInjector<'_> {
     /// Starts one piece of work, or returns why it is skipped.
     pub(super) async fn planned(&self, work: Work, state: &mut RoundState) -> Result<Option<String>> {
         match work {
-            Work::Drain(at, time) => {
-                let worker = self.worker(at)?;
+            Work::Drain(index, time) => {
+                let worker = self.worker(index)?;
                 self.start_drain(&worker, time).await?;
                 state.add_fault(time, Remedy::Cordon(worker));
             }
@@ -56,8 +56,8 @@ impl FaultInjector<'_> {
                 state.add_fault(time, Remedy::Quota);
             }
             Work::Balance(is_enabled) => {
-                let eager = json!({ "by": "Traffic", "tolerancePercent": 15, "windowSeconds": 10 });
-                self.change(json!({ "balance": is_enabled.then_some(eager) })).await?;
+                let eager_balance = json!({ "by": "Traffic", "tolerancePercent": 15, "windowSeconds": 10 });
+                self.change(json!({ "balance": is_enabled.then_some(eager_balance) })).await?;
             }
         }
         Ok(None)
@@ -67,10 +67,10 @@ impl FaultInjector<'_> {
     /// finish.
     async fn start_drain(&self, worker: &str, time: Duration) -> Result<()> {
         self.context.kubectl(&["cordon", worker]).await?;
-        let members = format!("--pod-selector={}={}", labels::CLUSTER, self.cluster.name);
+        let pod_selector = format!("--pod-selector={}={}", labels::CLUSTER, self.cluster.name);
         let timeout = format!("--timeout={}s", time.as_secs());
         let (kubernetes, worker) = (self.context.kubernetes().clone(), worker.to_owned());
-        tokio::task::spawn_blocking(move || kubernetes.kubectl(&["drain", &worker, &members, &timeout]));
+        tokio::task::spawn_blocking(move || kubernetes.kubectl(&["drain", &worker, &pod_selector, &timeout]));
         Ok(())
     }
 
