@@ -29,7 +29,7 @@ use valkey_cluster_operator::resources::disruption_budgets;
 use valkey_cluster_operator::state::context::Ctx;
 use valkey_cluster_operator::telemetry::ClusterGauges;
 
-async fn settled(_: Arc<ValkeyCluster>, _: Arc<Ctx>) -> Result<Action> {
+async fn reconcile_noop(_: Arc<ValkeyCluster>, _: Arc<Ctx>) -> Result<Action> {
     Ok(Action::await_change())
 }
 
@@ -39,14 +39,14 @@ async fn reconciles_existing_and_new_clusters() {
     server.put(&cluster("ns", "a"));
     server.put(&cluster("other", "b"));
     let ctx = start_watches(&server, &Namespaces::All).await;
-    let controlled = run_controller(&ctx, settled);
+    let controller = run_controller(&ctx, reconcile_noop);
     wait_until_idle().await;
-    assert_eq!(controlled.passes.take(), ["a", "b"]);
+    assert_eq!(controller.passes.take(), ["a", "b"]);
     server.put(&cluster("ns", "c"));
     wait_until_idle().await;
-    assert_eq!(controlled.passes.take(), ["c"]);
+    assert_eq!(controller.passes.take(), ["c"]);
     sleep(Duration::from_hours(1)).await;
-    assert!(controlled.passes.take().is_empty(), "a settled cluster should not be reconciled");
+    assert!(controller.passes.take().is_empty(), "a settled cluster should not be reconciled");
     assert!(server.writes().is_empty(), "{:?}", server.writes());
 }
 
@@ -57,7 +57,7 @@ async fn requeues_with_backoff_on_failure() {
     server.put(&cluster("ns", "bad"));
     server.put(&cluster("ns", "buggy"));
     let ctx = start_watches(&server, &Namespaces::All).await;
-    let controlled = run_controller(&ctx, |cluster, _| async move {
+    let controller = run_controller(&ctx, |cluster, _| async move {
         match cluster.name_any().as_str() {
             "good" => Ok(Action::requeue(Duration::from_mins(1))),
             "bad" => Err(Error::valkey("refused")),
@@ -65,11 +65,11 @@ async fn requeues_with_backoff_on_failure() {
         }
     });
     sleep(Duration::from_secs(125)).await;
-    assert_eq!(controlled.passes.seconds("good"), [0, 60, 120]);
+    assert_eq!(controller.passes.seconds("good"), [0, 60, 120]);
     // The backoff doubles from 250 ms to 16 s, and is then capped at 30 s.
     let backoff_times = [0, 0, 1, 2, 4, 8, 16, 32, 62, 92, 122];
-    assert_eq!(controlled.passes.seconds("bad"), backoff_times);
-    assert_eq!(controlled.passes.seconds("buggy"), backoff_times, "a panic should back off like an error");
+    assert_eq!(controller.passes.seconds("bad"), backoff_times);
+    assert_eq!(controller.passes.seconds("buggy"), backoff_times, "a panic should back off like an error");
     let text = ctx.metrics.encode().unwrap();
     assert!(text.contains(r#"valkey_operator_reconcile_errors_total{reason="valkey"} 11"#), "{text}");
     assert!(text.contains(r#"valkey_operator_reconcile_errors_total{reason="panic"} 11"#), "{text}");
@@ -82,60 +82,60 @@ async fn only_relevant_changes_trigger_reconciliation() {
     let (a, _b) = (server.put(&cluster("ns", "a")), server.put(&cluster("ns", "b")));
     server.put(&worker("w1"));
     let ctx = start_watches(&server, &Namespaces::All).await;
-    let controlled = run_controller(&ctx, settled);
+    let controller = run_controller(&ctx, reconcile_noop);
     wait_until_idle().await;
-    assert_eq!(controlled.passes.take(), ["a", "b"]);
+    assert_eq!(controller.passes.take(), ["a", "b"]);
 
     let mut a1 = server.put(&pod(&a, "valkey-a-0-0"));
     wait_until_idle().await;
-    assert_eq!(controlled.passes.take(), ["a"], "a new Pod should trigger a pass");
+    assert_eq!(controller.passes.take(), ["a"], "a new Pod should trigger a pass");
     a1.status = serde_json::from_str(r#"{"phase": "Running"}"#).unwrap();
     server.put(&a1);
     wait_until_idle().await;
-    assert_eq!(controlled.passes.take(), ["a"], "a Pod status change should trigger a pass");
+    assert_eq!(controller.passes.take(), ["a"], "a Pod status change should trigger a pass");
     server.remove::<Pod>("ns", "valkey-a-0-0");
     wait_until_idle().await;
-    assert_eq!(controlled.passes.take(), ["a"], "a Pod deletion should trigger a pass");
+    assert_eq!(controller.passes.take(), ["a"], "a Pod deletion should trigger a pass");
 
     let mut changed = a.clone();
     changed.status = serde_json::from_str(r#"{"message": "ours"}"#).unwrap();
     server.put(&changed);
     wait_until_idle().await;
-    assert!(controlled.passes.take().is_empty(), "a status update should not trigger a pass");
+    assert!(controller.passes.take().is_empty(), "a status update should not trigger a pass");
     changed.spec.shards = 4;
     changed = server.put(&changed);
     wait_until_idle().await;
-    assert_eq!(controlled.passes.take(), ["a"], "a spec change should trigger a pass");
+    assert_eq!(controller.passes.take(), ["a"], "a spec change should trigger a pass");
     changed.annotations_mut().insert("note".into(), "x".into());
     server.put(&changed);
     wait_until_idle().await;
-    assert_eq!(controlled.passes.take(), ["a"], "a new annotation should trigger a pass");
+    assert_eq!(controller.passes.take(), ["a"], "a new annotation should trigger a pass");
 
     let mut config = ConfigMap { metadata: pod(&a, "valkey-a").metadata, ..ConfigMap::default() };
     server.put(&config);
     wait_until_idle().await;
-    assert_eq!(controlled.passes.take(), ["a"]);
+    assert_eq!(controller.passes.take(), ["a"]);
     config.data = Some([("valkey.conf".to_owned(), "someone's edit".to_owned())].into());
     server.put(&config);
     wait_until_idle().await;
-    assert_eq!(controlled.passes.take(), ["a"], "editing an owned object should trigger a pass");
+    assert_eq!(controller.passes.take(), ["a"], "editing an owned object should trigger a pass");
     server.put(&secret(&a));
     wait_until_idle().await;
-    assert_eq!(controlled.passes.take(), ["a"], "an unowned Secret should be matched by label");
+    assert_eq!(controller.passes.take(), ["a"], "an unowned Secret should be matched by label");
 
     ctx.triggers.cluster_named("ns", "b");
     wait_until_idle().await;
-    assert_eq!(controlled.passes.take(), ["b"], "a lost monitor connection should trigger a pass");
+    assert_eq!(controller.passes.take(), ["b"], "a lost monitor connection should trigger a pass");
 }
 
 #[tokio::test(start_paused = true)]
 async fn worker_cache_keeps_only_scheduling_fields() {
     let server = ApiServer::default();
     server.put(&worker("w1"));
-    let known = start_watches(&server, &Namespaces::All).await.workers();
-    assert!(known[0].status.as_ref().is_some_and(|s| s.images.is_none() && s.conditions.is_some()));
-    let seen = observe::kubernetes::worker_from_node(&known[0], &Template::default());
-    assert_eq!((seen.schedulable, seen.capacity), (true, Some(7)));
+    let cached = start_watches(&server, &Namespaces::All).await.workers();
+    assert!(cached[0].status.as_ref().is_some_and(|s| s.images.is_none() && s.conditions.is_some()));
+    let observed = observe::kubernetes::worker_from_node(&cached[0], &Template::default());
+    assert_eq!((observed.schedulable, observed.capacity), (true, Some(7)));
 }
 
 #[tokio::test(start_paused = true)]
@@ -143,7 +143,7 @@ async fn drops_state_for_deleted_cluster() {
     let server = ApiServer::default();
     let a = server.put(&cluster("ns", "a"));
     let ctx = start_watches(&server, &Namespaces::All).await;
-    let controlled = run_controller(&ctx, |cluster, ctx: Arc<Ctx>| async move {
+    let controller = run_controller(&ctx, |cluster, ctx: Arc<Ctx>| async move {
         ctx.metrics.set_cluster_gauges(
             "ns",
             &cluster.name_any(),
@@ -157,16 +157,16 @@ async fn drops_state_for_deleted_cluster() {
     wait_until_idle().await;
     server.remove::<ValkeyCluster>("ns", "a");
     sleep(Duration::from_mins(5)).await;
-    assert_eq!(controlled.passes.take(), ["a"]);
+    assert_eq!(controller.passes.take(), ["a"]);
     assert!(ctx.metrics.encode().unwrap().contains(r#"valkey_operator_cluster_deleted{cluster="a""#));
     sleep(Duration::from_mins(15)).await;
     assert!(!ctx.metrics.encode().unwrap().contains(r#"cluster="a""#));
 
     // A cluster recreated under the same name is treated as new.
-    let again = server.put(&cluster("ns", "a"));
-    assert_ne!(a.uid(), again.uid());
+    let recreated = server.put(&cluster("ns", "a"));
+    assert_ne!(a.uid(), recreated.uid());
     sleep(Duration::from_secs(5)).await;
-    assert_eq!(controlled.passes.take(), ["a"]);
+    assert_eq!(controller.passes.take(), ["a"]);
     assert!(ctx.metrics.encode().unwrap().contains(r#"cluster="a""#));
 }
 
@@ -177,9 +177,9 @@ async fn relist_finds_missed_changes() {
     server.put(&pod(&a, "valkey-a-0-0"));
     server.put(&pod(&b, "valkey-b-0-0"));
     let ctx = start_watches(&server, &Namespaces::All).await;
-    let controlled = run_controller(&ctx, settled);
+    let controller = run_controller(&ctx, reconcile_noop);
     wait_until_idle().await;
-    controlled.passes.take();
+    controller.passes.take();
 
     server.fault(|call| (call.verb == "watch" || call.verb == "list").then_some(Fault::Break));
     server.compact();
@@ -187,11 +187,11 @@ async fn relist_finds_missed_changes() {
     server.remove::<Pod>("ns", "valkey-a-0-0");
     server.compact();
     sleep(Duration::from_mins(2)).await;
-    assert!(controlled.passes.take().is_empty());
+    assert!(controller.passes.take().is_empty());
     server.heal();
     // Watches retry after at most 5 s, jitter included.
     sleep(Duration::from_secs(11)).await;
-    assert_eq!(controlled.passes.take(), ["a"], "only the cluster that lost a Pod should be reconciled");
+    assert_eq!(controller.passes.take(), ["a"], "only the cluster that lost a Pod should be reconciled");
     assert!(ctx.pods_of(&a.uid().unwrap()).is_empty());
     assert_eq!(ctx.pods_of(&b.uid().unwrap()).len(), 1);
 }
@@ -203,9 +203,9 @@ async fn watches_only_configured_namespaces() {
     server.put(&cluster("n2", "b"));
     server.put(&cluster("n3", "c"));
     let ctx = start_watches(&server, &Namespaces::Only(vec!["n1".into(), "n3".into()])).await;
-    let controlled = run_controller(&ctx, settled);
+    let controller = run_controller(&ctx, reconcile_noop);
     wait_until_idle().await;
-    assert_eq!(controlled.passes.take(), ["a", "c"]);
+    assert_eq!(controller.passes.take(), ["a", "c"]);
     server.compact();
     sleep(Duration::from_secs(11)).await;
     assert_eq!(ctx.stores.clusters.len(), 2, "relisting a namespace should keep other namespaces' objects");
@@ -223,20 +223,20 @@ async fn shutdown_drains_running_reconciliations() {
     server.put(&cluster("ns", "a"));
     let ctx = start_watches(&server, &Namespaces::All).await;
     let (started, ended) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
-    let (s, e) = (Arc::clone(&started), Arc::clone(&ended));
-    let controlled = run_controller(&ctx, move |_, _| {
-        let (s, e) = (Arc::clone(&s), Arc::clone(&e));
+    let (started_count, ended_count) = (Arc::clone(&started), Arc::clone(&ended));
+    let controller = run_controller(&ctx, move |_, _| {
+        let (started_count, ended_count) = (Arc::clone(&started_count), Arc::clone(&ended_count));
         async move {
-            s.fetch_add(1, Ordering::SeqCst);
+            started_count.fetch_add(1, Ordering::SeqCst);
             sleep(Duration::from_secs(7)).await;
-            e.fetch_add(1, Ordering::SeqCst);
+            ended_count.fetch_add(1, Ordering::SeqCst);
             Ok(Action::requeue(Duration::from_secs(1)))
         }
     });
     wait_until_idle().await;
-    controlled.stop.cancel();
+    controller.stop.cancel();
     server.put(&cluster("ns", "late"));
-    timeout(Duration::from_secs(8), controlled.task)
+    timeout(Duration::from_secs(8), controller.task)
         .await
         .expect("the controller should stop once the running pass finishes")
         .unwrap();
@@ -250,14 +250,14 @@ async fn limits_concurrency_and_deduplicates_triggers() {
         server.put(&cluster("ns", &format!("c{i:03}")));
     }
     let ctx = start_watches(&server, &Namespaces::All).await;
-    let (now, peak) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
-    let (n, m) = (Arc::clone(&now), Arc::clone(&peak));
-    let controlled = run_controller(&ctx, move |_, _| {
-        let (n, m) = (Arc::clone(&n), Arc::clone(&m));
+    let (running, peak) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
+    let (running_count, peak_count) = (Arc::clone(&running), Arc::clone(&peak));
+    let controller = run_controller(&ctx, move |_, _| {
+        let (running_count, peak_count) = (Arc::clone(&running_count), Arc::clone(&peak_count));
         async move {
-            m.fetch_max(n.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
+            peak_count.fetch_max(running_count.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
             sleep(Duration::from_millis(100)).await;
-            n.fetch_sub(1, Ordering::SeqCst);
+            running_count.fetch_sub(1, Ordering::SeqCst);
             Ok(Action::await_change())
         }
     });
@@ -266,7 +266,7 @@ async fn limits_concurrency_and_deduplicates_triggers() {
     }
     sleep(Duration::from_secs(6)).await;
     assert_eq!(peak.load(Ordering::SeqCst), 4, "four passes should run concurrently");
-    let passes = controlled.passes.take();
+    let passes = controller.passes.take();
     assert!((200..=201).contains(&passes.len()), "{} passes", passes.len());
 }
 
@@ -293,7 +293,7 @@ async fn reads_only_referenced_secrets() {
     server.put(&users);
     server.put(&encrypted);
     let ctx = start_watches(&server, &Namespaces::All).await;
-    let controlled = run_controller(&ctx, reconcile);
+    let controller = run_controller(&ctx, reconcile);
     sleep(Duration::from_secs(5)).await;
     // Updating a Secret can also trigger a read.
     for mut secret in server.all::<Secret>() {
@@ -301,7 +301,7 @@ async fn reads_only_referenced_secrets() {
         server.put(&secret);
     }
     sleep(Duration::from_secs(5)).await;
-    assert!(controlled.passes.take().len() > 2);
+    assert!(controller.passes.take().len() > 2);
     let calls = server.calls();
     let secret_calls = || calls.iter().filter(|c| c.resource == "secrets");
     let lists: Vec<_> = secret_calls().filter(|c| c.name.is_empty() && c.verb != "create").collect();
@@ -309,14 +309,14 @@ async fn reads_only_referenced_secrets() {
     let mut read: Vec<&str> = secret_calls().filter(|c| c.verb == "get").map(|c| c.name.as_str()).collect();
     read.sort_unstable();
     read.dedup();
-    let named = [
+    let referenced = [
         "app-password",
         "certs",
         "internal-tls-certificates",
         "internal-tls-system-passwords",
         "internal-users-system-passwords",
     ];
-    assert_eq!(read, named);
+    assert_eq!(read, referenced);
 }
 
 #[tokio::test(start_paused = true)]
@@ -332,22 +332,22 @@ async fn disruption_budgets_follow_spec() {
         server.put(&disruption_budgets::build(&desired, shard));
     }
     let ctx = start_watches(&server, &Namespaces::All).await;
-    let _controlled = run_controller(&ctx, reconcile);
-    let minimums = || {
+    let _controller = run_controller(&ctx, reconcile);
+    let min_available = || {
         ["valkey-a", "internal-a-shard-1", "internal-a-shard-2", "internal-a-shard-3"]
             .map(|name| server.find::<PodDisruptionBudget>("ns", name)?.spec?.min_available)
     };
     let protected = [Some(IntOrString::Int(1)), Some(IntOrString::Int(1)), None, None];
     sleep(Duration::from_secs(3)).await;
-    assert_eq!(minimums(), protected);
+    assert_eq!(min_available(), protected);
     a.spec.pod_disruption_budget.mode = DisruptionBudgetMode::Disabled;
     server.put(&a);
     sleep(Duration::from_secs(3)).await;
-    assert_eq!(minimums(), [None, None, None, None]);
+    assert_eq!(min_available(), [None, None, None, None]);
     a.spec.pod_disruption_budget.mode = DisruptionBudgetMode::Cluster;
     server.put(&a);
     sleep(Duration::from_secs(3)).await;
-    assert_eq!(minimums(), protected);
+    assert_eq!(min_available(), protected);
 }
 
 /// Returns a Pod of `owner` that was created `age` ago and has not started a container.
@@ -394,23 +394,23 @@ async fn reports_latest_warning_for_stuck_pod() {
     let problems = async || {
         let mut memory = ctx.memory.lock_cluster(uid).await;
         let observation = observe::observe(&ctx, &a, api::desired(&a).unwrap(), &mut memory);
-        let seen = Box::pin(observation).await.unwrap();
+        let snapshot = Box::pin(observation).await.unwrap();
         (0..3)
-            .map(|shard| seen.kubernetes.pods[&PodName::new(format!("valkey-a-{shard}-0"))].problem.clone())
+            .map(|shard| snapshot.kubernetes.pods[&PodName::new(format!("valkey-a-{shard}-0"))].problem.clone())
             .collect::<Vec<_>>()
     };
     let problem = |reason: &str, message: &str| {
         Some(PodProblem { reason: reason.to_owned(), message: message.to_owned() })
     };
-    let slow = problem("SlowStart", "it has not started after 10 s");
+    let slow_start = problem("SlowStart", "it has not started after 10 s");
     let event_requests = || server.calls().iter().filter(|c| c.resource == "events").count();
-    assert_eq!(problems().await, [problem("FailedMount", "FailedMount it is"), slow.clone(), None]);
+    assert_eq!(problems().await, [problem("FailedMount", "FailedMount it is"), slow_start.clone(), None]);
     assert_eq!(event_requests(), 1, "one request should cover all Pods");
-    assert_eq!(problems().await, [problem("FailedMount", "FailedMount it is"), slow.clone(), None]);
+    assert_eq!(problems().await, [problem("FailedMount", "FailedMount it is"), slow_start.clone(), None]);
     assert_eq!(event_requests(), 1, "events should not be read in every pass");
     ctx.memory.lock_cluster(uid).await.slow_starts.0 = ctx.clock.now().plus_ms(-5_000);
     server.fault(|call| (call.resource == "events").then_some(Fault::Refuse(403, "Forbidden")));
-    assert_eq!(problems().await, [slow.clone(), slow, None], "a failed read should not fail the pass");
+    assert_eq!(problems().await, [slow_start.clone(), slow_start, None], "a failed read should not fail the pass");
 }
 
 #[tokio::test(start_paused = true)]
@@ -426,7 +426,7 @@ async fn omits_new_status_fields_for_old_crd() {
         let is_refused = call.resource == "valkeyclusters/status" && refusals.next().is_some();
         is_refused.then_some(Fault::Refuse(500, ".status.waiting: field not declared in schema"))
     });
-    let _controlled = run_controller(&ctx, reconcile);
+    let _controller = run_controller(&ctx, reconcile);
     let status = || server.find::<ValkeyCluster>("ns", "a").unwrap().status.unwrap();
     sleep(Duration::from_secs(3)).await;
     assert!(status().observed_generation.is_some() && status().waiting.is_empty(), "{:?}", status());
@@ -452,19 +452,19 @@ async fn throttles_progress_updates() {
     server.use_real_timestamps();
     let before_any_status = Arc::new(server.put(&cluster("ns", "a")));
     let ctx = start_watches(&server, &Namespaces::All).await;
-    let pass = async || {
+    let reconcile_once = async || {
         Box::pin(reconcile(Arc::clone(&before_any_status), Arc::clone(&ctx))).await.unwrap();
         wait_until_idle().await;
     };
     let calls = |resource| server.calls().iter().filter(|c| c.resource == resource && c.name == "a").count();
     let pods_in_status = || server.find::<ValkeyCluster>("ns", "a").unwrap().status.unwrap().replicas;
-    pass().await;
-    pass().await;
+    reconcile_once().await;
+    reconcile_once().await;
     assert_eq!((calls("valkeyclusters/status"), pods_in_status()), (1, 0), "progress should be throttled");
     sleep(Duration::from_secs(2)).await;
-    pass().await;
+    reconcile_once().await;
     assert!(pods_in_status() > 0, "the delayed progress update should be written");
     sleep(Duration::from_secs(2)).await;
-    pass().await;
+    reconcile_once().await;
     assert_eq!(calls("valkeyclusters/status"), 2, "a lagging watch should not cause a conflict");
 }

@@ -86,6 +86,6 @@ async fn idle_server_stops_immediately() {
 #[tokio::test]
 async fn bind_error_names_address() {
     let server = server().await;
-    let refusal = http::bind_listen_address(server.address).await.unwrap_err().to_string();
-    assert!(refusal.contains(&server.address.to_string()) && refusal.contains("--listen"), "{refusal}");
+    let message = http::bind_listen_address(server.address).await.unwrap_err().to_string();
+    assert!(message.contains(&server.address.to_string()) && message.contains("--listen"), "{message}");
 }

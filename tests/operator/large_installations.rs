@@ -39,49 +39,49 @@ async fn clusters_prefer_different_workers() {
 #[tokio::test(start_paused = true)]
 async fn worker_changes_wake_affected_clusters() {
     let server = ApiServer::default();
-    let places = [
+    let placements = [
         ("here", [Some("w1"), Some("w2")]),
         ("elsewhere", [Some("w2"), Some("w3")]),
         ("crowded", [Some("w3"), Some("w3")]),
         ("unplaced", [Some("w3"), None]),
     ];
-    for (name, workers) in places {
+    for (name, workers) in placements {
         let owner = server.put(&cluster("ns", name));
-        for (index, at) in workers.into_iter().enumerate() {
+        for (index, worker_name) in workers.into_iter().enumerate() {
             let mut member = pod(&owner, &format!("valkey-{name}-0-{index}"));
-            member.spec.as_mut().unwrap().node_name = at.map(str::to_owned);
+            member.spec.as_mut().unwrap().node_name = worker_name.map(str::to_owned);
             server.put(&member);
         }
     }
     let mut w1 = server.put(&worker("w1"));
     let ctx = start_watches(&server, &Namespaces::All).await;
-    let controlled = run_controller(&ctx, async |_, _| Ok(Action::await_change()));
+    let controller = run_controller(&ctx, async |_, _| Ok(Action::await_change()));
     let woken_by = async |changed: &Node| {
         wait_until_idle().await;
-        controlled.passes.take();
+        controller.passes.take();
         server.put(changed);
         wait_until_idle().await;
-        controlled.passes.take()
+        controller.passes.take()
     };
-    let ready = |node: &mut Node, status: &str, message: &str| {
+    let set_ready = |node: &mut Node, status: &str, message: &str| {
         let condition = &mut node.status.as_mut().unwrap().conditions.as_mut().unwrap()[0];
         (condition.status, condition.message) = (status.into(), Some(message.into()));
     };
 
-    ready(&mut w1, "True", "still alive");
+    set_ready(&mut w1, "True", "still alive");
     assert!(woken_by(&w1).await.is_empty(), "a heartbeat should wake no cluster");
     w1.labels_mut().insert("team".into(), "a".into());
     assert!(woken_by(&w1).await.is_empty(), "an unused label should wake no cluster");
     w1.labels_mut().insert("topology.kubernetes.io/zone".into(), "a".into());
     assert_eq!(woken_by(&w1).await, ["here", "unplaced"], "after a zone change");
     assert_eq!(woken_by(&worker("w4")).await, ["crowded", "unplaced"], "after adding a worker");
-    ready(&mut w1, "Unknown", "lost");
+    set_ready(&mut w1, "Unknown", "lost");
     assert_eq!(woken_by(&w1).await, ["crowded", "here", "unplaced"], "after losing a worker");
-    ready(&mut w1, "True", "back");
+    set_ready(&mut w1, "True", "back");
     assert_eq!(woken_by(&w1).await, ["crowded", "elsewhere", "here", "unplaced"], "after w1 recovers");
     server.remove::<Node>("", "w1");
     wait_until_idle().await;
-    assert_eq!(controlled.passes.take(), ["here", "unplaced"], "after removing a worker");
+    assert_eq!(controller.passes.take(), ["here", "unplaced"], "after removing a worker");
 }
 
 #[tokio::test(start_paused = true)]
@@ -89,19 +89,19 @@ async fn urgent_pass_bypasses_concurrency_limit() {
     let server = ApiServer::default();
     let clusters: Vec<_> = (0..20).map(|n| server.put(&cluster("ns", &format!("c{n}")))).collect();
     let ctx = start_watches(&server, &Namespaces::All).await;
-    let controlled = run_controller(&ctx, |_, _| std::future::pending());
+    let controller = run_controller(&ctx, |_, _| std::future::pending());
     wait_until_idle().await;
-    let running = controlled.passes.take();
+    let running = controller.passes.take();
     assert_eq!(running.len(), 4, "four passes should run concurrently");
     let waiting = clusters.iter().find(|cluster| !running.contains(&cluster.name_any())).unwrap();
     ctx.urgency.raise(&waiting.uid().unwrap());
     wait_until_idle().await;
-    assert_eq!(controlled.passes.take(), [waiting.name_any()]);
+    assert_eq!(controller.passes.take(), [waiting.name_any()]);
     for cluster in &clusters {
         ctx.urgency.raise(&cluster.uid().unwrap());
     }
     wait_until_idle().await;
-    assert_eq!(controlled.passes.take().len(), 3, "urgent passes should have their own limit");
+    assert_eq!(controller.passes.take().len(), 3, "urgent passes should have their own limit");
 }
 
 /// A reconciliation may already be blocked on the rate limit when its cluster loses a node. It must be
@@ -117,7 +117,7 @@ async fn urgent_pass_bypasses_rate_limit() {
         async move { direct.send(request).await }
     });
     let limited = Client::new(rate_limited(forward, NonZeroU32::MIN), "ns");
-    let _controlled = run_controller(&ctx, move |cluster, _| {
+    let _controller = run_controller(&ctx, move |cluster, _| {
         let pods: Api<Pod> = Api::default_namespaced(limited.clone());
         async move {
             for _ in 0..10 {
@@ -126,14 +126,14 @@ async fn urgent_pass_bypasses_rate_limit() {
             Ok(Action::requeue(Duration::from_secs(1)))
         }
     });
-    let sent = |name| server.calls().iter().filter(|call| call.verb == "get" && call.name == name).count();
+    let get_count = |name| server.calls().iter().filter(|call| call.verb == "get" && call.name == name).count();
     wait_until_idle().await;
-    assert_eq!(sent("a") + sent("b"), 1);
+    assert_eq!(get_count("a") + get_count("b"), 1);
     ctx.urgency.raise(&clusters[1].uid().unwrap());
     wait_until_idle().await;
-    assert!(sent("a") <= 1 && sent("b") == 10);
+    assert!(get_count("a") <= 1 && get_count("b") == 10);
     tokio::time::sleep(Duration::from_secs(5)).await;
-    assert!((20..30).contains(&sent("b")), "exactly one more pass should be urgent");
+    assert!((20..30).contains(&get_count("b")), "exactly one more pass should be urgent");
 }
 
 #[tokio::test(start_paused = true)]

@@ -96,8 +96,8 @@ async fn exits_on_persistent_unauthorized() {
     }
     assert!(!candidate.task.is_finished(), "briefly rejected tokens should be tolerated");
     refuse();
-    let ended = timeout(Duration::from_secs(40), candidate.task).await.unwrap().unwrap();
-    assert_eq!(ended, ElectionOutcome::Unauthorized);
+    let outcome = timeout(Duration::from_secs(40), candidate.task).await.unwrap().unwrap();
+    assert_eq!(outcome, ElectionOutcome::Unauthorized);
 }
 
 #[tokio::test(start_paused = true)]
@@ -108,8 +108,8 @@ async fn api_outage_suspends_leadership() {
         sleep(Duration::from_secs(5)).await;
         assert!(candidate.leadership.holds_lease());
 
-        let broken = fault.clone();
-        server.fault(move |_| Some(broken.clone()));
+        let injected = fault.clone();
+        server.fault(move |_| Some(injected.clone()));
         sleep(Duration::from_secs(7)).await;
         assert!(candidate.leadership.holds_lease(), "{fault:?}: the Lease should be valid for 10 s");
         sleep(Duration::from_secs(4)).await;
@@ -134,21 +134,21 @@ async fn partitioned_leader_steps_down_before_takeover() {
     let new = candidate(&other_endpoint, "new");
     sleep(Duration::from_secs(5)).await;
     server.fault(|_| Some(Fault::Silence));
-    let mut gap = Duration::ZERO;
+    let mut elapsed = Duration::ZERO;
     let tick = Duration::from_millis(100);
     while !new.leadership.holds_lease() {
         sleep(tick).await;
-        gap += tick;
-        assert!(!(old.leadership.holds_lease() && new.leadership.holds_lease()), "two leaders after {gap:?}");
-        assert!(gap < Duration::from_secs(25), "no takeover within 25 s");
+        elapsed += tick;
+        assert!(!(old.leadership.holds_lease() && new.leadership.holds_lease()), "two leaders after {elapsed:?}");
+        assert!(elapsed < Duration::from_secs(25), "no takeover within 25 s");
     }
     assert!(!old.task.is_finished(), "an API outage must not stop the process");
     server.heal();
-    let ended = timeout(Duration::from_secs(10), old.task)
+    let outcome = timeout(Duration::from_secs(10), old.task)
         .await
         .expect("the old leader should notice the takeover within one retry")
         .unwrap();
-    assert_eq!(ended, ElectionOutcome::Lost { holder: "new".into() });
+    assert_eq!(outcome, ElectionOutcome::Lost { holder: "new".into() });
     assert!(!old.leadership.holds_lease());
     assert!(new.leadership.holds_lease());
 }

@@ -46,15 +46,15 @@ async fn deletes_pods_in_terminating_namespace() {
     let ctx = start_watches(&server, &Namespaces::All).await;
     // The operator does not wait for the first list of namespaces.
     sleep(Duration::from_millis(100)).await;
-    let mut woken = ctx.triggers.triggered_clusters();
+    let mut triggered = ctx.triggers.triggered_clusters();
     let mut memory = ClusterMemory::default();
     namespace_deletion::delete_pods_of_terminating_namespace(&ctx, &a, &mut memory).await.unwrap();
     assert!(server.writes().is_empty() && !memory.is_namespace_deleted);
 
     delete_namespace(&server).await;
     sleep(Duration::from_millis(100)).await;
-    assert_eq!(woken.try_recv().unwrap().name, "a", "the namespace's cluster should be woken");
-    assert!(woken.try_recv().is_err());
+    assert_eq!(triggered.try_recv().unwrap().name, "a", "the namespace's cluster should be woken");
+    assert!(triggered.try_recv().is_err());
     namespace_deletion::delete_pods_of_terminating_namespace(&ctx, &a, &mut memory).await.unwrap();
     namespace_deletion::delete_pods_of_terminating_namespace(&ctx, &b, &mut ClusterMemory::default())
         .await
@@ -62,9 +62,9 @@ async fn deletes_pods_in_terminating_namespace() {
     let deletions = ["delete namespaces /ns", "delete pods ns/valkey-a-0-0", "delete pods ns/valkey-a-1-0"];
     assert_eq!(server.writes(), deletions);
     assert!(memory.is_namespace_deleted, "the namespace deletion should be recorded");
-    let periods: Vec<_> =
+    let grace_periods: Vec<_> =
         server.all::<Pod>().into_iter().map(|p| p.metadata.deletion_grace_period_seconds).collect();
-    assert_eq!(periods, [Some(15), Some(5), None], "grace periods should be capped at 15 s");
+    assert_eq!(grace_periods, [Some(15), Some(5), None], "grace periods should be capped at 15 s");
 }
 
 #[tokio::test(start_paused = true)]

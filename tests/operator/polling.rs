@@ -18,14 +18,14 @@ async fn polls_faster_once_pods_run() {
     server.use_real_timestamps();
     let new = Arc::new(server.put(&cluster("ns", "a")));
     let ctx = start_watches(&server, &Namespaces::All).await;
-    let pass = async || {
-        let next = Box::pin(reconcile(Arc::clone(&new), Arc::clone(&ctx))).await.unwrap();
+    let reconcile_once = async || {
+        let action = Box::pin(reconcile(Arc::clone(&new), Arc::clone(&ctx))).await.unwrap();
         wait_until_idle().await;
-        next
+        action
     };
-    let after = |ms| Action::requeue(Duration::from_millis(ms));
-    assert_eq!(pass().await, after(20), "creating Pods should requeue immediately");
-    assert_eq!(pass().await, after(1000), "pending Pods should be polled slowly");
+    let requeue_after = |ms| Action::requeue(Duration::from_millis(ms));
+    assert_eq!(reconcile_once().await, requeue_after(20), "creating Pods should requeue immediately");
+    assert_eq!(reconcile_once().await, requeue_after(1000), "pending Pods should be polled slowly");
 
     let mut pod = server.all::<Pod>().remove(0);
     let container = json!({ "name": "server", "image": "", "imageID": "", "ready": true, "restartCount": 0,
@@ -34,5 +34,5 @@ async fn polls_faster_once_pods_run() {
         serde_json::from_value(json!({ "phase": "Running", "containerStatuses": [container] })).unwrap();
     server.put(&pod);
     wait_until_idle().await;
-    assert_eq!(pass().await, after(250), "a starting server must be polled");
+    assert_eq!(reconcile_once().await, requeue_after(250), "a starting server must be polled");
 }

@@ -36,13 +36,13 @@ fn get(address: SocketAddr, path: &str) -> Option<String> {
     Some(response)
 }
 
-fn wait_for<T>(what: &str, within: Duration, mut poll: impl FnMut() -> Option<T>) -> T {
+fn wait_for<T>(what: &str, timeout: Duration, mut poll: impl FnMut() -> Option<T>) -> T {
     let began = Instant::now();
     loop {
         if let Some(found) = poll() {
             return found;
         }
-        assert!(began.elapsed() < within, "no {what} within {within:?}");
+        assert!(began.elapsed() < timeout, "no {what} within {timeout:?}");
         std::thread::sleep(Duration::from_millis(20));
     }
 }
@@ -63,8 +63,8 @@ fn kubeconfig_for(name: &str, address: &str) -> PathBuf {
     path
 }
 
-fn wait_for_exit(operator: &mut Operator, within: Duration) -> ExitStatus {
-    wait_for("process exit", within, || operator.0.try_wait().unwrap())
+fn wait_for_exit(operator: &mut Operator, timeout: Duration) -> ExitStatus {
+    wait_for("process exit", timeout, || operator.0.try_wait().unwrap())
 }
 
 fn read_stderr(operator: &mut Operator) -> String {
@@ -100,13 +100,13 @@ fn prints_version_and_help() {
 
 #[test]
 fn reports_bad_flags_and_missing_kubeconfig() {
-    let refused = command().args(["--log-level", "loud,x=y"]).output().unwrap();
-    assert_eq!(refused.status.code(), Some(2));
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("use error, warn, info"), "{refused:?}");
+    let output = command().args(["--log-level", "loud,x=y"]).output().unwrap();
+    assert_eq!(output.status.code(), Some(2));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("use error, warn, info"), "{output:?}");
 
-    let refused = command().args(["--listen", "127.0.0.1:0"]).env("KUBECONFIG", "/nowhere").output().unwrap();
-    assert_eq!(refused.status.code(), Some(1));
-    let text = String::from_utf8_lossy(&refused.stderr).into_owned();
+    let output = command().args(["--listen", "127.0.0.1:0"]).env("KUBECONFIG", "/nowhere").output().unwrap();
+    assert_eq!(output.status.code(), Some(1));
+    let text = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(text.contains("no API server is configured") && text.contains("set KUBECONFIG"), "{text}");
 }
 
@@ -145,9 +145,9 @@ fn stays_live_but_unready_without_api_server() {
 
 #[test]
 fn raises_open_file_limit() {
-    let limited = "ulimit -S -n 64 && ulimit -H -n 512 && exec \"$0\" --listen 127.0.0.1:0";
+    let script = "ulimit -S -n 64 && ulimit -H -n 512 && exec \"$0\" --listen 127.0.0.1:0";
     let output = Command::new("/bin/sh")
-        .args(["-c", limited, env!("CARGO_BIN_EXE_valkey-cluster-operator")])
+        .args(["-c", script, env!("CARGO_BIN_EXE_valkey-cluster-operator")])
         .env_clear()
         .env("KUBECONFIG", "/nowhere")
         .output()
@@ -160,7 +160,7 @@ fn raises_open_file_limit() {
 /// proxy.
 #[test]
 fn honours_proxy_variables_outside_cluster() {
-    for (exceptions, first_word) in [("127.0.0.1", "CONNECT"), ("0.0.0.0", "GET")] {
+    for (no_proxy, expected_method) in [("127.0.0.1", "CONNECT"), ("0.0.0.0", "GET")] {
         // One listener acts as both proxy and API server. The HTTP method shows which the operator
         // meant to reach.
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -168,15 +168,15 @@ fn honours_proxy_variables_outside_cluster() {
         let config = kubeconfig_for("proxied", &format!("0.0.0.0:{}", address.port()));
         let child = command()
             .env("KUBECONFIG", &config)
-            .envs([("HTTP_PROXY", &*address.to_string()), ("NO_PROXY", exceptions)])
+            .envs([("HTTP_PROXY", &*address.to_string()), ("NO_PROXY", no_proxy)])
             .args(["--listen", "127.0.0.1:0", "--identity", "me"])
             .spawn();
         let _operator = Operator(child.unwrap());
         listener.set_nonblocking(true).unwrap();
         let (mut socket, _) = wait_for("connection", Duration::from_secs(20), || listener.accept().ok());
-        let mut word = vec![0; first_word.len()];
-        socket.read_exact(&mut word).unwrap();
+        let mut method = vec![0; expected_method.len()];
+        socket.read_exact(&mut method).unwrap();
         std::fs::remove_file(config).unwrap();
-        assert_eq!(String::from_utf8_lossy(&word), first_word);
+        assert_eq!(String::from_utf8_lossy(&method), expected_method);
     }
 }

@@ -44,16 +44,16 @@ fn counts_moved_slots_once() {
 #[test]
 fn times_migration_from_start() {
     let s = world(OUT, &[], 0);
-    let begin = plan(&s, &FailureBackoff::default())
+    let start_step = plan(&s, &FailureBackoff::default())
         .steps
         .into_iter()
         .find(|p| matches!(p.step, Step::Node(NodeStep::MigrateSlots { .. })))
         .unwrap()
         .step;
-    let Step::Node(NodeStep::MigrateSlots { on, slots, .. }) = &begin else { panic!("{begin}") };
+    let Step::Node(NodeStep::MigrateSlots { on, slots, .. }) = &start_step else { panic!("{start_step}") };
     let mut traffic = SlotTraffic::default();
     traffic.record_snapshot(&s);
-    traffic.record_step(&begin, s.now);
+    traffic.record_step(&start_step, s.now);
     // The migration ended before the next observation.
     let job = format!("node {}-0 job=3-0:{}", on.shard, slots.to_string().replace(' ', ","));
     let mut next = world(OUT, &[&job], 700);
@@ -94,12 +94,12 @@ fn ignores_slots_that_stay_in_shard() {
     taken_over.valkey.nodes.insert(PodUid::new("u0-0"), Observed::Unreachable(ProbeFailure::Refused));
     let mut claimed_twice = world(OUT, &[], 0);
     node(&mut claimed_twice, 3, 0).role = Role::Primary { slots: "0-99".parse().unwrap() };
-    for (what, s) in
+    for (case, s) in
         [("a replica took over", &taken_over), ("the source still claims the slots", &claimed_twice)]
     {
         let mut traffic = SlotTraffic::default();
         traffic.record_snapshot(&before);
-        assert_eq!(traffic.record_snapshot(s), MigrationActivity::default(), "{what}");
+        assert_eq!(traffic.record_snapshot(s), MigrationActivity::default(), "{case}");
     }
 }
 
@@ -107,9 +107,9 @@ fn ignores_slots_that_stay_in_shard() {
 fn counts_moves_from_unresponsive_source() {
     let mut traffic = SlotTraffic::default();
     traffic.record_snapshot(&world(OUT, &[], 0));
-    let unseen =
+    let unresponsive =
         world(OUT, &["node 0-0 silent=Timeout", "node 1-0 silent=Timeout", "node 3-0 silent=Timeout"], 0);
-    assert_eq!(traffic.record_snapshot(&unseen), MigrationActivity::default());
+    assert_eq!(traffic.record_snapshot(&unresponsive), MigrationActivity::default());
     let arrived = world(HALF_OUT, &["node 0-0 silent=Timeout"], 0);
     assert_eq!(traffic.record_snapshot(&arrived).slots, 2048);
     assert_eq!(

@@ -23,7 +23,7 @@ const STATUS: &str = "valkeyclusters/status";
 const SETTLE_TIME: Duration = Duration::from_secs(10);
 
 /// Returns an API server with a worker and the cluster `a`, which has three shards.
-async fn installation() -> (ApiServer, Arc<Ctx>) {
+async fn setup() -> (ApiServer, Arc<Ctx>) {
     let server = ApiServer::default();
     server.use_real_timestamps();
     server.put(&worker("w1"));
@@ -53,8 +53,8 @@ fn is_status_current(server: &ApiServer) -> bool {
 
 #[tokio::test(start_paused = true)]
 async fn stalled_reports_do_not_block_steps() {
-    let (server, ctx) = installation().await;
-    let _controlled = run_controller(&ctx, reconcile);
+    let (server, ctx) = setup().await;
+    let _controller = run_controller(&ctx, reconcile);
     sleep(SETTLE_TIME).await;
     let before = server.calls().len();
     server.fault(|call| {
@@ -73,8 +73,8 @@ async fn stalled_reports_do_not_block_steps() {
 
 #[tokio::test(start_paused = true)]
 async fn retries_rejected_status() {
-    let (server, ctx) = installation().await;
-    let _controlled = run_controller(&ctx, reconcile);
+    let (server, ctx) = setup().await;
+    let _controller = run_controller(&ctx, reconcile);
     sleep(SETTLE_TIME).await;
     server.fault(|call| (call.resource == STATUS).then_some(Fault::Refuse(500, "InternalError")));
     scale(&server, 4);
@@ -88,24 +88,24 @@ async fn retries_rejected_status() {
 
 #[tokio::test(start_paused = true)]
 async fn formation_status_write_is_synchronous() {
-    let (server, ctx) = installation().await;
-    let controlled = run_controller(&ctx, reconcile);
+    let (server, ctx) = setup().await;
+    let controller = run_controller(&ctx, reconcile);
     sleep(SETTLE_TIME).await;
     server.fault(|call| (call.resource == STATUS).then_some(Fault::Silence));
     let mut secret = server.all::<Secret>().remove(0);
     secret.annotations_mut().insert(FORMED.to_owned(), "true".to_owned());
     server.put(&secret);
     sleep(SETTLE_TIME).await;
-    controlled.passes.take();
+    controller.passes.take();
     scale(&server, 4);
     sleep(SETTLE_TIME).await;
-    assert!(controlled.passes.take().is_empty());
+    assert!(controller.passes.take().is_empty());
 }
 
 #[tokio::test(start_paused = true)]
 async fn shutdown_flushes_queued_reports() {
-    let (server, ctx) = installation().await;
-    let controlled = run_controller(&ctx, reconcile);
+    let (server, ctx) = setup().await;
+    let controller = run_controller(&ctx, reconcile);
     sleep(SETTLE_TIME).await;
     let events = server.names::<Event>().len();
     let slow = Fault::Delay(Duration::from_secs(1));
@@ -113,8 +113,8 @@ async fn shutdown_flushes_queued_reports() {
     scale(&server, 4);
     wait_until_idle().await;
     assert!(has_shard(&server, 3) && !is_status_current(&server) && server.names::<Event>().len() == events);
-    controlled.stop.cancel();
-    timeout(SETTLE_TIME, controlled.task).await.unwrap().unwrap();
+    controller.stop.cancel();
+    timeout(SETTLE_TIME, controller.task).await.unwrap().unwrap();
     assert!(is_status_current(&server) && server.names::<Event>().len() > events);
 }
 
@@ -122,13 +122,13 @@ async fn shutdown_flushes_queued_reports() {
 async fn full_queue_still_accepts_warnings() {
     let server = ApiServer::default();
     let recorder = Recorder::new(server.client("ns"), "test".into());
-    let about = server.put(&cluster("ns", "a")).object_ref(&());
+    let object_ref = server.put(&cluster("ns", "a")).object_ref(&());
     let note =
         |reason: &str, warning| EventNote { warning, reason: reason.into(), note: "text".into(), pod: None };
     for _ in 0..MAX_QUEUED + 10 {
-        recorder.publish(&note("PodCreated", false), &about, None);
+        recorder.publish(&note("PodCreated", false), &object_ref, None);
     }
-    recorder.publish(&note("ShardLost", true), &about, None);
+    recorder.publish(&note("ShardLost", true), &object_ref, None);
     timeout(SETTLE_TIME, recorder.flush()).await.unwrap();
     let count = |event: &Event| event.series.as_ref().map_or(1, |series| series.count);
     let counts: Vec<i32> = server.all::<Event>().iter().map(count).collect();

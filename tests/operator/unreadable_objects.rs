@@ -38,14 +38,14 @@ fn put_cluster(server: &ApiServer, name: &str, spec: &Value) {
     }));
 }
 
-/// Creates an unreadable object of kind `K`, with the operator's labels and the fields in `more`.
-fn put_unreadable<K: Resource<DynamicType = ()>>(server: &ApiServer, namespace: &str, more: &Value) {
+/// Creates an unreadable object of kind `K`, with the operator's labels and the fields in `extra_fields`.
+fn put_unreadable<K: Resource<DynamicType = ()>>(server: &ApiServer, namespace: &str, extra_fields: &Value) {
     let labels =
         json!({"app.kubernetes.io/managed-by": "valkey-cluster-operator", "valkey.io/cluster": "odd"});
     let managed = json!([{"manager": "m", "operation": "Update", "time": MAX_GO_TIMESTAMP}]);
     let metadata = json!({"namespace": namespace, "name": "odd", "labels": labels, "managedFields": managed, "creationTimestamp": MAX_GO_TIMESTAMP});
     let mut object = json!({"metadata": metadata});
-    object.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+    object.as_object_mut().unwrap().extend(extra_fields.as_object().unwrap().clone());
     server.put_value::<K>(&object);
 }
 
@@ -84,7 +84,7 @@ async fn healthy_clusters_are_unaffected() {
     put_unreadable::<NetworkPolicy>(&server, "ns", &json!({"spec": {"podSelector": []}}));
     put_unreadable::<Namespace>(&server, "", &json!({}));
     let ctx = start_watches(&server, &Namespaces::All).await;
-    let _controlled = run_controller(&ctx, reconcile);
+    let _controller = run_controller(&ctx, reconcile);
     sleep(Duration::from_secs(5)).await;
     let pods = pods(&server);
     for index in 0..20 {
@@ -105,8 +105,8 @@ async fn healthy_clusters_are_unaffected() {
         "NetworkPolicy",
         "Namespace",
     ] {
-        let counted = format!("valkey_operator_unreadable_objects_total{{kind=\"{kind}\"}} 1\n");
-        assert!(text.contains(&counted), "{kind}: {text}");
+        let metric_line = format!("valkey_operator_unreadable_objects_total{{kind=\"{kind}\"}} 1\n");
+        assert!(text.contains(&metric_line), "{kind}: {text}");
     }
 }
 
@@ -116,7 +116,7 @@ async fn reports_unreadable_spec_until_fixed() {
     server.put(&worker("w1"));
     put_cluster(&server, "a", &json!({"shards": 3}));
     let ctx = start_watches(&server, &Namespaces::All).await;
-    let controlled = run_controller(&ctx, reconcile);
+    let controller = run_controller(&ctx, reconcile);
     sleep(Duration::from_secs(2)).await;
     let before = pods(&server);
     assert_eq!(before.len(), 3);
@@ -124,16 +124,16 @@ async fn reports_unreadable_spec_until_fixed() {
 
     put_cluster(&server, "a", &unreadable_spec());
     sleep(Duration::from_secs(1)).await;
-    let refused = status(&server, "a");
-    let message = refused["message"].as_str().unwrap();
+    let invalid_status = status(&server, "a");
+    let message = invalid_status["message"].as_str().unwrap();
     let field = "spec.networking.allowedClients[0].podSelector.matchLabels.a: invalid type: boolean `true`";
     assert!(message.starts_with(field) && message.contains("; correct it"), "{message}");
-    assert_eq!(refused["reason"], "InvalidSpec");
-    assert_ne!(refused["observedGeneration"], generation);
+    assert_eq!(invalid_status["reason"], "InvalidSpec");
+    assert_ne!(invalid_status["observedGeneration"], generation);
     sleep(Duration::from_mins(3)).await;
     assert_eq!(pods(&server), before, "the unreadable spec must not be applied");
 
-    controlled.passes.take();
+    controller.passes.take();
     put_cluster(&server, "a", &json!({"shards": 4}));
     sleep(Duration::from_secs(2)).await;
     assert_eq!(pods(&server).len(), 4);
@@ -149,7 +149,7 @@ async fn unreadable_pod_is_not_replaced() {
     unreadable_pod["spec"]["containers"] = json!("none");
     server.put_value::<Pod>(&unreadable_pod);
     let ctx = start_watches(&server, &Namespaces::All).await;
-    let _controlled = run_controller(&ctx, reconcile);
+    let _controller = run_controller(&ctx, reconcile);
     sleep(Duration::from_mins(2)).await;
     assert_eq!(pods(&server).iter().filter(|name| name.starts_with("valkey-a")).count(), 1);
     assert_eq!(
@@ -173,7 +173,7 @@ async fn creates_nothing_for_deleted_cluster() {
     server.compact();
     wait_until_idle().await;
     server.remove::<ValkeyCluster>("ns", "a");
-    let _controlled = run_controller(&ctx, reconcile);
+    let _controller = run_controller(&ctx, reconcile);
     sleep(Duration::from_mins(1)).await;
     assert_eq!(resource_writes(&server), Vec::<String>::new());
     let get_count =
@@ -208,7 +208,7 @@ async fn deleting_unreadable_cluster_releases_pods() {
     server.put(&held);
     put_cluster(&server, "a", &unreadable_spec());
     let ctx = start_watches(&server, &Namespaces::All).await;
-    let _controlled = run_controller(&ctx, reconcile);
+    let _controller = run_controller(&ctx, reconcile);
     tokio::spawn(cleanup::run(Arc::clone(&ctx), CancellationToken::new()));
     let secret_reads = || {
         let calls = server.calls();

@@ -21,7 +21,7 @@ use crate::world::World;
 type Settings = BTreeMap<String, String>;
 
 /// Settings that `CONFIG GET *` does not list.
-const HIDDEN: [&str; 6] = [
+const HIDDEN_SETTINGS: [&str; 6] = [
     PING_INTERVAL,
     "debug-context",
     "key-load-delay",
@@ -30,7 +30,7 @@ const HIDDEN: [&str; 6] = [
     "use-exit-on-panic",
 ];
 /// Settings that the manual lists as ignored, at least under a memory limit.
-const IGNORED: [&str; 4] = [DATABASES, GUARD_MARK, SYNC_DELAY, SYNC_LOAD];
+const IGNORED_SETTINGS: [&str; 4] = [DATABASES, GUARD_MARK, SYNC_DELAY, SYNC_LOAD];
 /// Settings whose non-default values need kernel support.
 const HOST_DEPENDENT: [&str; 3] = ["mptcp", "repl-mptcp", "socket-mark-id"];
 
@@ -39,7 +39,7 @@ async fn connect(world: &mut World, target_pod: TargetPod) -> Box<dyn Connection
 }
 
 async fn accepted_settings(node: &dyn Connection) -> Settings {
-    let command = [&["CONFIG", "GET", "*"][..], &HIDDEN, &UNCOUNTED_REPLIES].concat();
+    let command = [&["CONFIG", "GET", "*"][..], &HIDDEN_SETTINGS, &UNCOUNTED_REPLIES].concat();
     let mut all = node.call(&command).await.unwrap().text_fields().unwrap();
     // Admission rejects names with an underscore.
     all.retain(|key, _| !matches!(owner(key), Owner::Managed(_)) && !key.contains('_'));
@@ -101,7 +101,7 @@ async fn apply_and_check(world: &mut World, config: &Settings) {
     let reported = serde_json::to_string(&status.conditions).unwrap();
     for target_pod in [TargetPod::Primary(0), TargetPod::Replica(0)] {
         let actual = accepted_settings(connect(world, target_pod).await.as_ref()).await;
-        for (key, value) in config.iter().filter(|(key, _)| !IGNORED.contains(&key.as_str())) {
+        for (key, value) in config.iter().filter(|(key, _)| !IGNORED_SETTINGS.contains(&key.as_str())) {
             let is_reported = reported.contains(&format!(" {} ", canonical_name(key).unwrap_or(key)));
             assert!(
                 is_same_value(key, &actual[key], value) || is_reported,
@@ -124,11 +124,11 @@ async fn every_setting_settles_or_is_reported() {
         world.settle(Instant::now()).await;
         world.set_operators(0);
         let all = other_values(connect(&mut world, TargetPod::Primary(0)).await.as_ref()).await;
-        let (aliases, main): (Settings, Settings) =
+        let (aliases, canonical): (Settings, Settings) =
             all.into_iter().partition(|(key, _)| canonical_name(key).is_some());
-        println!("Valkey {version}: {} settings and {} aliases", main.len(), aliases.len());
-        assert!(main.len() > 100 && aliases.len() > 10);
+        println!("Valkey {version}: {} settings and {} aliases", canonical.len(), aliases.len());
+        assert!(canonical.len() > 100 && aliases.len() > 10);
         apply_and_check(&mut world, &aliases).await;
-        apply_and_check(&mut world, &main).await;
+        apply_and_check(&mut world, &canonical).await;
     }
 }

@@ -20,9 +20,9 @@ const FORCE_FAILOVER: &str = "Promote";
 /// Keys in slot 3300, which belongs to shard 0.
 const KEYS: [&str; 10] = ["{b}0", "{b}1", "{b}2", "{b}3", "{b}4", "{b}5", "{b}6", "{b}7", "{b}8", "{b}9"];
 /// Index of the `ping-sent` column in `CLUSTER NODES`, which is nonzero while a ping is outstanding.
-const PING_SENT: usize = 4;
+const PING_SENT_COLUMN: usize = 4;
 /// Index of the `config-epoch` column in `CLUSTER NODES`.
-const EPOCH: usize = 6;
+const EPOCH_COLUMN: usize = 6;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
@@ -33,26 +33,26 @@ async fn promotes_replica_immediately_after_crash() {
         let [first, second, third] = shards_with_keys(&mut world).await;
         assert!(forced_failover_steps(&world).is_empty(), "unexpected failover:\n{}", world.plan_log());
 
-        let killed = Instant::now();
+        let killed_at = Instant::now();
         kill(&mut world, &[&first.primary]);
         wait_until_primary(&world, &first.replica, Duration::from_secs(5)).await;
-        let took = killed.elapsed();
+        let took = killed_at.elapsed();
         println!("Valkey {version}: promoted after {took:?}");
         assert!(
             took < Duration::from_secs(2),
             "took {took:?}, over ten times the usual time on a busy machine"
         );
-        world.settle(killed).await;
+        world.settle(killed_at).await;
         assert_eq!(world.steps_done(FORCE_FAILOVER), 1, "the operator should force one failover");
         assert!(has_all_keys(&first.replica).await, "the promoted replica should keep its keys");
 
         // With two of three primaries dead there is no quorum, so the operator needs proof that they
         // are dead.
-        let killed = Instant::now();
+        let killed_at = Instant::now();
         kill(&mut world, &[&second.primary, &third.primary]);
         wait_until_primary(&world, &second.replica, Duration::from_secs(5)).await;
         wait_until_primary(&world, &third.replica, Duration::from_secs(5)).await;
-        println!("Valkey {version}: two of three primaries replaced after {:?}", killed.elapsed());
+        println!("Valkey {version}: two of three primaries replaced after {:?}", killed_at.elapsed());
     }
 }
 
@@ -70,25 +70,25 @@ async fn promotes_replica_without_votes() {
         let [Shard { primary, replica }, voters @ ..] = shards_with_keys(&mut world).await;
         world.machines.signal_server(&replica.uid, "STOP");
         // A node with an outstanding ping is sent no further messages.
-        wait_until("the replica is pinged", async || primary.column_of(&replica, PING_SENT).await != "0")
+        wait_until("the replica is pinged", async || primary.column_of(&replica, PING_SENT_COLUMN).await != "0")
             .await;
         primary.call(&["CLUSTER", "BUMPEPOCH"]).await;
-        let epoch = primary.column_of(&primary, EPOCH).await;
+        let epoch = primary.column_of(&primary, EPOCH_COLUMN).await;
         for voter in voters.map(|shard| shard.primary) {
             // `MEET` delivers the epoch immediately. Gossip can take half the node timeout, by which
             // time the replica would be pinged again and learn the epoch too.
             let (ip, port) = (voter.addr.ip().to_string(), voter.addr.port().to_string());
             primary.call(&["CLUSTER", "MEET", &ip, &port]).await;
-            wait_until("the voters know the epoch", async || voter.column_of(&primary, EPOCH).await == epoch)
+            wait_until("the voters know the epoch", async || voter.column_of(&primary, EPOCH_COLUMN).await == epoch)
                 .await;
         }
-        let killed = Instant::now();
+        let killed_at = Instant::now();
         kill(&mut world, &[&primary]);
         world.machines.signal_server(&replica.uid, "CONT");
 
         wait_until_primary(&world, &replica, Duration::from_secs(30)).await;
-        println!("Valkey {version}: promoted after {:?}", killed.elapsed());
-        world.settle(killed).await;
+        println!("Valkey {version}: promoted after {:?}", killed_at.elapsed());
+        world.settle(killed_at).await;
         assert_eq!(world.steps_done(FORCE_FAILOVER), 1, "{}", world.plan_log());
         let without_votes = forced_failover_steps(&world).pop().unwrap().contains("WithoutVotes(Refused)");
         assert_eq!(without_votes, version < "8.1.0".parse::<Version>().unwrap(), "{}", world.plan_log());

@@ -25,7 +25,7 @@ const MAX_FORMATION_TIME: Duration = Duration::from_secs(1);
 /// primary.
 const WARM_UP: Duration = Duration::from_secs(3);
 /// Timeout for each wait, generous enough for a busy machine.
-const LIMIT: Duration = Duration::from_mins(1);
+const WAIT_TIMEOUT: Duration = Duration::from_mins(1);
 /// Three shards with one replica each.
 const MEMBERS: usize = 6;
 
@@ -57,12 +57,12 @@ async fn unformed_cluster(version: Version) -> World {
     let began = Instant::now();
     // Kubelets only act on a tick, so no server starts while this operator is running.
     while world.pods().len() < MEMBERS || world.plans().is_empty() {
-        assert!(began.elapsed() < LIMIT, "the Pods were not created:\n{}", world.plan_log());
+        assert!(began.elapsed() < WAIT_TIMEOUT, "the Pods were not created:\n{}", world.plan_log());
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     world.set_operators(0);
     while world.machines.running().len() < MEMBERS {
-        assert!(began.elapsed() < LIMIT, "the servers have not started:\n{}", world.plan_log());
+        assert!(began.elapsed() < WAIT_TIMEOUT, "the servers have not started:\n{}", world.plan_log());
         world.tick().await;
     }
     tokio::time::sleep(WARM_UP).await;
@@ -72,11 +72,11 @@ async fn unformed_cluster(version: Version) -> World {
 /// Kills a replica, force-deletes its Pod and waits for the replacement.
 async fn kill_and_replace_replica(world: &mut World) {
     let replica = world.find(&TargetPod::Replica(0)).await.unwrap();
-    let lost = Instant::now();
+    let killed_at = Instant::now();
     world.machines.kill(&BTreeSet::from([replica.uid().unwrap()]));
     world.user.delete(&replica, true).await;
     wait_until_formed(world).await;
-    wait_until_settled(world, lost).await;
+    wait_until_settled(world, killed_at).await;
 }
 
 /// Waits until the nodes themselves report a complete cluster with the expected node timeout.
@@ -90,7 +90,7 @@ async fn wait_until_formed(world: &mut World) {
         if problems.is_empty() {
             return;
         }
-        assert!(began.elapsed() < LIMIT, "{}\n{}", problems.join("; "), world.plan_log());
+        assert!(began.elapsed() < WAIT_TIMEOUT, "{}\n{}", problems.join("; "), world.plan_log());
         world.tick().await;
     }
 }
@@ -98,7 +98,7 @@ async fn wait_until_formed(world: &mut World) {
 /// Waits until the operator has nothing left to do, and nothing is blocked.
 async fn wait_until_settled(world: &mut World, since: Instant) {
     world.settle(since).await;
-    assert!(since.elapsed() < LIMIT, "settled after {:?}:\n{}", since.elapsed(), world.plan_log());
+    assert!(since.elapsed() < WAIT_TIMEOUT, "settled after {:?}:\n{}", since.elapsed(), world.plan_log());
     let plan = world.plans().pop().unwrap();
     assert!(!plan.lines().any(|line| line.starts_with("blocked ")), "{plan}");
 }

@@ -19,16 +19,16 @@ fn assert_suggests_no_deletion(world: &World) {
     assert!(!status.contains("delete") && !status.contains("PrimaryLost"), "{status}");
 }
 
-/// Lets a certificate from CA `from` expire, restarts the operator to drop its connections, and renews
-/// the certificate with CA `to`.
-async fn expire_and_renew(world: &mut World, round: &str, from: &str, to: &str) {
-    let (expiring, end) = (format!("{round}-expiring"), SystemTime::now() + Duration::from_secs(8));
-    world.user.issued.issue_until(&expiring, from, end);
-    let changed = Instant::now();
-    world.user.set_certificate(&expiring, &[from.to_owned()]).await;
-    world.settle(changed).await;
+/// Lets a certificate from CA `old_ca` expire, restarts the operator to drop its connections, and renews
+/// the certificate with CA `new_ca`.
+async fn expire_and_renew(world: &mut World, round: &str, old_ca: &str, new_ca: &str) {
+    let (expiring, expires_at) = (format!("{round}-expiring"), SystemTime::now() + Duration::from_secs(8));
+    world.user.issued.issue_until(&expiring, old_ca, expires_at);
+    let changed_at = Instant::now();
+    world.user.set_certificate(&expiring, &[old_ca.to_owned()]).await;
+    world.settle(changed_at).await;
     world
-        .until("the certificate has expired", async |_| SystemTime::now() > end + Duration::from_secs(1))
+        .until("the certificate has expired", async |_| SystemTime::now() > expires_at + Duration::from_secs(1))
         .await;
     world.restart_operator();
     world
@@ -37,7 +37,7 @@ async fn expire_and_renew(world: &mut World, round: &str, from: &str, to: &str) 
         })
         .await;
     assert_suggests_no_deletion(world);
-    world.user.set_certificate(&format!("{round}-renewed"), &[to.to_owned()]).await;
+    world.user.set_certificate(&format!("{round}-renewed"), &[new_ca.to_owned()]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -121,8 +121,8 @@ async fn manages_node_at_maxclients() {
         admin.call(&["CONFIG", "GET", key]).await.unwrap().text_fields().unwrap()[key].clone()
     };
 
-    let tripped = ["min-replicas-to-write", "1", "min-replicas-max-lag", "2"];
-    admin.call(&[["CONFIG", "SET", "maxclients", "1"], tripped].concat()).await.unwrap();
+    let tripped_fence = ["min-replicas-to-write", "1", "min-replicas-max-lag", "2"];
+    admin.call(&[["CONFIG", "SET", "maxclients", "1"], tripped_fence].concat()).await.unwrap();
     world.until("the fence is reset", async |_| setting("min-replicas-to-write").await == "0").await;
     world.user.patch(json!({"spec": {"config": {"maxclients": "500"}}})).await;
     world.until("maxclients is raised", async |_| setting("maxclients").await == "500").await;

@@ -60,35 +60,35 @@ async fn measure() {
         }
     };
     let (events, mut receiver) = mpsc::unbounded_channel();
-    let links = HealthMonitors::new(MonitorSettings::default(), events);
-    let before = memory();
+    let monitors = HealthMonitors::new(MonitorSettings::default(), events);
+    let memory_before = memory();
     let targets: Vec<(usize, SocketAddr)> = (0..NODES).map(|n| (n, addr)).collect();
     for cluster in 0..CLUSTERS {
-        links.set_members(&cluster, &targets, &ConnectOptions::default());
+        monitors.set_members(&cluster, &targets, &ConnectOptions::default());
     }
     for _ in 0..600 {
-        if links.counts().up == CLUSTERS * NODES {
+        if monitors.counts().up == CLUSTERS * NODES {
             break;
         }
         sleep(Duration::from_millis(100)).await;
     }
-    assert_eq!(links.counts().up, CLUSTERS * NODES, "not all links came up");
+    assert_eq!(monitors.counts().up, CLUSTERS * NODES, "not all links came up");
     while receiver.try_recv().is_ok() {}
-    let (used, from) = (memory().saturating_sub(before), cpu_time());
+    let (used_bytes, cpu_before) = (memory().saturating_sub(memory_before), cpu_time());
     sleep(MEASUREMENT_TIME).await;
-    let share = (cpu_time() - from) / MEASUREMENT_TIME.as_secs_f64();
-    let per_connection = used / (CLUSTERS * NODES) as u64;
+    let cpu_share = (cpu_time() - cpu_before) / MEASUREMENT_TIME.as_secs_f64();
+    let per_connection = used_bytes / (CLUSTERS * NODES) as u64;
     println!(
         "{} links: {} MiB of memory ({} KiB each), {:.1} % of a core",
         CLUSTERS * NODES,
-        used >> 20,
+        used_bytes >> 20,
         per_connection >> 10,
-        share * 100.0
+        cpu_share * 100.0
     );
-    assert_eq!(links.counts().up, CLUSTERS * NODES, "links were lost during the measurement");
+    assert_eq!(monitors.counts().up, CLUSTERS * NODES, "links were lost during the measurement");
     assert!(receiver.try_recv().is_err(), "a stable connection should emit no events");
     assert!(per_connection < MAX_BYTES_PER_CONNECTION, "{per_connection} bytes per connection");
-    assert!(share < MAX_CPU_SHARE, "{share} of a core");
+    assert!(cpu_share < MAX_CPU_SHARE, "{cpu_share} of a core");
 }
 
 /// Replies to all commands that a monitor connection sends.
@@ -109,20 +109,20 @@ async fn serve_connection(stream: TcpStream) {
         if read.read_line(&mut line).await.unwrap_or(0) == 0 {
             return;
         }
-        let mut words: Vec<String> = Vec::new();
+        let mut args: Vec<String> = Vec::new();
         match line.trim().strip_prefix('*') {
-            None => words.extend(line.split_whitespace().map(str::to_owned)),
+            None => args.extend(line.split_whitespace().map(str::to_owned)),
             Some(count) => {
                 for _ in 0..count.parse().unwrap() {
                     let mut length = String::new();
                     read.read_line(&mut length).await.unwrap();
                     let mut bytes = vec![0; length.trim()[1..].parse::<usize>().unwrap() + 2];
                     read.read_exact(&mut bytes).await.unwrap();
-                    words.push(String::from_utf8(bytes).unwrap().trim().to_owned());
+                    args.push(String::from_utf8(bytes).unwrap().trim().to_owned());
                 }
             }
         }
-        let reply = match words.first().map(|w| w.to_ascii_uppercase()).as_deref() {
+        let reply = match args.first().map(|w| w.to_ascii_uppercase()).as_deref() {
             Some("HELLO") => "*2\r\n$5\r\nproto\r\n:2\r\n",
             Some("CLIENT") => ":7\r\n",
             Some("INFO") => "$32\r\n# Server\r\nvalkey_version:9.1.2\r\n\r\n",
@@ -145,6 +145,6 @@ fn memory() -> u64 {
 fn cpu_time() -> f64 {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap();
     let fields: Vec<&str> = stat.rsplit(')').next().unwrap().split_whitespace().collect();
-    let ticks = |at: usize| fields[at].parse::<f64>().unwrap();
+    let ticks = |index: usize| fields[index].parse::<f64>().unwrap();
     (ticks(11) + ticks(12)) / 100.0
 }

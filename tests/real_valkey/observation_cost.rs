@@ -30,8 +30,8 @@ struct Cluster {
     lines: Vec<String>,
     /// Recorded replies of one server: `CLUSTER INFO`, and `INFO` of a primary and of a replica.
     recorded: [String; 3],
-    sent: AtomicU64,
-    opened: AtomicU64,
+    bytes_sent: AtomicU64,
+    connections_opened: AtomicU64,
     /// The dataset size that each node reports, in bytes.
     data: AtomicU64,
 }
@@ -52,17 +52,17 @@ fn id(node: u16) -> String {
 /// Returns a `CLUSTER NODES` line, with `|` as a placeholder for the `myself` flag.
 fn line(shards: u16, node: u16) -> String {
     let (shard, copy) = (node / COPIES, node % COPIES);
-    let (role, of) = match copy {
+    let (role, primary_id) = match copy {
         0 => ("master", "-".to_owned()),
         _ => ("slave", id(shard * COPIES)),
     };
     let slots = if copy == 0 { format!(" {}", Slots::share(shard, shards)) } else { String::new() };
     let epoch = shard + 1;
-    format!("{} {}:6379@16379 |{role} {of} 0 1795291946789 {epoch} connected{slots}\n", id(node), ip(node))
+    format!("{} {}:6379@16379 |{role} {primary_id} 0 1795291946789 {epoch} connected{slots}\n", id(node), ip(node))
 }
 
-fn recorded(what: &str) -> String {
-    let path = format!("{}/core/src/protocol/testdata/9.1-{what}.txt", env!("CARGO_MANIFEST_DIR"));
+fn recorded(name: &str) -> String {
+    let path = format!("{}/core/src/protocol/testdata/9.1-{name}.txt", env!("CARGO_MANIFEST_DIR"));
     std::fs::read_to_string(path).unwrap()
 }
 
@@ -78,8 +78,8 @@ impl Cluster {
             shards,
             lines,
             recorded,
-            sent: AtomicU64::new(0),
-            opened: AtomicU64::new(0),
+            bytes_sent: AtomicU64::new(0),
+            connections_opened: AtomicU64::new(0),
             data: AtomicU64::new(0),
         }
     }
@@ -89,7 +89,7 @@ impl Cluster {
     }
 
     /// Returns a node's `CLUSTER NODES` reply.
-    fn list(&self, own_index: u16) -> String {
+    fn cluster_nodes(&self, own_index: u16) -> String {
         let mut out = String::with_capacity(self.lines.len() * 130);
         for (node, line) in self.lines.iter().enumerate() {
             let (before, after) = line.split_once('|').unwrap();
@@ -102,31 +102,31 @@ impl Cluster {
 
     /// Returns `CLUSTER INFO` for a cluster of this size, in the format of Valkey 9.1.2.
     fn info(&self, own_index: u16) -> String {
-        let numbers = |line: &str| match line.split_once(':') {
+        let patch_line = |line: &str| match line.split_once(':') {
             Some(("cluster_known_nodes", _)) => format!("cluster_known_nodes:{}", self.nodes()),
             Some(("cluster_size", _)) => format!("cluster_size:{}", self.shards),
             Some(("cluster_current_epoch", _)) => format!("cluster_current_epoch:{}", self.shards),
             Some(("cluster_my_epoch", _)) => format!("cluster_my_epoch:{}", own_index / COPIES + 1),
             _ => line.to_owned(),
         };
-        self.recorded[0].lines().map(numbers).collect::<Vec<_>>().join("\r\n")
+        self.recorded[0].lines().map(patch_line).collect::<Vec<_>>().join("\r\n")
     }
 
     /// Returns `INFO` with these sections.
-    fn sections(&self, own_index: u16, requested: &[&str]) -> String {
+    fn info_sections(&self, own_index: u16, requested: &[&str]) -> String {
         let primary = own_index.is_multiple_of(COPIES);
         let text = &self.recorded[if primary { 1 } else { 2 }];
         let text = if primary {
-            let copy = |n: u16| {
+            let replica_line = |n: u16| {
                 format!(
                     "slave{}:ip={},port=6379,state=online,offset=4257,lag=1,type=replica",
                     n - 1,
                     ip(own_index + n)
                 )
             };
-            let copies: Vec<String> = (1..COPIES).map(copy).collect();
+            let replica_lines: Vec<String> = (1..COPIES).map(replica_line).collect();
             text.lines()
-                .map(|l| if l.starts_with("slave0:") { copies.join("\r\n") } else { l.to_owned() })
+                .map(|l| if l.starts_with("slave0:") { replica_lines.join("\r\n") } else { l.to_owned() })
                 .collect::<Vec<_>>()
         } else {
             let host = format!("master_host:{}", ip(own_index - own_index % COPIES));
@@ -151,19 +151,19 @@ impl Cluster {
     }
 
     /// Returns `CLUSTER SLOT-STATS` with the default statistics for each slot.
-    fn stats(&self, own_index: u16) -> String {
+    fn slot_stats(&self, own_index: u16) -> String {
         let slots = Slots::share(own_index / COPIES, self.shards);
         let slot_entry = |slot: u16| format!("*2\r\n:{slot}\r\n%1\r\n$9\r\nkey-count\r\n:0\r\n");
         let all: String = slots.ranges().iter().flat_map(|r| r.first..=r.last).map(slot_entry).collect();
         format!("*{}\r\n{all}", slots.len())
     }
 
-    fn answer(&self, own_index: u16, command: &str) -> String {
+    fn reply_to(&self, own_index: u16, command: &str) -> String {
         match command {
-            "CLUSTER NODES" => bulk(&self.list(own_index)),
+            "CLUSTER NODES" => bulk(&self.cluster_nodes(own_index)),
             "CLUSTER INFO" => bulk(&self.info(own_index)),
             "CLUSTER MYID" => bulk(&id(own_index)),
-            "CLUSTER SLOT-STATS SLOTSRANGE 0 16383" => self.stats(own_index),
+            "CLUSTER SLOT-STATS SLOTSRANGE 0 16383" => self.slot_stats(own_index),
             "ACL GETUSER _replication" => {
                 "%3\r\n+flags\r\n*1\r\n+on\r\n+passwords\r\n*0\r\n+commands\r\n+-@all +cluster|syncslots\r\n"
                     .to_owned()
@@ -175,7 +175,7 @@ impl Cluster {
             }
             greeting if greeting.starts_with("CLIENT") => ":7\r\n".to_owned(),
             info if info.starts_with("INFO ") => {
-                bulk(&self.sections(own_index, &info.split(' ').skip(1).collect::<Vec<_>>()))
+                bulk(&self.info_sections(own_index, &info.split(' ').skip(1).collect::<Vec<_>>()))
             }
             greeting if greeting.starts_with("INFO") => bulk("# Server\r\nvalkey_version:9.1.2\r\n"),
             settings if settings.starts_with("CONFIG GET") => {
@@ -186,13 +186,13 @@ impl Cluster {
     }
 
     async fn serve(self: Arc<Self>, stream: TcpStream) {
-        let IpAddr::V4(at) = stream.local_addr().unwrap().ip() else { panic!("not IPv4: {stream:?}") };
+        let IpAddr::V4(local_ip) = stream.local_addr().unwrap().ip() else { panic!("not IPv4: {stream:?}") };
         let (read, mut write) = stream.into_split();
         let mut read = BufReader::new(read);
         while let Some(command) = command(&mut read).await {
-            let answer = self.answer(node_at(at), &command);
-            self.sent.fetch_add(answer.len() as u64, Ordering::Relaxed);
-            if write.write_all(answer.as_bytes()).await.is_err() {
+            let reply = self.reply_to(node_at(local_ip), &command);
+            self.bytes_sent.fetch_add(reply.len() as u64, Ordering::Relaxed);
+            if write.write_all(reply.as_bytes()).await.is_err() {
                 return;
             }
         }
@@ -203,15 +203,15 @@ async fn command(read: &mut BufReader<tokio::net::tcp::OwnedReadHalf>) -> Option
     let mut line = String::new();
     read.read_line(&mut line).await.ok().filter(|n| *n > 0)?;
     let Some(count) = line.trim().strip_prefix('*') else { return Some(line.trim().to_owned()) };
-    let mut words = Vec::new();
+    let mut args = Vec::new();
     for _ in 0..count.parse().unwrap() {
         let mut length = String::new();
         read.read_line(&mut length).await.ok()?;
         let mut bytes = vec![0; length.trim()[1..].parse::<usize>().unwrap() + 2];
         read.read_exact(&mut bytes).await.ok()?;
-        words.push(String::from_utf8(bytes).unwrap().trim().to_owned());
+        args.push(String::from_utf8(bytes).unwrap().trim().to_owned());
     }
-    Some(words.join(" "))
+    Some(args.join(" "))
 }
 
 /// Observes a cluster, keeping state between observations as the operator does.
@@ -254,8 +254,8 @@ impl Observer {
         };
         let context =
             ProbeContext { now: Moment(0), shards: &self.shards, long_unreachable: &BTreeSet::new() };
-        let seen = observe_sampled(&self.probes, &mut self.sampler, &context, &options).await;
-        let reports: Vec<NodeReport> = seen.values().filter_map(Observed::reported).cloned().collect();
+        let observations = observe_sampled(&self.probes, &mut self.sampler, &context, &options).await;
+        let reports: Vec<NodeReport> = observations.values().filter_map(Observed::reported).cloned().collect();
         assert_eq!(reports.len(), self.probes.len(), "not all nodes were seen");
         assert!(reports.iter().all(|n| n.peers.len() + 1 == self.probes.len()), "a peer list is incomplete");
         reports
@@ -263,16 +263,16 @@ impl Observer {
 }
 
 /// Observes all nodes once. Returns the bytes read, the duration and the reports.
-async fn measured(
+async fn measure_observation(
     cluster: &Cluster,
     observer: &mut Observer,
-    what: &str,
+    label: &str,
 ) -> (u64, Duration, Vec<NodeReport>) {
-    let (read, began) = (cluster.sent.load(Ordering::Relaxed), Instant::now());
+    let (read, began) = (cluster.bytes_sent.load(Ordering::Relaxed), Instant::now());
     let reports = observer.observe_all().await;
-    let (read, took) = (cluster.sent.load(Ordering::Relaxed) - read, began.elapsed());
+    let (read, took) = (cluster.bytes_sent.load(Ordering::Relaxed) - read, began.elapsed());
     println!(
-        "{what} observation of {} nodes: {:.2} MB read in {:.2} s",
+        "{label} observation of {} nodes: {:.2} MB read in {:.2} s",
         reports.len(),
         read as f64 / 1e6,
         took.as_secs_f64()
@@ -290,19 +290,19 @@ async fn observation_reads_under_five_megabytes() {
     let server = Arc::clone(&cluster);
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            server.opened.fetch_add(1, Ordering::Relaxed);
+            server.connections_opened.fetch_add(1, Ordering::Relaxed);
             tokio::spawn(Arc::clone(&server).serve(stream));
         }
     });
     let mut observer = Observer::new(&cluster, port);
-    let (.., full_reports) = measured(&cluster, &mut observer, "the first").await;
+    let (.., full_reports) = measure_observation(&cluster, &mut observer, "the first").await;
     assert!(full_reports.iter().all(|n| !n.peers.is_inferred()));
     let mut fastest = Duration::MAX;
-    for data in 1..=3 {
-        cluster.data.store(data, Ordering::Relaxed);
-        let (read, took, sampled) = measured(&cluster, &mut observer, "a later").await;
+    for data_bytes in 1..=3 {
+        cluster.data.store(data_bytes, Ordering::Relaxed);
+        let (read, took, sampled) = measure_observation(&cluster, &mut observer, "a later").await;
         let mut primaries = sampled.iter().filter(|n| !n.slots().is_empty());
-        assert!(primaries.all(|n| n.memory.unwrap().data == data), "memory usage should be current");
+        assert!(primaries.all(|n| n.memory.unwrap().data == data_bytes), "memory usage should be current");
         assert!(read < 5_000_000, "{read} bytes");
         assert!(sampled.iter().filter(|n| n.peers.is_inferred()).count() + 4 >= sampled.len());
         // Inferred reports must match the full reports.
@@ -312,7 +312,7 @@ async fn observation_reads_under_five_megabytes() {
     }
     assert!(fastest < Duration::from_secs(10), "took {fastest:?}, over ten times the target");
     assert_eq!(
-        cluster.opened.load(Ordering::Relaxed),
+        cluster.connections_opened.load(Ordering::Relaxed),
         u64::from(cluster.nodes()),
         "connections should be reused"
     );

@@ -34,10 +34,10 @@ const LAYERS: [(&str, u8); 23] = [
     ("main", 10),
 ];
 /// The directories in `core/src/plan` that contain rules.
-const RULES: [&str; 8] =
+const RULE_DIRS: [&str; 8] =
     ["addresses", "configuration", "replication", "topology", "failover", "slots", "members", "transfer"];
 /// Helper modules in the rule directories, which rules may import.
-const SHARED: [&str; 7] = [
+const SHARED_HELPERS: [&str; 7] = [
     "migrate",
     "modules",
     "new_member",
@@ -48,7 +48,7 @@ const SHARED: [&str; 7] = [
 ];
 
 /// Layers that must be deterministic and free of side effects.
-const PURE: [&str; 8] = [
+const PURE_LAYERS: [&str; 8] = [
     "core/src/installation",
     "core/src/model",
     "core/src/plan",
@@ -90,38 +90,38 @@ pub(crate) const CRATES: [&str; 2] = ["core/src", "src"];
 
 #[test]
 fn pure_layers_have_no_side_effects() {
-    let mut seen = 0;
-    let mut offences = Vec::new();
-    for layer in PURE {
+    let mut file_count = 0;
+    let mut violations = Vec::new();
+    for layer in PURE_LAYERS {
         for path in sources(layer) {
-            seen += 1;
+            file_count += 1;
             let text = fs::read_to_string(&path).unwrap();
             for (number, line) in code(&text) {
-                let found = FORBIDDEN.iter().filter(|(word, _)| mentions(line, word));
-                offences
-                    .extend(found.map(|(word, why)| format!("{}:{number}: {word} ({why})", path.display())));
+                let forbidden_uses = FORBIDDEN.iter().filter(|(word, _)| mentions(line, word));
+                violations
+                    .extend(forbidden_uses.map(|(word, why)| format!("{}:{number}: {word} ({why})", path.display())));
             }
         }
     }
-    assert!(seen > PURE.len(), "only {seen} source files were found");
-    assert!(offences.is_empty(), "pure layers must not mention these:\n{}", offences.join("\n"));
+    assert!(file_count > PURE_LAYERS.len(), "only {file_count} source files were found");
+    assert!(violations.is_empty(), "pure layers must not mention these:\n{}", violations.join("\n"));
 }
 
 #[test]
 fn layers_import_only_lower_layers() {
     let layer: BTreeMap<&str, u8> = LAYERS.into_iter().collect();
-    let mut offences = Vec::new();
+    let mut violations = Vec::new();
     for (module, used) in all_imports(&CRATES) {
         let Some(from) = module.first() else { continue };
         for other in used.iter().filter(|other| other.first() != Some(from)) {
             let to = other.first().map_or("", String::as_str);
             assert!(layer.contains_key(from.as_str()), "src/{from} has no layer: add it to LAYERS");
             if layer.get(to) >= layer.get(from.as_str()) {
-                offences.push(format!("{} uses {}", module.join("::"), other.join("::")));
+                violations.push(format!("{} uses {}", module.join("::"), other.join("::")));
             }
         }
     }
-    assert!(offences.is_empty(), "{}", offences.join("\n"));
+    assert!(violations.is_empty(), "{}", violations.join("\n"));
 }
 
 #[test]
@@ -146,7 +146,7 @@ fn imports_have_no_cycles() {
 fn no_rule_uses_another_rule() {
     let is_rule = |module: &[String]| match module {
         [plan, folder, file] => {
-            plan == "plan" && RULES.contains(&folder.as_str()) && !SHARED.contains(&file.as_str())
+            plan == "plan" && RULE_DIRS.contains(&folder.as_str()) && !SHARED_HELPERS.contains(&file.as_str())
         }
         _ => false,
     };
@@ -176,8 +176,8 @@ fn analysis_and_limits_propose_no_steps() {
         assert!(!files.is_empty(), "{directory} has no sources");
         for path in files {
             let text = fs::read_to_string(&path).unwrap();
-            let found = code(&text).find(|(_, line)| mentions(line, word));
-            assert_eq!(found, None, "{} uses {word}: move that to a rule or to plan/steps", path.display());
+            let paths = code(&text).find(|(_, line)| mentions(line, word));
+            assert_eq!(paths, None, "{} uses {word}: move that to a rule or to plan/steps", path.display());
         }
     }
 }
@@ -208,8 +208,8 @@ fn scanner_matches_whole_words_in_code() {
 /// Returns the numbered code lines that precede the test module, with comments stripped.
 pub(crate) fn code(text: &str) -> impl Iterator<Item = (usize, &str)> {
     let lines = text.lines().enumerate().take_while(|(_, line)| line.trim() != "#[cfg(test)]");
-    let bare = lines.map(|(at, line)| (at + 1, line.split("// ").next().unwrap_or_default()));
-    bare.filter(|(_, line)| !line.trim_start().starts_with("//"))
+    let stripped = lines.map(|(index, line)| (index + 1, line.split("// ").next().unwrap_or_default()));
+    stripped.filter(|(_, line)| !line.trim_start().starts_with("//"))
 }
 
 /// Whether `line` contains `word` as a whole word.
@@ -218,8 +218,8 @@ pub(crate) fn mentions(line: &str, word: &str) -> bool {
     line.match_indices(word).any(|(at, _)| {
         let before = line[..at].chars().next_back().is_some_and(part_of_word);
         let after = line[at + word.len()..].chars().next().is_some_and(part_of_word);
-        let open = |end: Option<char>| end.is_some_and(part_of_word);
-        !(before && open(word.chars().next()) || after && open(word.chars().next_back()))
+        let is_word_char = |end: Option<char>| end.is_some_and(part_of_word);
+        !(before && is_word_char(word.chars().next()) || after && is_word_char(word.chars().next_back()))
     })
 }
 
@@ -229,15 +229,15 @@ fn within_repository(path: &Path) -> &Path {
 
 /// Returns the Rust files below a directory.
 pub(crate) fn sources(folder: &str) -> Vec<PathBuf> {
-    let found = files_with_extension(folder, "rs");
-    assert!(!found.is_empty(), "{folder} has no Rust files");
-    found
+    let paths = files_with_extension(folder, "rs");
+    assert!(!paths.is_empty(), "{folder} has no Rust files");
+    paths
 }
 
 /// Returns the files with this extension below a directory, except for build output, installed
 /// packages and Git's own files.
 pub(crate) fn files_with_extension(folder: &str, extension: &str) -> Vec<PathBuf> {
-    let mut found = Vec::new();
+    let mut paths = Vec::new();
     let mut folders = vec![Path::new(env!("CARGO_MANIFEST_DIR")).join(folder)];
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
@@ -248,10 +248,10 @@ pub(crate) fn files_with_extension(folder: &str, extension: &str) -> Vec<PathBuf
             if path.is_dir() {
                 folders.push(path);
             } else if path.extension().is_some_and(|e| e == extension) {
-                found.push(path);
+                paths.push(path);
             }
         }
     }
-    found.sort();
-    found
+    paths.sort();
+    paths
 }

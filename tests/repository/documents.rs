@@ -9,10 +9,10 @@ use crate::architecture::files_with_extension;
 /// Returns each relative link as a (path, anchor) pair. Either part may be empty.
 fn links_in(text: &str) -> impl Iterator<Item = (&str, &str)> {
     let targets = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
-    let within = targets.filter(|target| !target.contains("://") && !target.contains(char::is_whitespace));
+    let relative = targets.filter(|target| !target.contains("://") && !target.contains(char::is_whitespace));
     // Skip regular expressions such as `[a-z]([-a-z]*)`, which look like links.
-    let within = within.filter(|target| !target.contains('['));
-    within.map(|target| target.split_once('#').unwrap_or((target, "")))
+    let relative = relative.filter(|target| !target.contains('['));
+    relative.map(|target| target.split_once('#').unwrap_or((target, "")))
 }
 
 /// Returns the manifest paths passed to `-f`. Bare file names are skipped, because the reader creates
@@ -28,8 +28,8 @@ fn has_extension(path: &Path, wanted: &str) -> bool {
 
 /// Returns the anchor that GitHub generates for a heading.
 fn anchor_of(heading: &str) -> String {
-    let words = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
-    words.chars().filter(|c| c.is_alphanumeric() || matches!(c, '-' | '_')).collect()
+    let slug = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+    slug.chars().filter(|c| c.is_alphanumeric() || matches!(c, '-' | '_')).collect()
 }
 
 /// Whether the file exists and, if it is Markdown, has a heading with this anchor.
@@ -43,17 +43,17 @@ fn link_resolves(file: &Path, anchor: &str) -> bool {
 
 #[test]
 fn all_links_resolve() {
-    let (mut broken, mut seen) = (Vec::new(), 0);
+    let (mut broken, mut link_count) = (Vec::new(), 0);
     for document in files_with_extension("", "md") {
         for (path, anchor) in links_in(&fs::read_to_string(&document).unwrap()) {
-            seen += 1;
+            link_count += 1;
             let file = if path.is_empty() { document.clone() } else { document.with_file_name(path) };
             if !link_resolves(&file, anchor) {
                 broken.push(format!("{} links to {path}#{anchor}", document.display()));
             }
         }
     }
-    assert!(seen > 0, "no link was found");
+    assert!(link_count > 0, "no link was found");
     assert!(broken.is_empty(), "{broken:#?}");
 }
 

@@ -13,12 +13,12 @@ pub(crate) fn imports(files: &[PathBuf], roots: &[PathBuf]) -> BTreeMap<Module, 
     let parsed: BTreeMap<Module, Code> = files
         .iter()
         .filter_map(|file| {
-            let within = roots.iter().find_map(|root| file.strip_prefix(root).ok())?;
-            Some((module(within), Code::read(&fs::read_to_string(file).ok()?)))
+            let relative_path = roots.iter().find_map(|root| file.strip_prefix(root).ok())?;
+            Some((module(relative_path), Code::read(&fs::read_to_string(file).ok()?)))
         })
         .collect();
     let resolver = Resolver::new(&parsed);
-    parsed.iter().map(|(module, code)| (module.clone(), resolver.used_by(module, code))).collect()
+    parsed.iter().map(|(module, code)| (module.clone(), resolver.dependencies_of(module, code))).collect()
 }
 
 fn module(file: &Path) -> Module {
@@ -41,54 +41,54 @@ struct Code {
 impl Code {
     fn read(text: &str) -> Self {
         let tokens = tokens(text.split("\n#[cfg(test)]").next().unwrap_or_default());
-        let (mut imports, mut paths, mut at) = (Vec::new(), Vec::new(), 0);
-        while at < tokens.len() {
-            if tokens[at] == "use" && tokens.get(at + 1).is_some_and(|next| next != "<") {
-                let public = at > 0 && (tokens[at - 1] == "pub" || tokens[at - 1] == ")");
-                let mut found = Vec::new();
-                at = parse_use_tree(&tokens, at + 1, &[], &mut found);
-                imports.extend(found.into_iter().map(|path| (path, public)));
-            } else if is_name(&tokens[at]) {
-                let mut path = vec![tokens[at].clone()];
-                while tokens.get(at + 1).is_some_and(|t| t == "::")
-                    && tokens.get(at + 2).is_some_and(|t| is_name(t))
+        let (mut imports, mut paths, mut pos) = (Vec::new(), Vec::new(), 0);
+        while pos < tokens.len() {
+            if tokens[pos] == "use" && tokens.get(pos + 1).is_some_and(|next| next != "<") {
+                let public = pos > 0 && (tokens[pos - 1] == "pub" || tokens[pos - 1] == ")");
+                let mut use_paths = Vec::new();
+                pos = parse_use_tree(&tokens, pos + 1, &[], &mut use_paths);
+                imports.extend(use_paths.into_iter().map(|path| (path, public)));
+            } else if is_name(&tokens[pos]) {
+                let mut path = vec![tokens[pos].clone()];
+                while tokens.get(pos + 1).is_some_and(|t| t == "::")
+                    && tokens.get(pos + 2).is_some_and(|t| is_name(t))
                 {
-                    path.push(tokens[at + 2].clone());
-                    at += 2;
+                    path.push(tokens[pos + 2].clone());
+                    pos += 2;
                 }
                 if path.len() > 1 {
                     paths.push(path);
                 }
             }
-            at += 1;
+            pos += 1;
         }
         Self { imports, paths }
     }
 }
 
-/// Parses a `use` tree into `found`, and returns the index of the next token.
-fn parse_use_tree(tokens: &[String], mut at: usize, before: &[String], found: &mut Vec<Segments>) -> usize {
-    let mut path = before.to_vec();
-    while let Some(token) = tokens.get(at) {
+/// Parses a `use` tree into `use_paths`, and returns the index of the next token.
+fn parse_use_tree(tokens: &[String], mut pos: usize, prefix: &[String], use_paths: &mut Vec<Segments>) -> usize {
+    let mut path = prefix.to_vec();
+    while let Some(token) = tokens.get(pos) {
         match token.as_str() {
             "::" => {}
             "{" => {
-                at += 1;
-                while tokens.get(at).is_some_and(|t| t != "}") {
-                    at = parse_use_tree(tokens, at, &path, found);
-                    at += usize::from(tokens.get(at).is_some_and(|t| t == ","));
+                pos += 1;
+                while tokens.get(pos).is_some_and(|t| t != "}") {
+                    pos = parse_use_tree(tokens, pos, &path, use_paths);
+                    pos += usize::from(tokens.get(pos).is_some_and(|t| t == ","));
                 }
-                return at + 1;
+                return pos + 1;
             }
-            "as" => at += 1,
+            "as" => pos += 1,
             "," | "}" | ";" => break,
             "self" if !path.is_empty() => {}
             name => path.push(name.to_owned()),
         }
-        at += 1;
+        pos += 1;
     }
-    found.push(path);
-    at
+    use_paths.push(path);
+    pos
 }
 
 fn is_name(token: &str) -> bool {
@@ -102,8 +102,8 @@ fn tokens(text: &str) -> Vec<String> {
         let line = without_strings(line);
         let mut rest = line.split("//").next().unwrap_or_default();
         while let Some(first) = rest.chars().next() {
-            let name = rest.find(|c: char| !(c.is_alphanumeric() || c == '_')).unwrap_or(rest.len());
-            let length = match name {
+            let name_len = rest.find(|c: char| !(c.is_alphanumeric() || c == '_')).unwrap_or(rest.len());
+            let length = match name_len {
                 0 if rest.starts_with("::") => 2,
                 0 => first.len_utf8(),
                 long => long,
@@ -146,7 +146,7 @@ impl<'a> Resolver<'a> {
         resolver
     }
 
-    fn used_by(&self, module: &Module, code: &Code) -> BTreeSet<Module> {
+    fn dependencies_of(&self, module: &Module, code: &Code) -> BTreeSet<Module> {
         let none = BTreeMap::new();
         let imported: Vec<Segments> =
             code.imports.iter().filter_map(|(path, _)| self.absolute(path, module, &none)).collect();
@@ -159,8 +159,8 @@ impl<'a> Resolver<'a> {
         let items = private.filter_map(|(path, _)| self.absolute(path, module, &none));
         let named = code.paths.iter().filter_map(|path| self.absolute(path, module, &modules));
         // Importing a module only counts as a dependency if one of its items is used.
-        let used = items.chain(named).filter_map(|path| self.owner(&path));
-        used.filter(|owner| owner != module && !owner.is_empty()).collect()
+        let used = items.chain(named).filter_map(|path| self.defining_module(&path));
+        used.filter(|defining_module| defining_module != module && !defining_module.is_empty()).collect()
     }
 
     fn absolute(
@@ -174,9 +174,9 @@ impl<'a> Resolver<'a> {
             "crate" => Module::new(),
             "self" => module.clone(),
             "super" => {
-                let up = path.iter().take_while(|name| *name == "super").count();
-                let mut full = module.get(..module.len().checked_sub(up)?)?.to_vec();
-                full.extend_from_slice(&path[up..]);
+                let levels_up = path.iter().take_while(|name| *name == "super").count();
+                let mut full = module.get(..module.len().checked_sub(levels_up)?)?.to_vec();
+                full.extend_from_slice(&path[levels_up..]);
                 return Some(full);
             }
             name => {
@@ -189,12 +189,12 @@ impl<'a> Resolver<'a> {
     }
 
     /// Returns the module that defines the item at `path`, or `None` if the path is itself a module.
-    fn owner(&self, path: &[String]) -> Option<Module> {
+    fn defining_module(&self, path: &[String]) -> Option<Module> {
         let length = (0..=path.len()).rev().find(|length| self.files.contains(&path[..*length].to_vec()))?;
         let (module, rest) = path.split_at(length);
         let name = rest.first()?;
         match self.reexports.get(&(&module.to_vec(), name.as_str())) {
-            Some(full) if *full != path => self.owner(full),
+            Some(full) if *full != path => self.defining_module(full),
             _ => Some(module.to_vec()),
         }
     }
@@ -203,10 +203,10 @@ impl<'a> Resolver<'a> {
 /// Describes each module that is part of an import cycle.
 pub(crate) fn cycles(imports: &BTreeMap<Module, BTreeSet<Module>>) -> Vec<String> {
     let reached = |from: &Module| {
-        let (mut seen, mut next) = (BTreeSet::new(), vec![from.clone()]);
-        while let Some(module) = next.pop() {
-            let fresh = imports.get(&module).into_iter().flatten().filter(|m| seen.insert((*m).clone()));
-            next.extend(fresh.cloned());
+        let (mut seen, mut stack) = (BTreeSet::new(), vec![from.clone()]);
+        while let Some(module) = stack.pop() {
+            let unvisited = imports.get(&module).into_iter().flatten().filter(|m| seen.insert((*m).clone()));
+            stack.extend(unvisited.cloned());
         }
         seen
     };

@@ -25,10 +25,10 @@ const WORLDS: [(u16, u16); 4] = [(2, 1), (3, 1), (1, 2), (2, 0)];
 fn recovers_from_any_single_fault() {
     let depth = env_number("FAULTS").unwrap_or(1);
     let max_states = env_number("STATES").unwrap_or(usize::MAX);
-    let only = std::env::var("WORLD").ok();
-    let selection = |(s, r): &&(u16, u16)| only.as_ref().is_none_or(|w| *w == format!("{s}x{r}"));
+    let selected_world = std::env::var("WORLD").ok();
+    let is_selected = |(s, r): &&(u16, u16)| selected_world.as_ref().is_none_or(|w| *w == format!("{s}x{r}"));
     std::thread::scope(|scope| {
-        for (shards, replicas) in WORLDS.iter().filter(selection).copied() {
+        for (shards, replicas) in WORLDS.iter().filter(is_selected).copied() {
             scope.spawn(move || search_world(shards, replicas, depth, max_states));
         }
     });
@@ -48,9 +48,9 @@ fn fault_pairs_preserve_invariants() {
     let trace = if std::env::var_os("LOG").is_some() { Trace::on() } else { Trace::default() };
     let (mut runner, mut out, mut failures) = (PairRunner::default(), std::io::stdout(), 0);
     for pair in &pairs {
-        let end = runner.run(pair, trace.clone());
-        write!(out, "{}", end.world.trace.text).unwrap();
-        if let Some(why) = end.failure {
+        let result = runner.run(pair, trace.clone());
+        write!(out, "{}", result.world.trace.text).unwrap();
+        if let Some(why) = result.failure {
             writeln!(out, "{pair}: {}", why.replace('\n', " ")).unwrap();
             failures += 1;
         }
@@ -76,19 +76,19 @@ fn search_world(shards: u16, replicas: u16, depth: usize, max_states: usize) {
         strict_zones: false,
         load: None,
     };
-    let found = search_states(&start, depth, max_states, every_fault);
-    let seen = if found.complete { "all" } else { "not all" };
+    let result = search_states(&start, depth, max_states, every_fault);
+    let coverage = if result.complete { "all" } else { "not all" };
     let states: Vec<String> =
-        found.states.iter().enumerate().map(|(n, states)| format!("{states} after {n} faults")).collect();
+        result.states.iter().enumerate().map(|(n, states)| format!("{states} after {n} faults")).collect();
     let took = began.elapsed().as_secs_f64();
     // Written directly to stdout, because the test harness captures the output of `println!`.
     let line = format!(
-        "| {shards}x{replicas} | {} ({seen}) | {} runs | {took:.1} s |\n",
+        "| {shards}x{replicas} | {} ({coverage}) | {} runs | {took:.1} s |\n",
         states.join(", "),
-        found.runs
+        result.runs
     );
     std::io::stdout().write_all(line.as_bytes()).unwrap();
-    if let Some((path, why)) = found.failure {
+    if let Some((path, why)) = result.failure {
         panic!("{shards}x{replicas}: {}: {why}", path.join(", "));
     }
 }

@@ -47,22 +47,22 @@ impl PlanCase {
 }
 
 fn plan_cases() -> Vec<PlanCase> {
-    let read = |case: &str| {
+    let parse_entry = |case: &str| {
         let input = case.split_once("----\n").map_or(case, |(input, _)| input);
         let lines = input.lines().skip(1).map(|l| l.split('#').next().unwrap_or_default().trim());
         let world = plan_world::parse_world(&lines.filter(|l| !l.is_empty()).collect::<Vec<_>>()).unwrap();
         PlanCase { plan: plan(&world, &FailureBackoff::default()), world }
     };
     let files = read_text_files("core/tests/planner/cases");
-    files.iter().flat_map(|(_, text)| text.split("\ncase ").skip(1).map(read).collect::<Vec<_>>()).collect()
+    files.iter().flat_map(|(_, text)| text.split("\ncase ").skip(1).map(parse_entry).collect::<Vec<_>>()).collect()
 }
 
 fn scripts() -> Vec<(String, Script)> {
-    let read = |(name, text): (String, String)| {
+    let parse_entry = |(name, text): (String, String)| {
         let script = text.split_once("----\n").map_or(text.as_str(), |(script, _)| script);
         (name, script.parse().unwrap())
     };
-    read_text_files(scripts::FOLDER).into_iter().map(read).collect()
+    read_text_files(scripts::FOLDER).into_iter().map(parse_entry).collect()
 }
 
 /// Returns the first scripted run that fails.
@@ -114,9 +114,9 @@ fn every_rule_affects_some_plan() {
 #[test]
 fn endless_wait_reports_no_progress() {
     let script: Script = "cluster 3x1\nat 30 replicas 2".parse().unwrap();
-    let end = run_script_with(&script, Trace::default(), Mutant::Rule("meet nodes"));
-    let status = end.world.resource.status.as_ref().unwrap();
-    assert!(end.failure.is_some() && status.reason == "NoProgress", "{:?}, {status:?}", end.failure);
+    let result = run_script_with(&script, Trace::default(), Mutant::Rule("meet nodes"));
+    let status = result.world.resource.status.as_ref().unwrap();
+    assert!(result.failure.is_some() && status.reason == "NoProgress", "{:?}, {status:?}", result.failure);
     assert!(status.message.contains("valkey-"), "no Pod is named: {}", status.message);
 }
 
@@ -129,8 +129,8 @@ fn every_mutant_is_noticed() {
         "| disabled | plan cases that differ | failing script | failing random run |\n|---|---|---|---|"
     );
     let mut undetected = Vec::new();
-    let only = std::env::var("MUTANT").unwrap_or_default();
-    for mutant in mutants().filter(|m| m.to_string().contains(&only)) {
+    let name_filter = std::env::var("MUTANT").unwrap_or_default();
+    for mutant in mutants().filter(|m| m.to_string().contains(&name_filter)) {
         // Try the cheapest kind of test first, and stop once the mutant is detected.
         let cases = plan_cases.iter().filter(|case| case.detects(mutant)).count();
         let run = if cases == 0 { failing_script(mutant, &scripts) } else { None };

@@ -37,7 +37,7 @@ const MAX_SLOWDOWN: f64 = 9.0;
 const MAX_SAMPLES: usize = 40;
 
 /// Returns the fastest planning time for each snapshot, stopping early once `is_acceptable` accepts them.
-fn costs(
+fn fastest_plan_times(
     small: &Snapshot,
     large: &Snapshot,
     is_acceptable: impl Fn(Duration, Duration) -> bool,
@@ -54,17 +54,17 @@ fn costs(
 
 #[test]
 fn planning_time_is_subquadratic() {
-    for (what, world, limit) in worlds() {
+    for (name, world, limit) in worlds() {
         let ratio = |small: Duration, large: Duration| large.as_secs_f64() / small.as_secs_f64();
         let is_acceptable = |small, large| ratio(small, large) < MAX_SLOWDOWN && large < limit;
-        let (small, large) = costs(&world(125, REPLICAS), &world(500, REPLICAS), is_acceptable);
+        let (small, large) = fastest_plan_times(&world(125, REPLICAS), &world(500, REPLICAS), is_acceptable);
         let ratio = ratio(small, large);
-        println!("{what}: {small:?} for 125 shards, {large:?} for 500, {ratio:.2} times");
+        println!("{name}: {small:?} for 125 shards, {large:?} for 500, {ratio:.2} times");
         assert!(
             ratio < MAX_SLOWDOWN,
-            "{what}: four times as many nodes take {ratio:.2} times as long ({small:?}, {large:?})"
+            "{name}: four times as many nodes take {ratio:.2} times as long ({small:?}, {large:?})"
         );
-        assert!(large < limit, "{what}: {large:?} for 500 shards");
+        assert!(large < limit, "{name}: {large:?} for 500 shards");
     }
 }
 

@@ -57,31 +57,31 @@ fn all_runs_converge() {
         return;
     }
     let (first, runs) = (env_number("FIRST").unwrap_or(0), env_number("RUNS").unwrap_or(300));
-    let all = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    let threads: usize = env_number("THREADS").unwrap_or(all).max(1);
+    let cpus = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+    let threads: usize = env_number("THREADS").unwrap_or(cpus).max(1);
     let only_loaded = std::env::var_os("LOADED").is_some();
-    let family = |base: u64, every: u64| {
-        let usual = (first..first + runs).filter(move |seed| *seed < FIRST_SEED && seed % every == 0);
-        usual.map(move |seed| base + seed / every)
+    let extra_seeds = |base: u64, every: u64| {
+        let regular = (first..first + runs).filter(move |seed| *seed < FIRST_SEED && seed % every == 0);
+        regular.map(move |seed| base + seed / every)
     };
-    let seeds = family(FIRST_SEED, RUNS_PER_ROUND)
-        .chain(family(random_recoveries::FIRST_SEED, RUNS_PER_RECOVERY))
-        .chain(family(random_overlaps::FIRST_SEED, RUNS_PER_OVERLAP))
+    let seeds = extra_seeds(FIRST_SEED, RUNS_PER_ROUND)
+        .chain(extra_seeds(random_recoveries::FIRST_SEED, RUNS_PER_RECOVERY))
+        .chain(extra_seeds(random_overlaps::FIRST_SEED, RUNS_PER_OVERLAP))
         .chain(first..first + runs);
     let chosen = seeds.filter(|seed| !only_loaded || script_for_seed(*seed).start.load.is_some());
     let event = std::env::var("WITH").ok();
     let chosen = chosen
         .filter(|seed| event.as_ref().is_none_or(|text| script_for_seed(*seed).to_string().contains(text)));
-    let lanes: Vec<ThreadResults> = std::thread::scope(|scope| {
-        let seeds = |lane| chosen.clone().skip(lane).step_by(threads);
-        let lanes: Vec<_> = (0..threads).map(|lane| scope.spawn(move || run_seeds(seeds(lane)))).collect();
-        lanes.into_iter().map(|lane| lane.join().unwrap()).collect()
+    let thread_results: Vec<ThreadResults> = std::thread::scope(|scope| {
+        let seeds = |thread| chosen.clone().skip(thread).step_by(threads);
+        let thread_results: Vec<_> = (0..threads).map(|thread| scope.spawn(move || run_seeds(seeds(thread)))).collect();
+        thread_results.into_iter().map(|thread| thread.join().unwrap()).collect()
     });
     let mut tally = Tally::default();
     let mut failures: Vec<(u64, String)> = Vec::new();
-    for lane in lanes {
-        tally.add(&lane.tally);
-        failures.extend(lane.failures);
+    for thread in thread_results {
+        tally.add(&thread.tally);
+        failures.extend(thread.failures);
     }
     // Written directly to stdout, because the test harness captures the output of `println!`.
     write!(std::io::stdout(), "{tally}").unwrap();
@@ -113,24 +113,24 @@ const PROGRESS_INTERVAL: u64 = 1000;
 
 fn run_seeds(seeds: impl Iterator<Item = u64>) -> ThreadResults {
     static FINISHED: AtomicU64 = AtomicU64::new(0);
-    let (mut lane, mut out) = (ThreadResults::default(), std::io::stdout());
+    let (mut results, mut out) = (ThreadResults::default(), std::io::stdout());
     let mutant = omitted_limit();
     for seed in seeds {
-        let end = run_script_with(&script_for_seed(seed), Trace::default(), mutant);
-        lane.tally.add(&end.world.tally);
+        let result = run_script_with(&script_for_seed(seed), Trace::default(), mutant);
+        results.tally.add(&result.world.tally);
         if std::env::var_os("ENDS").is_some() {
-            writeln!(out, "END {seed} {}", end.summary()).unwrap();
+            writeln!(out, "END {seed} {}", result.summary()).unwrap();
         }
-        if let Some(why) = end.failure {
+        if let Some(why) = result.failure {
             writeln!(out, "run {seed} failed: {why}").unwrap();
-            lane.failures.push((seed, why));
+            results.failures.push((seed, why));
         }
         let finished = FINISHED.fetch_add(1, Ordering::Relaxed) + 1;
         if finished.is_multiple_of(PROGRESS_INTERVAL) {
             writeln!(out, "{finished} runs").unwrap();
         }
     }
-    lane
+    results
 }
 
 /// Returns the mutant that disables the limit named by `WITHOUT`, if it is set.
@@ -149,9 +149,9 @@ fn replay(seed: u64) {
     } else {
         full_script
     };
-    let end = run_script(&script, Trace::on());
-    println!("{script}\n{}", end.world.trace.text);
-    if let Some(why) = end.failure {
+    let result = run_script(&script, Trace::on());
+    println!("{script}\n{}", result.world.trace.text);
+    if let Some(why) = result.failure {
         panic!("run {seed}: {why}");
     }
 }

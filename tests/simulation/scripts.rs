@@ -38,13 +38,13 @@ fn summaries_match() {
         }
         let script = text.split_once(SEPARATOR).map_or(text, |(script, _)| script);
         let parsed: Script = script.parse()?;
-        let end = run_script(&parsed, Trace::on());
-        let Trace { summary, text: log, .. } = &end.world.trace;
+        let result = run_script(&parsed, Trace::on());
+        let Trace { summary, text: log, .. } = &result.world.trace;
         if std::env::var_os("LOG").is_some() {
             // Written directly to stdout, because the test harness captures the output of `println!`.
             write!(std::io::stdout(), "{name}:\n{log}").unwrap();
         }
-        match end.failure {
+        match result.failure {
             Some(why) => Err(format!("{why}\nSCRIPTS={name} LOG=1 prints the log")),
             None if WITH_LOG.contains(&name) => Ok([script, summary, log].join(SEPARATOR)),
             None => Ok([script, summary].join(SEPARATOR)),

@@ -181,13 +181,13 @@ fn changed_cluster_matches_new_cluster() {
 }
 
 /// Sequences of shard counts. A third count is applied while slots are still moving for the second.
-const SIZES: [&[i32]; 7] = [&[3, 4], &[4, 3], &[3, 6], &[6, 3], &[1, 3], &[3, 1], &[3, 6, 4]];
+const SHARD_COUNTS: [&[i32]; 7] = [&[3, 4], &[4, 3], &[3, 6], &[6, 3], &[1, 3], &[3, 1], &[3, 6, 4]];
 
 /// Replica counts before and after the first change.
-const COPIES: [(i32, i32); 5] = [(0, 0), (1, 1), (2, 2), (0, 1), (2, 1)];
+const REPLICA_COUNTS: [(i32, i32); 5] = [(0, 0), (1, 1), (2, 2), (0, 1), (2, 1)];
 
 /// Scales a cluster through `sizes` without faults, and waits for it to converge.
-fn resized(sizes: &[i32], copies: (i32, i32), image: &str, trace: Trace) -> (World, Result<(), String>) {
+fn scale_through(sizes: &[i32], copies: (i32, i32), image: &str, trace: Trace) -> (World, Result<(), String>) {
     let spec = |shards, replicas| ValkeyClusterSpec {
         shards,
         replicas,
@@ -198,11 +198,11 @@ fn resized(sizes: &[i32], copies: (i32, i32), image: &str, trace: Trace) -> (Wor
     let mut result = w.run_until_settled();
     for (generation, shards) in (2..).zip(&sizes[1..]) {
         w.resource.desired = desired(&spec(*shards, copies.1), generation);
-        let last = usize::try_from(generation).is_ok_and(|n| n == sizes.len());
-        while result.is_ok() && !last && !has_moved(&w, sizes[0]) {
+        let is_last = usize::try_from(generation).is_ok_and(|n| n == sizes.len());
+        while result.is_ok() && !is_last && !new_shard_owns_slots(&w, sizes[0]) {
             w.step();
         }
-        if last {
+        if is_last {
             result = result.and_then(|()| w.run_until_settled());
         }
     }
@@ -210,18 +210,18 @@ fn resized(sizes: &[i32], copies: (i32, i32), image: &str, trace: Trace) -> (Wor
 }
 
 /// Whether one of the new shards owns slots.
-fn has_moved(w: &World, before: i32) -> bool {
-    let new = w.kube.pods.values().filter(|o| i32::from(o.pod.shard.0) >= before);
+fn new_shard_owns_slots(w: &World, initial_shards: i32) -> bool {
+    let new = w.kube.pods.values().filter(|o| i32::from(o.pod.shard.0) >= initial_shards);
     new.filter_map(|o| w.process(&o.pod.name)).any(Node::owns_slots)
 }
 
 #[test]
 fn scaling_balances_slots_without_loss() {
     let (mut failures, mut writes) = (Vec::new(), 0);
-    for sizes in SIZES {
-        for copies in COPIES {
+    for sizes in SHARD_COUNTS {
+        for copies in REPLICA_COUNTS {
             for image in ["valkey:8.1.1", "valkey:9.1.2"] {
-                let (w, result) = resized(sizes, copies, image, Trace::default());
+                let (w, result) = scale_through(sizes, copies, image, Trace::default());
                 let case = format!("shards {sizes:?}, replicas {copies:?}, {image}");
                 failures.extend(result.err().map(|why| format!("{case}: {why}")));
                 // No faults were injected, so no lost write is acceptable.
@@ -236,11 +236,11 @@ fn scaling_balances_slots_without_loss() {
 
 /// Number of upgrades to sum over. This evens out the noise from upgrades that happen to end by
 /// rebalancing primaries.
-const WORLDS: u64 = 6;
+const UPGRADE_RUNS: u64 = 6;
 
 /// Returns the number of ticks until a 6×1 cluster's last outdated Pod starts terminating, when it
 /// stops counting against `max_disrupted`. The seed determines how long Pods take to start.
-fn upgrade_ticks(seed: u64, max_disrupted: i32, operator: Mutant) -> i64 {
+fn upgrade_ticks(seed: u64, max_disrupted: i32, mutant: Mutant) -> i64 {
     let spec = ValkeyClusterSpec {
         shards: 6,
         replicas: 1,
@@ -251,7 +251,7 @@ fn upgrade_ticks(seed: u64, max_disrupted: i32, operator: Mutant) -> i64 {
         ..ValkeyClusterSpec::default()
     };
     let mut w = world(&spec, seed, Trace::default());
-    w.mutant = operator;
+    w.mutant = mutant;
     w.run_until_settled().unwrap();
     let began = w.now;
     w.resource.desired = desired(&ValkeyClusterSpec { image: "valkey:10".to_owned(), ..spec }, 2);
@@ -268,11 +268,11 @@ fn upgrade_ticks(seed: u64, max_disrupted: i32, operator: Mutant) -> i64 {
 #[test]
 fn budget_and_prestart_speed_up_upgrade() {
     let total_ticks =
-        |max, operator| (1..=WORLDS).map(|seed| upgrade_ticks(seed, max, operator)).sum::<i64>();
+        |max, mutant| (1..=UPGRADE_RUNS).map(|seed| upgrade_ticks(seed, max, mutant)).sum::<i64>();
     let without_prestart = Mutant::Rule("prestart replacements");
     let (serial, parallel, prestarted) =
         (total_ticks(1, without_prestart), total_ticks(3, without_prestart), total_ticks(1, Mutant::None));
-    println!("ticks for {WORLDS} upgrades: {serial} serial, {parallel} parallel, {prestarted} prestarted");
+    println!("ticks for {UPGRADE_RUNS} upgrades: {serial} serial, {parallel} parallel, {prestarted} prestarted");
     assert!(serial * 10 >= parallel * 25, "speedup below 2.5x: {serial} vs {parallel} ticks");
     assert!(serial * 10 >= prestarted * 12, "speedup below 1.2x: {serial} vs {prestarted} ticks");
 }

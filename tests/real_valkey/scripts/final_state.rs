@@ -18,7 +18,7 @@ struct Member {
     ready: bool,
     role_label: bool,
     /// Whether its labels identify it correctly.
-    named: bool,
+    has_identity_labels: bool,
     /// `None` if its process does not reply.
     node: Option<Node>,
 }
@@ -33,7 +33,7 @@ impl Member {
     }
 
     fn is_labelled_correctly(&self) -> bool {
-        self.named && self.role_label == self.is_primary()
+        self.has_identity_labels && self.role_label == self.is_primary()
     }
 }
 
@@ -51,12 +51,12 @@ struct Node {
 
 /// Returns the settings to compare: any that the script sets or that the operator changes temporarily.
 pub(crate) fn settings_of(script: &Script) -> Vec<String> {
-    let named = script.events.iter().filter_map(|(_, action)| match action {
+    let script_settings = script.events.iter().filter_map(|(_, action)| match action {
         Action::Config(key, _) => Some(key.clone()),
         _ => None,
     });
     let operator_settings = ["cluster-node-timeout", "cluster-replica-no-failover"].map(str::to_owned);
-    let all: BTreeSet<String> = named.chain(operator_settings).collect();
+    let all: BTreeSet<String> = script_settings.chain(operator_settings).collect();
     all.into_iter().collect()
 }
 
@@ -83,7 +83,7 @@ pub(crate) fn describe_simulated(script: &Script, world: &World) -> String {
         worker: o.pod.worker.as_ref().map(ToString::to_string).unwrap_or_default(),
         ready: o.pod.gate == Some(true),
         role_label: o.pod.is_labelled_primary(),
-        named: !o.pod.mislabelled,
+        has_identity_labels: !o.pod.mislabelled,
         node: node(o),
     };
     describe(script, &world.kube.pods.values().map(member).collect::<Vec<_>>())
@@ -111,7 +111,7 @@ pub(crate) fn describe_real(script: &Script, pods: &[Pod], reports: &BTreeMap<St
             worker: pod.worker.as_ref().map(ToString::to_string).unwrap_or_default(),
             ready: pod.gate == Some(true),
             role_label: p.labels().get(labels::ROLE).is_some_and(|r| r == labels::PRIMARY),
-            named: pod_identity::altered_labels(p).is_empty(),
+            has_identity_labels: pod_identity::altered_labels(p).is_empty(),
             node: reports.get(&p.uid()?).map(node),
         })
     };

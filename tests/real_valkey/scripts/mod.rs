@@ -53,18 +53,18 @@ fn run_one(run: &Run, scripts: &BTreeMap<String, Script>) -> Result<(), String> 
     let (name, version) = run;
     let mut script = scripts.get(name).ok_or_else(|| format!("there is no script {name}"))?.clone();
     script.start.version = version.unwrap_or(script.start.version);
-    let what = format!("{name} on {}", script.start.version);
+    let label = format!("{name} on {}", script.start.version);
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let result = runtime.block_on(run::run_on_real_servers(&script));
     runtime.shutdown_background();
     match result {
-        Ok(took) => {
-            println!("{what}: {took}");
+        Ok(summary) => {
+            println!("{label}: {summary}");
             Ok(())
         }
         Err(why) => {
-            println!("{what}: FAILED");
-            Err(format!("{what}: {why}"))
+            println!("{label}: FAILED");
+            Err(format!("{label}: {why}"))
         }
     }
 }

@@ -20,10 +20,10 @@ pub(crate) async fn run_on_real_servers(script: &Script) -> Result<String, Strin
         return Err(format!("the simulation itself failed: {why}"));
     }
     let mut world = World::new(&script.start, final_state::settings_of(script));
-    let ended = apply_events(&mut world, script, &simulated).await;
+    let result = apply_events(&mut world, script, &simulated).await;
     let took = world.began.elapsed();
     let plans = world.plan_log();
-    match ended.and(check_keys(world, &simulated).await) {
+    match result.and(check_keys(world, &simulated).await) {
         Ok(()) => Ok(format!("{:.1} s{}", took.as_secs_f64(), summarize_failed_steps(&plans))),
         Err(why) => Err(format!("{why}\n{plans}")),
     }
@@ -32,25 +32,25 @@ pub(crate) async fn run_on_real_servers(script: &Script) -> Result<String, Strin
 /// Summarizes the latest counts of failed and stale steps in the plan log.
 fn summarize_failed_steps(plans: &str) -> String {
     let lines = plans.lines().filter_map(|line| line.trim().strip_prefix(FAILED_STEPS_PREFIX));
-    let last: BTreeMap<&str, &str> = lines.filter_map(|line| line.rsplit_once(' ')).collect();
-    let words: Vec<String> = last.iter().map(|(kind, count)| format!(", {count} {kind}")).collect();
-    words.concat()
+    let latest_counts: BTreeMap<&str, &str> = lines.filter_map(|line| line.rsplit_once(' ')).collect();
+    let counts: Vec<String> = latest_counts.iter().map(|(kind, count)| format!(", {count} {kind}")).collect();
+    counts.concat()
 }
 
 /// Applies the script's events and waits for the final state.
 async fn apply_events(world: &mut World, script: &Script, simulated: &RunResult) -> Result<(), String> {
-    let mut before = 0;
-    let mut last = Instant::now();
+    let mut previous_tick = 0;
+    let mut last_event_at = Instant::now();
     for ((when, action), tick) in script.events.iter().zip(&simulated.world.event_ticks) {
-        let pause = Duration::from_millis(u64::try_from(tick - before).unwrap_or(0) * 100);
+        let pause = Duration::from_millis(u64::try_from(tick - previous_tick).unwrap_or(0) * 100);
         match when {
-            When::At(_) | When::Round(_) => world.wait_for_pause(last, pause).await,
-            When::Quiet => world.wait_until_idle(last).await?,
+            When::At(_) | When::Round(_) => world.wait_for_pause(last_event_at, pause).await,
+            When::Quiet => world.wait_until_idle(last_event_at).await?,
         }
         world.apply_event(action).await?;
-        (before, last) = (*tick, Instant::now());
+        (previous_tick, last_event_at) = (*tick, Instant::now());
     }
-    wait_for_final_state(world, last, &final_state::describe_simulated(script, &simulated.world), script)
+    wait_for_final_state(world, last_event_at, &final_state::describe_simulated(script, &simulated.world), script)
         .await
 }
 
@@ -67,8 +67,8 @@ async fn wait_for_final_state(
         if actual == expected && (world.user.paused || world.is_idle(since)) {
             return Ok(());
         }
-        let differs = |why| format!("{why}\nreal final state:\n{actual}simulated final state:\n{expected}");
-        world.check_progress(began).map_err(differs)?;
+        let describe_mismatch = |why| format!("{why}\nreal final state:\n{actual}simulated final state:\n{expected}");
+        world.check_progress(began).map_err(describe_mismatch)?;
         for _ in 0..8 {
             world.tick().await;
         }

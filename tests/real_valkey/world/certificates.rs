@@ -14,7 +14,7 @@ use valkey_cluster_operator::valkey::Tls;
 /// The name of the Secret in the spec.
 pub(crate) const SECRET: &str = "certs";
 /// A DNS name of the Service.
-const NAME: &str = "valkey-c.ns.svc";
+const DNS_NAME: &str = "valkey-c.ns.svc";
 
 /// All CAs and certificates issued so far.
 #[derive(Default)]
@@ -45,9 +45,9 @@ impl Issued {
     }
 
     /// Issues a certificate that expires at this time.
-    pub(crate) fn issue_until(&mut self, leaf: &str, authority: &str, end: SystemTime) {
-        let mut request = request(leaf, &[NAME.to_owned()]).unwrap();
-        request.not_after = end.into();
+    pub(crate) fn issue_until(&mut self, leaf: &str, authority: &str, expires_at: SystemTime) {
+        let mut request = request(leaf, &[DNS_NAME.to_owned()]).unwrap();
+        request.not_after = expires_at.into();
         let issued = self.authority(authority).issue(&request).unwrap();
         self.leaves.insert((leaf.to_owned(), authority.to_owned()), issued);
     }
@@ -58,7 +58,7 @@ impl Issued {
 
     fn leaf(&mut self, leaf: &str, authority: &str) -> &certificates::Issued {
         let ca = self.authorities.entry(authority.to_owned()).or_insert_with(|| Ca::new(authority).unwrap());
-        let request = || request(leaf, &[NAME.to_owned()]).unwrap();
+        let request = || request(leaf, &[DNS_NAME.to_owned()]).unwrap();
         let name = (leaf.to_owned(), authority.to_owned());
         self.leaves.entry(name).or_insert_with(|| ca.issue(&request()).unwrap())
     }
@@ -69,8 +69,8 @@ impl Issued {
         let der = |pem: &String| CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
         let authorities: Vec<_> = self.authorities.values().map(|ca| der(&ca.pem)).collect();
         let leaves: Vec<_> = self.leaves.values().map(|leaf| der(&leaf.pem)).collect();
-        let own = self.leaves.values().next_back()?;
-        let key = PrivateKeyDer::from_pem_slice(own.key.as_bytes()).unwrap();
-        Tls::new(&authorities, &leaves, &[NAME.to_owned()], (&[der(&own.pem)], &key)).ok()
+        let client_cert = self.leaves.values().next_back()?;
+        let key = PrivateKeyDer::from_pem_slice(client_cert.key.as_bytes()).unwrap();
+        Tls::new(&authorities, &leaves, &[DNS_NAME.to_owned()], (&[der(&client_cert.pem)], &key)).ok()
     }
 }

@@ -15,7 +15,7 @@ use valkey_cluster_operator::valkey::{
 };
 
 /// Pause between two writes to one counter.
-const PAUSE: Duration = Duration::from_millis(100);
+const WRITE_INTERVAL: Duration = Duration::from_millis(100);
 /// Timeout for `WAIT`. A connected replica normally receives a write within a millisecond.
 const WAIT_MS: &str = "200";
 
@@ -81,7 +81,7 @@ impl Clients {
             if let Ok(reply) = connection.call(&["GET", key(slot)], &self.state).await {
                 return Some(reply.int().unwrap_or(0));
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(WRITE_INTERVAL).await;
         }
         None
     }
@@ -90,7 +90,7 @@ impl Clients {
 async fn write(slot: u16, state: Arc<Mutex<SharedState>>) {
     let mut connection = SlotConnection::default();
     loop {
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(WRITE_INTERVAL).await;
         if !lock(&state).writing {
             continue;
         }
@@ -126,8 +126,8 @@ impl SlotConnection {
             if seeds.is_empty() {
                 return Err(ValkeyError::Unreachable);
             }
-            let any = rand::random_range(0..seeds.len());
-            self.connect(seeds[any], state).await?;
+            let seed_index = rand::random_range(0..seeds.len());
+            self.connect(seeds[seed_index], state).await?;
         }
         // Follow redirections: the slot may have moved, or may be moving.
         for _ in 0..3 {
@@ -155,14 +155,14 @@ impl SlotConnection {
     }
 
     /// Tries a plaintext connection first, and falls back to TLS.
-    async fn connect(&mut self, at: SocketAddr, state: &Mutex<SharedState>) -> Result<(), ValkeyError> {
-        let short = Duration::from_millis(500);
-        let limits = CommandTimeouts { connect: short, reply: short, long_reply: short };
+    async fn connect(&mut self, addr: SocketAddr, state: &Mutex<SharedState>) -> Result<(), ValkeyError> {
+        let timeout = Duration::from_millis(500);
+        let limits = CommandTimeouts { connect: timeout, reply: timeout, long_reply: timeout };
         let plain = ConnectOptions { limits, ..ConnectOptions::default() };
         let tls = lock(state).tls.clone();
-        self.node = Some(match (FredConnector.connect(at, &plain).await, tls) {
+        self.node = Some(match (FredConnector.connect(addr, &plain).await, tls) {
             (Err(_), Some(tls)) => {
-                FredConnector.connect(at, &ConnectOptions { tls: Some(tls), ..plain }).await?
+                FredConnector.connect(addr, &ConnectOptions { tls: Some(tls), ..plain }).await?
             }
             (plain, _) => plain?,
         });
@@ -178,8 +178,8 @@ impl SlotConnection {
 
 /// Returns the address in `MOVED 3300 127.0.0.1:6379`.
 fn redirect_address(text: &str) -> Result<SocketAddr, ValkeyError> {
-    let at = text.split_whitespace().last().and_then(|at| at.parse().ok());
-    at.ok_or_else(|| ValkeyError::Protocol(text.to_owned()))
+    let addr = text.split_whitespace().last().and_then(|addr| addr.parse().ok());
+    addr.ok_or_else(|| ValkeyError::Protocol(text.to_owned()))
 }
 
 /// A key for each slot. Precomputed, because finding a key for a given slot takes about 16,000

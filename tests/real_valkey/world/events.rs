@@ -62,8 +62,8 @@ impl World {
             | Action::MaxDisruptedShards(_)
             | Action::Quota(None)
             | Action::User(..) => {}
-            Action::HideFromOperator(w) => self.hide(*w, true),
-            Action::RevealToOperator(w) => self.hide(*w, false),
+            Action::HideFromOperator(w) => self.set_hidden(*w, true),
+            Action::RevealToOperator(w) => self.set_hidden(*w, false),
             Action::ApiReachable(is_reachable) => {
                 lock(&self.faults).api_unreachable = !is_reachable;
                 self.api.close_watches();
@@ -139,7 +139,7 @@ impl World {
     }
 
     /// Sets whether the operators can reach a worker.
-    fn hide(&mut self, w: u16, hidden: bool) {
+    fn set_hidden(&mut self, w: u16, hidden: bool) {
         if let Some(machine) = self.machines.workers.get_mut(&worker(w)) {
             machine.hidden = hidden;
         }

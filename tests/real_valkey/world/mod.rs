@@ -182,22 +182,22 @@ impl World {
     /// Queries all reachable nodes with the operator's observation code, trying plaintext first and
     /// then TLS.
     pub(crate) async fn nodes(&self) -> BTreeMap<String, NodeReport> {
-        let mut all = BTreeMap::new();
+        let mut reports = BTreeMap::new();
         let tls = self.user.issued.client();
         for tls in [None].into_iter().chain(tls.map(Some)) {
-            let running = self.machines.running().into_iter().filter(|(uid, _)| !all.contains_key(uid));
+            let running = self.machines.running().into_iter().filter(|(uid, _)| !reports.contains_key(uid));
             let probes: Vec<Probe> =
                 running.map(|(uid, addr)| Probe { uid: PodUid::new(uid), addr, silent: false }).collect();
             let access = ConnectOptions { tls, ..ConnectOptions::default() };
-            let seen =
+            let observed =
                 observe_nodes(&probes, &self.setting_names, &access, &FredConnector, &ProbeLimits::default())
                     .await;
-            all.extend(seen.into_iter().filter_map(|(uid, seen)| match seen {
+            reports.extend(observed.into_iter().filter_map(|(uid, observed)| match observed {
                 Observed::Reported(report) => Some((uid.to_string(), report)),
                 _ => None,
             }));
         }
-        all
+        reports
     }
 
     /// Returns the Pod that an event refers to.

@@ -18,7 +18,7 @@ use valkey_cluster_operator::resources::valkey_conf::SOCKET;
 use super::user::NAME;
 use super::{NAMESPACE, World};
 
-const LIMIT: Duration = Duration::from_secs(90);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
 
 impl World {
     /// Creates the cluster with these additional fields. No operator runs yet.
@@ -41,11 +41,11 @@ impl World {
     }
 
     /// Keeps ticking until the condition holds. Panics on timeout.
-    pub(crate) async fn until(&mut self, what: &str, holds: impl AsyncFn(&Self) -> bool) {
+    pub(crate) async fn until(&mut self, what: &str, condition: impl AsyncFn(&Self) -> bool) {
         let began = Instant::now();
-        while !holds(self).await {
+        while !condition(self).await {
             assert!(
-                began.elapsed() < LIMIT,
+                began.elapsed() < WAIT_TIMEOUT,
                 "timed out waiting until {what}\n{}\n{}",
                 self.status().message,
                 self.plan_log()

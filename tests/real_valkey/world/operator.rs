@@ -72,10 +72,10 @@ impl Operator {
         self.process.is_dead()
     }
 
-    /// Returns when the operator became idle, provided it has reconciled since `event`.
-    pub(crate) fn idle_since(&self, event: Instant) -> Option<Instant> {
+    /// Returns when the operator became idle, provided it has reconciled since `event_at`.
+    pub(crate) fn idle_since(&self, event_at: Instant) -> Option<Instant> {
         let pass = lock(&self.pass);
-        pass.began.filter(|began| *began >= event)?;
+        pass.began.filter(|began| *began >= event_at)?;
         pass.idle_since
     }
 
@@ -102,29 +102,29 @@ async fn run_operator(
     endpoint: ApiServer,
     process: Arc<Process>,
     sampled: bool,
-    pass: Arc<Mutex<Pass>>,
+    last_pass: Arc<Mutex<Pass>>,
     log: Log,
 ) {
     let client = endpoint.client(super::NAMESPACE);
     let metrics = Metrics::new().unwrap();
-    let (stores, wakes, drive) = watch::start_watches(&client, &Namespaces::All, &metrics);
-    tokio::spawn(drive);
+    let (stores, triggers, watch_task) = watch::start_watches(&client, &Namespaces::All, &metrics);
+    tokio::spawn(watch_task);
     stores.wait_until_synced().await;
     let mut ctx =
-        Ctx::new(Clients::all(&client), (stores, wakes), metrics, Leadership::always(), "run".into());
+        Ctx::new(Clients::all(&client), (stores, triggers), metrics, Leadership::always(), "run".into());
     ctx.connector = Arc::new(FaultyConnector(Arc::clone(&process)));
     if sampled {
         ctx.sampling = Sampling { node_threshold: 1, owners: 1, others: 1 };
     }
     let concurrency = NonZeroU16::new(4).unwrap();
-    let passes = move |cluster, ctx: Arc<Ctx>| {
-        let (process, pass, log) = (Arc::clone(&process), Arc::clone(&pass), Arc::clone(&log));
-        one_pass(cluster, ctx, process, pass, log)
+    let reconcile_fn = move |cluster, ctx: Arc<Ctx>| {
+        let (process, last_pass, log) = (Arc::clone(&process), Arc::clone(&last_pass), Arc::clone(&log));
+        reconcile_and_log(cluster, ctx, process, last_pass, log)
     };
-    controller::run(Arc::new(ctx), concurrency, passes, CancellationToken::new()).await;
+    controller::run(Arc::new(ctx), concurrency, reconcile_fn, CancellationToken::new()).await;
 }
 
-async fn one_pass(
+async fn reconcile_and_log(
     cluster: Arc<valkey_cluster_operator::api::ValkeyCluster>,
     ctx: Arc<Ctx>,
     process: Arc<Process>,
@@ -139,10 +139,10 @@ async fn one_pass(
     if process.is_dead() {
         return result;
     }
-    let words = result.as_ref().err().map(|error| format!("failed: {error}\n"));
-    let quiet = words.is_none() && effects == 0 && plan.lines().all(is_idle);
+    let error_line = result.as_ref().err().map(|error| format!("failed: {error}\n"));
+    let quiet = error_line.is_none() && effects == 0 && plan.lines().all(is_idle);
     let metrics = ctx.metrics.encode().unwrap_or_default();
-    let text = words.unwrap_or(plan) + &failed_steps(&metrics);
+    let text = error_line.unwrap_or(plan) + &failed_steps(&metrics);
     {
         let mut pass = lock(&last_pass);
         pass.metrics = metrics;
@@ -163,11 +163,11 @@ pub(crate) const FAILED_STEPS_PREFIX: &str = "not done so far: ";
 fn failed_steps(metrics: &str) -> String {
     let failed_steps =
         |line: &&str| line.contains("outcome=\"failed\"") || line.contains("outcome=\"stale\"");
-    let words = |line: &str| {
+    let format_line = |line: &str| {
         let labels = line.split_once('{').map_or(line, |(_, labels)| labels);
         format!("{FAILED_STEPS_PREFIX}{}\n", labels.replace(['"', '}'], ""))
     };
-    metrics.lines().filter(failed_steps).map(words).collect()
+    metrics.lines().filter(failed_steps).map(format_line).collect()
 }
 
 /// Whether a plan line indicates that the operator is idle. As in `Plan::quiet`, a blocked step does

@@ -107,19 +107,19 @@ impl Process {
                 self.die();
                 return None;
             }
-            Some(more) => *more -= 1,
+            Some(remaining) => *remaining -= 1,
             None => {}
         }
-        let before = self.effects.fetch_add(1, SeqCst);
-        let take = |n: &mut usize| n.checked_sub(1).map(|less| *n = less).is_some();
-        let result = if take(&mut faults.steps_to_reject) {
+        let earlier_effects = self.effects.fetch_add(1, SeqCst);
+        let try_decrement = |n: &mut usize| n.checked_sub(1).map(|less| *n = less).is_some();
+        let result = if try_decrement(&mut faults.steps_to_reject) {
             EffectResult::Refused
-        } else if take(&mut faults.responses_to_lose) {
+        } else if try_decrement(&mut faults.responses_to_lose) {
             EffectResult::Lost
         } else {
             EffectResult::Succeeds
         };
-        Some((result, faults.slow_passes > 0 && before < MAX_DELAYED_EFFECTS))
+        Some((result, faults.slow_passes > 0 && earlier_effects < MAX_DELAYED_EFFECTS))
     }
 
     /// Returns the fault for a request to the API server.
@@ -158,8 +158,8 @@ impl Process {
         if self.is_dead() {
             return pending().await;
         }
-        if let Err(silence) = self.check_reachable(node_ip).await {
-            return on_error(silence);
+        if let Err(error) = self.check_reachable(node_ip).await {
+            return on_error(error);
         }
         if !is_effect {
             return send.await;
@@ -181,9 +181,9 @@ impl Process {
 
 /// Whether a command changes anything.
 fn is_effect(argv: &[&str]) -> bool {
-    let word = |i: usize| argv.get(i).map(|w| w.to_ascii_uppercase()).unwrap_or_default();
-    match (word(0).as_str(), word(1).as_str()) {
-        ("CLUSTER", what) => ![
+    let arg = |i: usize| argv.get(i).map(|w| w.to_ascii_uppercase()).unwrap_or_default();
+    match (arg(0).as_str(), arg(1).as_str()) {
+        ("CLUSTER", subcommand) => ![
             "NODES",
             "INFO",
             "MYID",
@@ -196,9 +196,9 @@ fn is_effect(argv: &[&str]) -> bool {
             "SHARDS",
             "LINKS",
         ]
-        .contains(&what),
-        ("CONFIG", what) => what == "SET",
-        ("ACL", what) => ["SETUSER", "DELUSER"].contains(&what),
+        .contains(&subcommand),
+        ("CONFIG", subcommand) => subcommand == "SET",
+        ("ACL", subcommand) => ["SETUSER", "DELUSER"].contains(&subcommand),
         ("MIGRATE" | "FLUSHALL", _) | ("CLIENT", "KILL") => true,
         _ => false,
     }
@@ -237,9 +237,9 @@ struct FaultyConnection {
 impl FaultyConnection {
     /// Translates container paths to host paths in a command argument. Non-UTF-8 arguments, such as
     /// binary keys, are unchanged.
-    fn with_host_paths(&self, word: &[u8]) -> Vec<u8> {
-        std::str::from_utf8(word)
-            .map_or_else(|_| word.to_vec(), |w| with_host_paths(&self.dir, w).into_bytes())
+    fn with_host_paths(&self, arg: &[u8]) -> Vec<u8> {
+        std::str::from_utf8(arg)
+            .map_or_else(|_| arg.to_vec(), |w| with_host_paths(&self.dir, w).into_bytes())
     }
 
     /// Translates host paths in a reply back to container paths.
@@ -258,11 +258,11 @@ impl FaultyConnection {
 impl Connection for FaultyConnection {
     fn call<'a>(&'a self, argv: &'a [&'a str]) -> BoxFuture<'a, Result<Reply, ValkeyError>> {
         Box::pin(async move {
-            let words: Vec<String> = argv.iter().map(|word| with_host_paths(&self.dir, word)).collect();
-            let words: Vec<&str> = words.iter().map(String::as_str).collect();
+            let args: Vec<String> = argv.iter().map(|arg| with_host_paths(&self.dir, arg)).collect();
+            let args: Vec<&str> = args.iter().map(String::as_str).collect();
             let reply = self
                 .process
-                .send_with_faults(self.node_ip, is_effect(argv), self.node.call(&words), Err)
+                .send_with_faults(self.node_ip, is_effect(argv), self.node.call(&args), Err)
                 .await;
             reply.map(|reply| self.with_container_paths(reply))
         })
@@ -273,20 +273,20 @@ impl Connection for FaultyConnection {
         &'a self,
         commands: &'a [Vec<&'a [u8]>],
     ) -> BoxFuture<'a, Vec<Result<Reply, ValkeyError>>> {
-        let text = |argv: &Vec<&'a [u8]>| -> Vec<&'a str> {
-            argv.iter().map(|word| std::str::from_utf8(word).unwrap_or_default()).collect()
+        let to_strs = |argv: &Vec<&'a [u8]>| -> Vec<&'a str> {
+            argv.iter().map(|arg| std::str::from_utf8(arg).unwrap_or_default()).collect()
         };
-        let changes = commands.iter().any(|argv| is_effect(&text(argv)));
+        let has_effect = commands.iter().any(|argv| is_effect(&to_strs(argv)));
         Box::pin(async move {
-            let all = |error: ValkeyError| vec![Err(error); commands.len()];
-            let words =
-                commands.iter().map(|argv| argv.iter().map(|word| self.with_host_paths(word)).collect());
-            let words: Vec<Vec<Vec<u8>>> = words.collect();
-            let words: Vec<Vec<&[u8]>> =
-                words.iter().map(|argv| argv.iter().map(Vec::as_slice).collect()).collect();
+            let fail_all = |error: ValkeyError| vec![Err(error); commands.len()];
+            let host_commands =
+                commands.iter().map(|argv| argv.iter().map(|arg| self.with_host_paths(arg)).collect());
+            let host_commands: Vec<Vec<Vec<u8>>> = host_commands.collect();
+            let host_commands: Vec<Vec<&[u8]>> =
+                host_commands.iter().map(|argv| argv.iter().map(Vec::as_slice).collect()).collect();
             let replies = self
                 .process
-                .send_with_faults(self.node_ip, changes, self.node.call_many_bytes(&words), all)
+                .send_with_faults(self.node_ip, has_effect, self.node.call_many_bytes(&host_commands), fail_all)
                 .await;
             replies.into_iter().map(|r| r.map(|r| self.with_container_paths(r))).collect()
         })

@@ -69,11 +69,11 @@ impl User {
             Action::Image(name) => json!({ "image": name }),
             Action::MaxDisruptedShards(n) => json!({ "maxDisruptedShards": n }),
             Action::Config(key, value) => json!({ "config": { key: value } }),
-            Action::Paused(yes) => {
-                self.paused = *yes;
-                json!({ "paused": yes })
+            Action::Paused(enabled) => {
+                self.paused = *enabled;
+                json!({ "paused": enabled })
             }
-            Action::Purge(yes) => json!({ "purgeKeysOnRebalance": yes }),
+            Action::Purge(enabled) => json!({ "purgeKeysOnRebalance": enabled }),
             Action::User(name, rule) => {
                 self.users.retain(|user| user["name"] != *name);
                 let user = |rule: &String| json!({ "name": name, "nopass": true, "permissions": rule });
@@ -121,9 +121,9 @@ impl User {
     /// Runs `kubectl delete pod`, with `--force` if asked.
     pub(crate) async fn delete(&self, pod: &Pod, force: bool) {
         let api: Api<Pod> = Api::namespaced(self.client.clone(), NAMESPACE);
-        let how = if force { DeleteParams::default().grace_period(0) } else { DeleteParams::default() };
+        let params = if force { DeleteParams::default().grace_period(0) } else { DeleteParams::default() };
         // The Pod may be gone already.
-        let _ = api.delete(&pod.name_any(), &how).await;
+        let _ = api.delete(&pod.name_any(), &params).await;
     }
 
     /// Introduces drift: edits the ConfigMap, strips one Pod's labels, and gives a second Pod the wrong

@@ -29,38 +29,38 @@ const CRASH_AFTER: Duration = Duration::from_secs(1);
 pub(crate) struct BoundPod {
     pub worker: String,
     pub server: Option<PodServer>,
-    starts: Instant,
+    starts_at: Instant,
     /// The server has exited, and the kubelet has reported it.
     ended: bool,
     /// The worker lost power, so the kubelet has no details about the server's exit.
     pub lost: bool,
     /// The end of the grace period, once the Pod is terminating.
-    until: Option<Instant>,
+    grace_ends_at: Option<Instant>,
     sigterm_sent_at: Option<Instant>,
-    gone_at: Option<Instant>,
-    orphaned: Option<Instant>,
+    removed_at: Option<Instant>,
+    orphaned_at: Option<Instant>,
 }
 
 impl BoundPod {
-    /// Advances termination: runs the preStop hook for at most `within`, then sends SIGTERM, then
+    /// Advances termination: runs the preStop hook for at most `grace_period`, then sends SIGTERM, then
     /// SIGKILL.
-    fn terminate(&mut self, pod: &Pod, within: Duration) {
-        let until = *self.until.get_or_insert_with(|| Instant::now() + within);
+    fn terminate(&mut self, pod: &Pod, grace_period: Duration) {
+        let grace_ends_at = *self.grace_ends_at.get_or_insert_with(|| Instant::now() + grace_period);
         let Some(server) = &mut self.server else { return };
-        let over = Instant::now() >= until;
-        if self.sigterm_sent_at.is_none() && (server.run_pre_stop(pod) || over) {
+        let is_expired = Instant::now() >= grace_ends_at;
+        if self.sigterm_sent_at.is_none() && (server.run_pre_stop(pod) || is_expired) {
             server.process.signal("TERM");
             self.sigterm_sent_at = Some(Instant::now());
         }
-        if over && self.sigterm_sent_at.is_some_and(|at| at.elapsed() > TERM_TO_KILL) {
+        if is_expired && self.sigterm_sent_at.is_some_and(|at| at.elapsed() > TERM_TO_KILL) {
             server.process.kill();
         }
     }
 }
 
 impl Machines {
-    /// Runs one kubelet sync for a Pod. If `files` is set, also refreshes its mounted volumes.
-    pub(super) async fn kubelet(&mut self, pod: &Pod, files: bool) {
+    /// Runs one kubelet sync for a Pod. If `sync_volumes` is set, also refreshes its mounted volumes.
+    pub(super) async fn kubelet(&mut self, pod: &Pod, sync_volumes: bool) {
         let (Some(uid), Some(worker)) = (pod.uid(), pod.spec.as_ref().and_then(|s| s.node_name.clone()))
         else {
             return;
@@ -70,15 +70,15 @@ impl Machines {
             return;
         }
         let shuts_down = machine.shutdown.is_some();
-        let starts = Instant::now() + Duration::from_millis(self.rng.random_range(START_DELAY_MS));
-        let bound = self.bound_pods.entry(uid.clone()).or_insert_with(|| BoundPod::new(worker, starts));
+        let starts_at = Instant::now() + Duration::from_millis(self.rng.random_range(START_DELAY_MS));
+        let bound = self.bound_pods.entry(uid.clone()).or_insert_with(|| BoundPod::new(worker, starts_at));
         if bound.server.as_mut().and_then(PodServer::exit_code).is_some() {
             self.report_exit(pod, &uid, shuts_down).await;
             return;
         }
         let deleted = pod.metadata.deletion_timestamp.is_some();
         if deleted && bound.server.is_none() {
-            let at = *bound.gone_at.get_or_insert_with(|| Instant::now() + REMOVED_AFTER);
+            let at = *bound.removed_at.get_or_insert_with(|| Instant::now() + REMOVED_AFTER);
             if Instant::now() >= at {
                 self.bound_pods.remove(&uid);
                 self.api.remove::<Pod>(NAMESPACE, &pod.name_any());
@@ -90,14 +90,14 @@ impl Machines {
             bound.terminate(pod, SHUTDOWN);
         } else if shuts_down && !bound.ended {
             self.report_exit(pod, &uid, true).await;
-        } else if bound.server.is_none() && !bound.ended && Instant::now() >= bound.starts {
+        } else if bound.server.is_none() && !bound.ended && Instant::now() >= bound.starts_at {
             self.start(pod, &uid).await;
         } else if let Some(server) = &mut bound.server {
             if image(pod).contains("crashing") && server.started.elapsed() > CRASH_AFTER {
                 server.process.kill();
             }
-            if files && let Some(files) = volume_files(&self.api, pod) {
-                self.bound_pods[&uid].server.as_ref().unwrap().update_files(&files);
+            if sync_volumes && let Some(sync_volumes) = volume_files(&self.api, pod) {
+                self.bound_pods[&uid].server.as_ref().unwrap().update_files(&sync_volumes);
             }
         }
     }
@@ -130,11 +130,11 @@ impl Machines {
         bound.ended = true;
         let mut body = match bound.server.take() {
             Some(mut server) => {
-                let end = json!({ "terminated": {
+                let terminated = json!({ "terminated": {
                     "exitCode": server.exit_code(), "reason": "Error", "message": server.process.log_tail(),
                     "startedAt": server.since.to_string(), "finishedAt": Timestamp::now().to_string() } });
                 self.addresses.free(server.process.ip);
-                status_patch("Failed", &end)
+                status_patch("Failed", &terminated)
             }
             None => status_patch("Failed", &json!({ "terminated": { "exitCode": 137, "reason": "Error" } })),
         };
@@ -151,41 +151,41 @@ impl Machines {
     }
 
     /// Kills processes whose Pods no longer exist, except on unreachable workers.
-    pub(super) fn kill_orphans(&mut self, known: &BTreeSet<String>) {
+    pub(super) fn kill_orphans(&mut self, pod_uids: &BTreeSet<String>) {
         let workers = &self.workers;
-        let mut free = Vec::new();
+        let mut freed_ips = Vec::new();
         self.bound_pods.retain(|uid, bound| {
-            if known.contains(uid) || workers[&bound.worker].unreachable_since.is_some() {
+            if pod_uids.contains(uid) || workers[&bound.worker].unreachable_since.is_some() {
                 return true;
             }
             let Some(server) = &mut bound.server else { return false };
             if server.exit_code().is_some() {
-                free.push(server.process.ip);
+                freed_ips.push(server.process.ip);
                 return false;
             }
-            if bound.orphaned.get_or_insert_with(Instant::now).elapsed() > ORPHAN_LIFETIME {
+            if bound.orphaned_at.get_or_insert_with(Instant::now).elapsed() > ORPHAN_LIFETIME {
                 server.process.kill();
             }
             true
         });
-        for ip in free {
+        for ip in freed_ips {
             self.addresses.free(ip);
         }
     }
 }
 
 impl BoundPod {
-    fn new(worker: String, starts: Instant) -> Self {
+    fn new(worker: String, starts_at: Instant) -> Self {
         Self {
             worker,
             server: None,
-            starts,
+            starts_at,
             ended: false,
             lost: false,
-            until: None,
+            grace_ends_at: None,
             sigterm_sent_at: None,
-            gone_at: None,
-            orphaned: None,
+            removed_at: None,
+            orphaned_at: None,
         }
     }
 }

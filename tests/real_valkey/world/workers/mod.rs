@@ -48,7 +48,7 @@ pub(crate) struct Machine {
     pub hidden: bool,
     pub(super) shutdown: Option<Instant>,
     /// Whether it boots as soon as it has shut down.
-    boots: bool,
+    boots_after_shutdown: bool,
     /// The state last published to the Node object: (`Ready` status, cordoned, out of service).
     published: Option<(&'static str, bool, bool)>,
     since: Option<Timestamp>,
@@ -116,11 +116,11 @@ impl Machines {
 
     /// Returns the UIDs and addresses of all reachable servers.
     pub(crate) fn running(&self) -> Vec<(String, SocketAddr)> {
-        let reached = |bound_pod: &&BoundPod| self.workers[&bound_pod.worker].unreachable_since.is_none();
-        let at = |(uid, bound_pod): (&String, &BoundPod)| {
+        let is_reachable = |bound_pod: &&BoundPod| self.workers[&bound_pod.worker].unreachable_since.is_none();
+        let uid_and_addr = |(uid, bound_pod): (&String, &BoundPod)| {
             bound_pod.server.as_ref().map(|s| (uid.clone(), s.process.addr()))
         };
-        self.bound_pods.iter().filter(|(_, bound_pod)| reached(bound_pod)).filter_map(at).collect()
+        self.bound_pods.iter().filter(|(_, bound_pod)| is_reachable(bound_pod)).filter_map(uid_and_addr).collect()
     }
 
     /// Sends SIGKILL to these Pods' servers simultaneously.
@@ -133,8 +133,8 @@ impl Machines {
     }
 
     /// Sends a signal to the server of a Pod.
-    pub(crate) fn signal_server(&self, uid: &str, name: &str) {
-        self.bound_pods[uid].server.as_ref().unwrap().process.signal(name);
+    pub(crate) fn signal_server(&self, uid: &str, signal_name: &str) {
+        self.bound_pods[uid].server.as_ref().unwrap().process.signal(signal_name);
     }
 
     /// Makes a worker unreachable by suspending its processes. These tests therefore do not cover
@@ -153,14 +153,14 @@ impl Machines {
         self.signal(worker, "CONT");
     }
 
-    fn signal(&self, worker: &str, name: &str) {
+    fn signal(&self, worker: &str, signal_name: &str) {
         for server in self
             .bound_pods
             .values()
             .filter(|bound_pod| bound_pod.worker == worker)
             .filter_map(|bound_pod| bound_pod.server.as_ref())
         {
-            server.process.signal(name);
+            server.process.signal(signal_name);
         }
     }
 
@@ -169,10 +169,10 @@ impl Machines {
     pub(crate) fn boot(&mut self, worker: &str) {
         let Some(machine) = self.workers.get_mut(worker) else { return };
         if !machine.powered_off {
-            machine.boots = machine.shutdown.is_some();
+            machine.boots_after_shutdown = machine.shutdown.is_some();
             return;
         }
-        (machine.unreachable_since, machine.powered_off, machine.shutdown, machine.boots) =
+        (machine.unreachable_since, machine.powered_off, machine.shutdown, machine.boots_after_shutdown) =
             (None, false, None, false);
         for bound in self.bound_pods.values_mut().filter(|bound_pod| bound_pod.worker == worker) {
             if let Some(server) = &mut bound.server {
@@ -190,45 +190,45 @@ impl Machines {
 
     /// Runs the scheduler, the node controller and the kubelets once.
     pub(crate) async fn tick(&mut self) {
-        self.shutdowns();
+        self.advance_shutdowns();
         self.publish_workers();
-        let all: Vec<Pod> = self.api.all();
-        self.schedule(&all).await;
+        let all_pods: Vec<Pod> = self.api.all();
+        self.schedule(&all_pods).await;
         let sync_volumes = self.volumes_synced_at.elapsed() >= VOLUME_SYNC_INTERVAL;
         if sync_volumes {
             self.volumes_synced_at = Instant::now();
         }
-        for pod in &all {
+        for pod in &all_pods {
             self.kubelet(pod, sync_volumes).await;
         }
-        let known: BTreeSet<String> = all.iter().filter_map(ResourceExt::uid).collect();
-        self.kill_orphans(&known);
+        let pod_uids: BTreeSet<String> = all_pods.iter().filter_map(ResourceExt::uid).collect();
+        self.kill_orphans(&pod_uids);
     }
 
-    fn shutdowns(&mut self) {
-        let runs = |bound_pods: &BTreeMap<String, BoundPod>, name: &str| {
+    fn advance_shutdowns(&mut self) {
+        let has_running_server = |bound_pods: &BTreeMap<String, BoundPod>, name: &str| {
             bound_pods.values().any(|bound_pod| bound_pod.worker == name && bound_pod.server.is_some())
         };
         let has_shut_down = |(name, machine): &(&String, &Machine)| {
             let since = machine.shutdown.filter(|_| !machine.powered_off);
-            since.is_some_and(|since| !runs(&self.bound_pods, name) || since.elapsed() > SHUTDOWN)
+            since.is_some_and(|since| !has_running_server(&self.bound_pods, name) || since.elapsed() > SHUTDOWN)
         };
-        let down: Vec<String> =
+        let to_power_off: Vec<String> =
             self.workers.iter().filter(has_shut_down).map(|(name, _)| name.clone()).collect();
-        for name in down {
+        for name in to_power_off {
             self.make_unreachable(&name, true);
         }
-        let up: Vec<String> =
-            self.workers.iter().filter(|(_, m)| m.powered_off && m.boots).map(|(n, _)| n.clone()).collect();
-        for name in up {
+        let to_boot: Vec<String> =
+            self.workers.iter().filter(|(_, m)| m.powered_off && m.boots_after_shutdown).map(|(n, _)| n.clone()).collect();
+        for name in to_boot {
             self.boot(&name);
         }
     }
 
     fn publish_workers(&mut self) {
         for (name, machine) in &mut self.workers {
-            let lost = machine.unreachable_since.is_some_and(|since| since.elapsed() >= HEARTBEAT_TIMEOUT);
-            let (status, message) = match (lost, machine.shutdown.is_some()) {
+            let is_heartbeat_lost = machine.unreachable_since.is_some_and(|since| since.elapsed() >= HEARTBEAT_TIMEOUT);
+            let (status, message) = match (is_heartbeat_lost, machine.shutdown.is_some()) {
                 (true, _) => ("Unknown", "Kubelet stopped posting node status."),
                 (false, true) => ("False", "node is shutting down"),
                 (false, false) => ("True", "kubelet is posting ready status"),
@@ -262,7 +262,7 @@ impl Machines {
         }
     }
 
-    async fn schedule(&mut self, all: &[Pod]) {
+    async fn schedule(&mut self, all_pods: &[Pod]) {
         let candidate = |(name, m): (&String, &Machine)| Candidate {
             name: name.clone(),
             zone: m.zone.clone(),
@@ -270,16 +270,16 @@ impl Machines {
         };
         let schedulable: Vec<Candidate> =
             self.workers.iter().filter(|(_, m)| m.accepts_pods()).map(candidate).collect();
-        let mut all = all.to_vec();
-        for i in 0..all.len() {
-            let pod = &all[i];
+        let mut all_pods = all_pods.to_vec();
+        for i in 0..all_pods.len() {
+            let pod = &all_pods[i];
             if !is_unbound(pod) || pod.metadata.deletion_timestamp.is_some() {
                 continue;
             }
-            if let Some(candidate) = scheduler::choose_worker(pod, &schedulable, &all) {
+            if let Some(candidate) = scheduler::choose_worker(pod, &schedulable, &all_pods) {
                 self.patch(pod, json!({ "spec": { "nodeName": candidate.name } }), false).await;
                 // Record the binding, so that it counts when scheduling the remaining Pods.
-                all[i].spec.get_or_insert_default().node_name = Some(candidate.name.clone());
+                all_pods[i].spec.get_or_insert_default().node_name = Some(candidate.name.clone());
             } else {
                 let message = format!("0/{} nodes are available", self.workers.len());
                 let condition = json!({ "type": "PodScheduled", "status": "False",
@@ -290,12 +290,12 @@ impl Machines {
     }
 
     /// Patches a Pod like a kubelet: concurrent changes by others are kept.
-    pub(super) async fn patch(&self, pod: &Pod, mut body: Value, status: bool) {
+    pub(super) async fn patch(&self, pod: &Pod, mut body: Value, is_status: bool) {
         body["metadata"]["uid"] = json!(pod.uid());
         let (name, params) = (pod.name_any(), PatchParams::default());
         let body = Patch::Strategic(body);
         // The Pod may be gone already.
-        let _ = if status {
+        let _ = if is_status {
             self.pods.patch_status(&name, &params, &body).await
         } else {
             self.pods.patch(&name, &params, &body).await

@@ -26,11 +26,11 @@ impl Candidate {
     }
 
     fn fulfils(&self, requirement: &NodeSelectorRequirement) -> bool {
-        let among =
+        let is_listed =
             self.label(&requirement.key).is_some_and(|v| requirement.values.iter().flatten().any(|w| w == v));
         match requirement.operator.as_str() {
-            "In" => among,
-            "NotIn" => !among,
+            "In" => is_listed,
+            "NotIn" => !is_listed,
             other => panic!("the test scheduler does not support {other}"),
         }
     }
@@ -40,59 +40,59 @@ fn bound_worker(pod: &Pod) -> Option<&str> {
     pod.spec.as_ref()?.node_name.as_deref()
 }
 
-fn ended(pod: &Pod) -> bool {
+fn is_terminated(pod: &Pod) -> bool {
     let phase = pod.status.as_ref().and_then(|s| s.phase.as_deref());
     matches!(phase, Some("Failed" | "Succeeded"))
 }
 
-/// Returns a worker that can run the Pod, if any. `schedulable` lists the schedulable workers, and `all` the
+/// Returns a worker that can run the Pod, if any. `schedulable` lists the schedulable workers, and `pods` the
 /// existing Pods.
 pub(crate) fn choose_worker<'a>(
     pod: &Pod,
     schedulable: &'a [Candidate],
-    all: &[Pod],
+    pods: &[Pod],
 ) -> Option<&'a Candidate> {
-    let load =
-        |candidate: &Candidate| all.iter().filter(|p| bound_worker(p) == Some(&candidate.name)).count();
-    let preferred = preferences(pod);
-    let possible = schedulable.iter().filter(|candidate| {
-        load(candidate) < candidate.capacity && is_feasible(pod, candidate, schedulable, all)
+    let pod_count =
+        |candidate: &Candidate| pods.iter().filter(|p| bound_worker(p) == Some(&candidate.name)).count();
+    let preferred = preferred_workers(pod);
+    let feasible = schedulable.iter().filter(|candidate| {
+        pod_count(candidate) < candidate.capacity && is_feasible(pod, candidate, schedulable, pods)
     });
-    possible.min_by_key(|candidate| (!preferred.contains(&candidate.name), load(candidate)))
+    feasible.min_by_key(|candidate| (!preferred.contains(&candidate.name), pod_count(candidate)))
 }
 
 /// Returns the workers that the affinity prefers.
-fn preferences(pod: &Pod) -> BTreeSet<String> {
+fn preferred_workers(pod: &Pod) -> BTreeSet<String> {
     let affinity = pod.spec.as_ref().and_then(|s| s.affinity.as_ref()?.node_affinity.as_ref());
     let terms =
         affinity.and_then(|a| a.preferred_during_scheduling_ignored_during_execution.as_ref()).into_iter();
-    let preferences = terms.flatten().flat_map(|t| t.preference.match_expressions.iter().flatten());
-    preferences.flat_map(|w| w.values.iter().flatten().cloned()).collect()
+    let preferred_workers = terms.flatten().flat_map(|t| t.preference.match_expressions.iter().flatten());
+    preferred_workers.flat_map(|w| w.values.iter().flatten().cloned()).collect()
 }
 
-fn is_feasible(pod: &Pod, candidate: &Candidate, schedulable: &[Candidate], all: &[Pod]) -> bool {
+fn is_feasible(pod: &Pod, candidate: &Candidate, schedulable: &[Candidate], pods: &[Pod]) -> bool {
     let spec = pod.spec.as_ref().unwrap();
-    let selected =
+    let matches_selector =
         spec.node_selector.iter().flatten().all(|(key, value)| candidate.label(key) == Some(value.as_str()));
     let affinity = spec.affinity.as_ref().and_then(|a| a.node_affinity.as_ref());
     let required = affinity.and_then(|a| a.required_during_scheduling_ignored_during_execution.as_ref());
-    let fulfils = required.is_none_or(|r| {
+    let matches_affinity = required.is_none_or(|r| {
         r.node_selector_terms.iter().any(|term| {
             term.match_expressions.iter().flatten().all(|requirement| candidate.fulfils(requirement))
         })
     });
-    let here = || all.iter().filter(|p| bound_worker(p) == Some(&candidate.name) && !ended(p));
+    let colocated = || pods.iter().filter(|p| bound_worker(p) == Some(&candidate.name) && !is_terminated(p));
     // Anti-affinity applies in both directions.
     let repels =
         |a: &Pod, b: &Pod| anti_affinity_terms(a).any(|term| matches(term.label_selector.as_ref(), b));
-    selected
-        && fulfils
-        && !here().any(|other| repels(pod, other) || repels(other, pod))
+    matches_selector
+        && matches_affinity
+        && !colocated().any(|other| repels(pod, other) || repels(other, pod))
         && spec
             .topology_spread_constraints
             .iter()
             .flatten()
-            .all(|c| satisfies_spread(c, pod, candidate, schedulable, all))
+            .all(|c| satisfies_spread(c, pod, candidate, schedulable, pods))
 }
 
 fn anti_affinity_terms(pod: &Pod) -> impl Iterator<Item = &PodAffinityTerm> {
@@ -115,21 +115,21 @@ fn satisfies_spread(
     pod: &Pod,
     candidate: &Candidate,
     schedulable: &[Candidate],
-    all: &[Pod],
+    pods: &[Pod],
 ) -> bool {
     let key = constraint.topology_key.as_str();
-    let Some(own) = candidate.label(key) else { return false };
+    let Some(own_domain) = candidate.label(key) else { return false };
     let mut counts: BTreeMap<&str, i32> =
         schedulable.iter().filter_map(|p| Some((p.label(key)?, 0))).collect();
     let selector = constraint.label_selector.as_ref();
-    let counted = |p: &&Pod| matches(selector, p) && p.metadata.deletion_timestamp.is_none() && !ended(p);
-    for other in all.iter().filter(counted) {
+    let counted = |p: &&Pod| matches(selector, p) && p.metadata.deletion_timestamp.is_none() && !is_terminated(p);
+    for other in pods.iter().filter(counted) {
         let domain =
             schedulable.iter().find(|p| bound_worker(other) == Some(&p.name)).and_then(|p| p.label(key));
         if let Some(count) = domain.and_then(|domain| counts.get_mut(domain)) {
             *count += 1;
         }
     }
-    let least = counts.values().min().copied().unwrap_or(0);
-    counts[own] + i32::from(matches(selector, pod)) - least <= constraint.max_skew
+    let min_count = counts.values().min().copied().unwrap_or(0);
+    counts[own_domain] + i32::from(matches(selector, pod)) - min_count <= constraint.max_skew
 }
