@@ -93,13 +93,13 @@ pub fn status_patch(phase: &str, state: &Value) -> Value {
 pub fn volume_files(api: &ApiServer, pod: &Pod) -> Option<Vec<File>> {
     let spec = pod.spec.as_ref()?;
     let mounts = spec.containers.first()?.volume_mounts.as_ref()?;
-    let mut all = Vec::new();
+    let mut files = Vec::new();
     for mount in mounts {
         let volume = spec.volumes.iter().flatten().find(|v| v.name == mount.name)?;
         let data = volume_data(api, &pod.namespace()?, volume)?;
-        all.extend(data.into_iter().map(|(name, bytes)| (format!("{}/{name}", mount.mount_path), bytes)));
+        files.extend(data.into_iter().map(|(name, bytes)| (format!("{}/{name}", mount.mount_path), bytes)));
     }
-    Some(all)
+    Some(files)
 }
 
 fn volume_data(api: &ApiServer, namespace: &str, volume: &Volume) -> Option<Vec<File>> {
@@ -113,20 +113,20 @@ fn volume_data(api: &ApiServer, namespace: &str, volume: &Volume) -> Option<Vec<
         let found: Secret = api.find(namespace, source.secret_name.as_ref()?)?;
         (found.data?.into_iter().map(|(k, bytes)| (k, bytes.0)).collect(), &source.items)
     };
-    let chosen = |items: &Vec<KeyToPath>| {
+    let select_items = |items: &Vec<KeyToPath>| {
         items.iter().map(|item| Some((item.path.clone(), data.get(&item.key)?.clone()))).collect()
     };
-    items.as_ref().map_or_else(|| Some(data.clone().into_iter().collect()), chosen)
+    items.as_ref().map_or_else(|| Some(data.clone().into_iter().collect()), select_items)
 }
 
 /// Returns the arguments after `valkey-server` in the Pod's command. Tests run the binary directly,
 /// without the container's shell wrapper.
 fn server_arguments(pod: &Pod, addr: SocketAddr) -> Vec<String> {
     let (dir, ip, name) = (server_dir(addr), addr.ip().to_string(), pod.name_any());
-    let words = server_container(pod).command.iter().flatten();
-    let arguments = words.skip_while(|word| *word != "valkey-server").skip(1);
+    let command = server_container(pod).command.iter().flatten();
+    let arguments = command.skip_while(|arg| *arg != "valkey-server").skip(1);
     arguments
-        .map(|word| with_host_paths(&dir, &word.replace("$(POD_IP)", &ip).replace("$(POD_NAME)", &name)))
+        .map(|arg| with_host_paths(&dir, &arg.replace("$(POD_IP)", &ip).replace("$(POD_NAME)", &name)))
         .collect()
 }
 
@@ -153,10 +153,10 @@ fn server_container(pod: &Pod) -> &Container {
 fn spawn_pre_stop(dir: &Path, pod: &Pod) -> Child {
     let lifecycle = server_container(pod).lifecycle.as_ref();
     let hook = lifecycle.and_then(|l| l.pre_stop.as_ref()?.exec.as_ref()?.command.clone());
-    let words: Vec<String> = hook.into_iter().flatten().map(|word| with_host_paths(dir, &word)).collect();
-    let (program, words) = words.split_first().map_or(("true", &[] as &[String]), |(p, w)| (p, w));
+    let args: Vec<String> = hook.into_iter().flatten().map(|arg| with_host_paths(dir, &arg)).collect();
+    let (program, args) = args.split_first().map_or(("true", &[] as &[String]), |(p, w)| (p, w));
     Command::new(program)
-        .args(words)
+        .args(args)
         .env("POD_UID", pod.uid().unwrap_or_default())
         .stdin(Stdio::null())
         .stdout(Stdio::null())

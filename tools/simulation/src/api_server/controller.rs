@@ -35,12 +35,12 @@ pub async fn start_watches_with_leadership(
 ) -> Arc<Ctx> {
     let client = server.client("ns");
     let metrics = Metrics::new().unwrap();
-    let (stores, wakes, drive) = watch::start_watches(&client, namespaces, &metrics);
-    tokio::spawn(drive);
+    let (stores, triggers, watch_task) = watch::start_watches(&client, namespaces, &metrics);
+    tokio::spawn(watch_task);
     timeout(Duration::from_mins(1), stores.wait_until_synced())
         .await
         .expect("the caches should sync within a minute");
-    Arc::new(Ctx::new(Clients::all(&client), (stores, wakes), metrics, leadership, "test".into()))
+    Arc::new(Ctx::new(Clients::all(&client), (stores, triggers), metrics, leadership, "test".into()))
 }
 
 /// A log of a controller's reconcile passes, as cluster name and seconds since the controller started.
@@ -81,19 +81,19 @@ pub struct RunningController {
     pub task: JoinHandle<()>,
 }
 
-/// Runs a controller with `pass` as its reconcile function.
+/// Runs a controller with `reconcile_fn` as its reconcile function.
 pub fn run_controller<F>(
     ctx: &Arc<Ctx>,
-    pass: impl Fn(Arc<ValkeyCluster>, Arc<Ctx>) -> F + Send + Sync + 'static,
+    reconcile_fn: impl Fn(Arc<ValkeyCluster>, Arc<Ctx>) -> F + Send + Sync + 'static,
 ) -> RunningController
 where
     F: Future<Output = Result<Action>> + Send + 'static,
 {
     let passes = Passes { log: Arc::default(), began: Instant::now() };
-    let (stop, logged) = (CancellationToken::new(), passes.clone());
+    let (stop, pass_log) = (CancellationToken::new(), passes.clone());
     let reconcile = move |cluster: Arc<ValkeyCluster>, ctx| {
-        logged.add(&cluster);
-        pass(cluster, ctx)
+        pass_log.add(&cluster);
+        reconcile_fn(cluster, ctx)
     };
     let concurrency = NonZeroU16::new(4).unwrap();
     let task = tokio::spawn(controller::run(Arc::clone(ctx), concurrency, reconcile, stop.clone()));

@@ -242,8 +242,8 @@ fn check_preconditions(old: &Value, meta: &Value, key: &Key, part: Part) -> Resu
             format!("{} \"{}\": the object has been modified", key.plural, key.name),
         ));
     }
-    let custom = key.group_version.contains('.') && !key.group_version.contains(".k8s.io");
-    if differs("uid") && !(custom && part == Part::Status) {
+    let is_custom_resource = key.group_version.contains('.') && !key.group_version.contains(".k8s.io");
+    if differs("uid") && !(is_custom_resource && part == Part::Status) {
         return Err(ApiError(
             422,
             "Invalid",

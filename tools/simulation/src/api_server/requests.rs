@@ -33,7 +33,7 @@ impl ApiServer {
         // Yield, so that other clients can run between this client's read and write.
         tokio::task::yield_now().await;
         let fault = self.client_state.fault.lock().unwrap().as_mut().and_then(|fault| fault(&target.call));
-        let broken = || {
+        let connection_reset = || {
             std::io::Error::new(
                 std::io::ErrorKind::ConnectionReset,
                 "the connection broke (a fault of the test)",
@@ -48,7 +48,7 @@ impl ApiServer {
                 )));
             }
             Some(Fault::Silence) => std::future::pending().await,
-            Some(Fault::Break) => return Err(broken()),
+            Some(Fault::Break) => return Err(connection_reset()),
             Some(Fault::Delay(time)) => tokio::time::sleep(time).await,
             Some(Fault::BreakAfter) | None => {}
         }
@@ -57,20 +57,20 @@ impl ApiServer {
         }
         let content_type =
             parts.headers.get("content-type").and_then(|v| v.to_str().ok()).unwrap_or_default().to_owned();
-        let answer = self.answer(&target, &content_type, &body);
+        let result = self.handle_request(&target, &content_type, &body);
         if matches!(fault, Some(Fault::BreakAfter)) {
-            return Err(broken());
+            return Err(connection_reset());
         }
-        Ok(match answer {
+        Ok(match result {
             Ok(object) => reply(
                 if target.call.verb == "create" { 201 } else { 200 },
                 &only_metadata(object, target.call.metadata_only),
             ),
-            Err(why) => error_reply(&why),
+            Err(error) => error_reply(&error),
         })
     }
 
-    fn answer(&self, target: &Target, content_type: &str, body: &[u8]) -> Result<Value, ApiError> {
+    fn handle_request(&self, target: &Target, content_type: &str, body: &[u8]) -> Result<Value, ApiError> {
         let parse = || -> Result<Value, ApiError> {
             if body.is_empty() {
                 Ok(json!({}))
@@ -108,7 +108,7 @@ impl ApiServer {
         let items: Vec<&Value> = objects
             .all
             .iter()
-            .filter(|(key, object)| target.covers(key, object))
+            .filter(|(key, object)| target.selects(key, object))
             .map(|(_, object)| object)
             .collect();
         json!({
@@ -150,12 +150,12 @@ impl ApiServer {
         Response::new(BodyExt::boxed_unsync(StreamBody::new(lines)))
     }
 
-    /// Returns the first event for `target` after version `from`, and advances that version.
-    fn next_event(&self, target: &Target, from: &mut u64) -> Option<String> {
+    /// Returns the first event for `target` after version `after_version`, and advances that version.
+    fn next_event(&self, target: &Target, after_version: &mut u64) -> Option<String> {
         let objects = self.objects();
-        let start = objects.history.partition_point(|change| change.version <= *from);
+        let start = objects.history.partition_point(|change| change.version <= *after_version);
         objects.history[start..].iter().find_map(|change| {
-            *from = change.version;
+            *after_version = change.version;
             target.event(change)
         })
     }
@@ -188,7 +188,7 @@ impl Target {
         };
         let (plural, name) =
             (rest.first().copied().unwrap_or_default(), rest.get(1).copied().unwrap_or_default());
-        let sub = rest.get(2).copied();
+        let subresource = rest.get(2).copied();
         let query_param = |requested: &str| {
             let pairs = form_urlencoded::parse(query.as_bytes());
             pairs.into_iter().find(|(key, _)| key == requested).map(|(_, value)| value.into_owned())
@@ -203,8 +203,8 @@ impl Target {
             ("DELETE", _) => "delete",
             _ => "other",
         };
-        let resource = sub.map_or_else(|| plural.to_owned(), |sub| format!("{plural}/{sub}"));
-        let part = if sub == Some("status") { Part::Status } else { Part::Main };
+        let resource = subresource.map_or_else(|| plural.to_owned(), |subresource| format!("{plural}/{subresource}"));
+        let part = if subresource == Some("status") { Part::Status } else { Part::Main };
         Self {
             call: Call {
                 verb,
@@ -227,7 +227,7 @@ impl Target {
         }
     }
 
-    fn covers(&self, key: &Key, object: &Value) -> bool {
+    fn selects(&self, key: &Key, object: &Value) -> bool {
         let labels = || serde_json::from_value(object["metadata"]["labels"].clone()).unwrap_or_default();
         key.group_version == self.key.group_version
             && key.plural == self.key.plural
@@ -242,7 +242,7 @@ impl Target {
     /// Converts a change to a watch event. Returns `None` if it does not match this request's
     /// selectors.
     fn event(&self, change: &Change) -> Option<String> {
-        let covered = |object: &Option<Value>| object.as_ref().is_some_and(|o| self.covers(&change.key, o));
+        let covered = |object: &Option<Value>| object.as_ref().is_some_and(|o| self.selects(&change.key, o));
         let kind = match (covered(&change.before), covered(&change.after)) {
             (false, false) => return None,
             (false, true) => "ADDED",
@@ -256,9 +256,9 @@ impl Target {
     }
 }
 
-fn only_metadata(object: Value, requested: bool) -> Value {
+fn only_metadata(object: Value, metadata_only: bool) -> Value {
     let strip = |object: &Value| json!({ "kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1", "metadata": object["metadata"] });
-    match (requested, object["items"].as_array()) {
+    match (metadata_only, object["items"].as_array()) {
         (false, _) => object,
         (true, None) => strip(&object),
         (true, Some(items)) => json!({
@@ -274,8 +274,8 @@ fn reply(code: u16, body: &Value) -> Reply {
     response
 }
 
-fn error_reply(why: &ApiError) -> Reply {
-    reply(why.0, &status(why))
+fn error_reply(error: &ApiError) -> Reply {
+    reply(error.0, &status(error))
 }
 
 fn status(ApiError(code, reason, message): &ApiError) -> Value {

@@ -31,13 +31,13 @@ impl World {
             advice_follower.current_problem = None;
             return false;
         };
-        let before = advice_follower.current_problem.take().filter(|(reason, _)| *reason == problem.reason);
+        let ongoing = advice_follower.current_problem.take().filter(|(reason, _)| *reason == problem.reason);
         let (reason, since) = advice_follower
             .current_problem
-            .insert(before.unwrap_or((problem.reason.clone(), self.now)))
+            .insert(ongoing.unwrap_or((problem.reason.clone(), self.now)))
             .clone();
         if self.now - since < USER_REACTION_TICKS
-            || advice_follower.remedied.iter().any(|(done, _)| *done == reason)
+            || advice_follower.remedied.iter().any(|(remedied_reason, _)| *remedied_reason == reason)
         {
             return false;
         }
@@ -76,8 +76,8 @@ impl World {
     /// Lists the applied remedies as a suffix for a failure message. Empty if none were applied.
     pub(crate) fn failed_remedies(&self) -> String {
         let remedied = self.advice_follower.iter().flat_map(|advice_follower| &advice_follower.remedied);
-        let words = remedied.map(|(reason, remedy)| format!("; the remedy for {reason} was: {remedy}"));
-        words.collect::<Vec<_>>().concat()
+        let suffixes = remedied.map(|(reason, remedy)| format!("; the remedy for {reason} was: {remedy}"));
+        suffixes.collect::<Vec<_>>().concat()
     }
 
     /// Returns the actions for the remedies that are possible in this world. Scripts select an action by its position,

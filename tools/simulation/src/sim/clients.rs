@@ -87,8 +87,8 @@ impl Clients {
             return;
         }
         let node = valkey.get_mut(&owner);
-        let is_open = node.state_ok && !node.is_closed() && !node.lacks_replicas(now);
-        if node.cluster == 0 && node.replica_of.is_none() && owns_or_imports(node, slot) && is_open {
+        let is_writable = node.state_ok && !node.is_closed() && !node.lacks_replicas(now);
+        if node.cluster == 0 && node.replica_of.is_none() && owns_or_imports(node, slot) && is_writable {
             node.record_write();
             let value = node.data.entry(slot).or_insert(0);
             *value += 1;
@@ -110,8 +110,8 @@ impl Clients {
             let lineage = node.lineage;
             let others: Vec<&Node> =
                 valkey.nodes.values().filter(|n| n.id != owner && n.lineage == lineage).collect();
-            let linked = |n: &&Node| n.repl.up && n.repl.partner.as_ref() == Some(&owner);
-            if !others.is_empty() && !others.iter().any(linked) {
+            let is_linked = |n: &&Node| n.repl.up && n.repl.partner.as_ref() == Some(&owner);
+            if !others.is_empty() && !others.iter().any(is_linked) {
                 return;
             }
             // During a one-way partition, Valkey may elect a replica that missed the write.
@@ -119,7 +119,7 @@ impl Clients {
             let is_unreachable = |n: &Node| {
                 !valkey.can_reach(worker, Some(&n.worker)) || !valkey.can_reach(&n.worker, Some(worker))
             };
-            if others.iter().any(|n| !valkey.is_out_of_contact(n) && !linked(n) && is_unreachable(n)) {
+            if others.iter().any(|n| !valkey.is_out_of_contact(n) && !is_linked(n) && is_unreachable(n)) {
                 return;
             }
             let known = self.acknowledged.entry(slot).or_insert(0);
@@ -136,21 +136,21 @@ impl Clients {
 
     /// Accepts losses in half-migrated slots when Valkey's automatic failover replaces this primary.
     /// Keys that it had imported but not yet replicated are lost like any other unreplicated write.
-    pub(crate) fn accept_half_migrated_losses(&mut self, valkey: &Valkey, old: &NodeId) {
-        let Some(node) = valkey.nodes.get(old) else { return };
-        let known = |slot: &u16| self.acknowledged.contains_key(slot);
-        let slots: Vec<u16> = node.open_slots.keys().copied().filter(known).collect();
-        self.accept_losses_in(slots, valkey, &BTreeSet::from([old.clone()]));
+    pub(crate) fn accept_half_migrated_losses(&mut self, valkey: &Valkey, old_primary: &NodeId) {
+        let Some(node) = valkey.nodes.get(old_primary) else { return };
+        let has_write = |slot: &u16| self.acknowledged.contains_key(slot);
+        let slots: Vec<u16> = node.open_slots.keys().copied().filter(has_write).collect();
+        self.accept_losses_in(slots, valkey, &BTreeSet::from([old_primary.clone()]));
     }
 
     fn accept_losses_in(&mut self, slots: Vec<u16>, valkey: &Valkey, doomed: &BTreeSet<NodeId>) {
         for slot in slots {
-            let best = best_copy(valkey, slot, doomed, true);
-            let known = self.acknowledged.get_mut(&slot).expect("the slot should have a write");
-            if best < *known {
-                self.accepted_losses += *known - best;
+            let surviving = best_copy(valkey, slot, doomed, true);
+            let acknowledged = self.acknowledged.get_mut(&slot).expect("the slot should have a write");
+            if surviving < *acknowledged {
+                self.accepted_losses += *acknowledged - surviving;
                 self.slots_with_losses.insert(slot);
-                *known = best;
+                *acknowledged = surviving;
             }
         }
     }
@@ -166,14 +166,14 @@ impl Clients {
     pub(crate) fn lost_write(&self, valkey: &Valkey) -> Option<(u16, u64, u64)> {
         self.acknowledged
             .iter()
-            .map(|(slot, known)| (*slot, *known, best_copy(valkey, *slot, &BTreeSet::new(), false)))
-            .find(|(_, known, best)| best < known)
+            .map(|(slot, acknowledged)| (*slot, *acknowledged, best_copy(valkey, *slot, &BTreeSet::new(), false)))
+            .find(|(_, acknowledged, surviving)| surviving < acknowledged)
     }
 
     /// Returns the first slot whose acknowledged value clients cannot read, either from its owner or by
     /// following an `ASK` redirect.
     pub(crate) fn unreadable_write(&self, valkey: &Valkey) -> Option<(u16, u64, u64)> {
-        let owned = |slot: u16| {
+        let readable_value = |slot: u16| {
             let owners = valkey
                 .nodes
                 .values()
@@ -188,8 +188,8 @@ impl Clients {
         };
         self.acknowledged
             .iter()
-            .map(|(slot, known)| (*slot, *known, owned(*slot)))
-            .find(|(_, known, best)| best < known)
+            .map(|(slot, acknowledged)| (*slot, *acknowledged, readable_value(*slot)))
+            .find(|(_, acknowledged, readable)| readable < acknowledged)
     }
 }
 
@@ -225,14 +225,14 @@ fn owns_or_imports(node: &Node, slot: u16) -> bool {
 /// are about to lose the data, because their primary has migrated the keys away, or because they are
 /// partitioned and do not replicate from the slot's newest owner.
 fn best_copy(valkey: &Valkey, slot: u16, except: &BTreeSet<NodeId>, durable_only: bool) -> u64 {
-    let leading =
+    let owners =
         valkey.nodes.values().filter(|n| n.cluster == 0 && n.owns_slots() && n.slots.contains(slot));
-    let newest = if durable_only { leading.max_by_key(|n| n.epoch).map(|n| &n.id) } else { None };
+    let newest_owner = if durable_only { owners.max_by_key(|n| n.epoch).map(|n| &n.id) } else { None };
     let is_durable = |n: &Node| {
         let primary = n.replica_of.as_ref().and_then(|of| valkey.nodes.get(of));
         primary.is_none_or(|p| p.data.contains_key(&slot))
             && (!valkey.is_out_of_contact(n)
-                || newest.is_none_or(|id| n.id == *id || n.replica_of.as_ref() == Some(id)))
+                || newest_owner.is_none_or(|id| n.id == *id || n.replica_of.as_ref() == Some(id)))
     };
     let holders = valkey.nodes.values().filter(|n| n.cluster == 0 && !except.contains(&n.id));
     let holders = holders.filter(|n| !durable_only || is_durable(n));

@@ -114,8 +114,8 @@ impl World {
                     worker.capacity = *n;
                 }
             }
-            Action::Resizes(w, answer) => {
-                self.kube.workers.entry(worker(*w)).and_modify(|worker| worker.resizes = *answer);
+            Action::Resizes(w, outcome) => {
+                self.kube.workers.entry(worker(*w)).and_modify(|worker| worker.resizes = *outcome);
             }
             Action::Quota(spare) => self.kube.quota = spare.map(|spare| self.kube.pods_in_quota() + spare),
             Action::Partition(w) => {
@@ -177,8 +177,8 @@ impl World {
             Action::LargeKey(slot) => self.set_large_key(*slot),
             Action::FreezeGuards(seconds) => self.freeze_guards(*seconds),
             Action::RestartOperator => {
-                let ended = std::mem::take(&mut self.operators[0]);
-                self.operators[0] = self.restart_operator(0, ended);
+                let old_operator = std::mem::take(&mut self.operators[0]);
+                self.operators[0] = self.restart_operator(0, old_operator);
             }
             Action::Demand(demand) => self.valkey.demand = Some(demand.clone()),
             Action::Fill(percent) => {
@@ -322,13 +322,13 @@ impl World {
 
     /// Whether the cluster survives losing these Pods: every shard must keep its primary, or have an
     /// in-sync replica that a majority of primaries can still elect.
-    fn is_survivable(&self, gone: &BTreeSet<PodName>) -> bool {
+    fn is_survivable(&self, lost_pods: &BTreeSet<PodName>) -> bool {
         if !self.resource.formation_complete && !self.clients.writing {
             return true;
         }
-        let ending = |id: &NodeId| {
+        let is_lost = |id: &NodeId| {
             let pod = self.kube.pods.values().find(|o| o.process.as_ref() == Some(id));
-            pod.is_none_or(|o| o.is_ending() || gone.contains(&o.pod.name))
+            pod.is_none_or(|o| o.is_ending() || lost_pods.contains(&o.pod.name))
                 || self.valkey.nodes[id].dies_at.is_some()
                 || self.valkey.is_out_of_contact(&self.valkey.nodes[id])
         };
@@ -342,14 +342,14 @@ impl World {
                 .filter(|(_, e)| !e.slots.is_empty())
                 .map(|(i, _)| i),
         );
-        let stays = |id: &&NodeId| self.valkey.nodes.get(*id).is_some_and(Node::owns_slots) && !ending(id);
-        let left = owners.iter().filter(|id| stays(id)).count();
-        let candidate = |id: &NodeId| {
-            let up = |n: &&&Node| n.repl.up && n.repl.partner.as_ref() == Some(id);
-            cluster_nodes.iter().filter(up).any(|n| !ending(&n.id) && !n.is_retiring())
+        let is_surviving_owner = |id: &&NodeId| self.valkey.nodes.get(*id).is_some_and(Node::owns_slots) && !is_lost(id);
+        let survivors = owners.iter().filter(|id| is_surviving_owner(id)).count();
+        let has_successor = |id: &NodeId| {
+            let is_linked = |n: &&&Node| n.repl.up && n.repl.partner.as_ref() == Some(id);
+            cluster_nodes.iter().filter(is_linked).any(|n| !is_lost(&n.id) && !n.is_retiring())
         };
-        let all_shards_survive = owners.iter().all(|id| stays(id) || candidate(id));
-        all_shards_survive && (left == owners.len() || left > owners.len() / 2)
+        let all_shards_survive = owners.iter().all(|id| is_surviving_owner(id) || has_successor(id));
+        all_shards_survive && (survivors == owners.len() || survivors > owners.len() / 2)
     }
 
     fn kill(&mut self, target_pod: &TargetPod) {
@@ -361,16 +361,16 @@ impl World {
     /// Kills several processes at the same moment.
     fn kill_all(&mut self, is_target: impl Fn(Shard, bool) -> bool) {
         let pods = self.kube.pods.values();
-        let doomed: Vec<NodeId> = pods
+        let victims: Vec<NodeId> = pods
             .filter_map(|o| {
                 let node = self.process(&o.pod.name)?;
                 is_target(o.pod.shard, node.owns_slots()).then(|| node.id.clone())
             })
             .collect();
-        for id in &doomed {
+        for id in &victims {
             self.valkey.get_mut(id).dies_at = Some((i64::MAX, ExitCause::Environment));
         }
-        for id in doomed {
+        for id in victims {
             self.exit_node(&id, ExitCause::Environment);
         }
     }
@@ -432,8 +432,8 @@ impl World {
     fn foreign_node_ip(&mut self) -> std::net::IpAddr {
         loop {
             let ip = self.kube.take_ip();
-            let awaited = |n: &Node| n.peers.values().any(|e| e.handshake && e.ip == Some(ip));
-            if !self.valkey.nodes.values().any(awaited) {
+            let has_pending_meet = |n: &Node| n.peers.values().any(|e| e.handshake && e.ip == Some(ip));
+            if !self.valkey.nodes.values().any(has_pending_meet) {
                 return ip;
             }
         }

@@ -18,7 +18,7 @@ use crate::sim::{TICK_MS, ticks};
 
 /// Milliseconds without a heartbeat after which the node controller marks a worker unreachable. The
 /// Kubernetes default is 40 s; this value keeps runs short.
-const GRACE_MS: i64 = 4000;
+const HEARTBEAT_TIMEOUT_MS: i64 = 4000;
 
 /// A Pod in the API server, with its kubelet's scheduled actions.
 #[derive(Clone, PartialEq, Debug)]
@@ -241,13 +241,13 @@ impl Kubernetes {
     /// Sets `deletionTimestamp`. The preStop hook keeps a running server alive until `stops_at` at the
     /// latest. A Pod whose server has exited or never started is removed shortly afterwards.
     pub(crate) fn delete(&mut self, name: &PodName, now: i64, rng: &mut StdRng) {
-        let latest = now + ticks((self.grace_seconds - AFTER_HOOK_SECONDS) * 1000);
+        let hook_deadline = now + ticks((self.grace_seconds - AFTER_HOOK_SECONDS) * 1000);
         if let Some(object) = self.pods.get_mut(name).filter(|o| !o.pod.terminating) {
             object.pod.terminating = true;
             object.pod.grace_ends = Some(Moment(now * TICK_MS + self.grace_seconds * 1000));
-            let runs = object.pod.phase == Phase::Running;
-            object.stops_at = runs.then(|| object.stops_at.map_or(latest, |at| at.min(latest)));
-            object.gone_at = (!runs).then(|| now + rng.random_range(1..=5));
+            let is_running = object.pod.phase == Phase::Running;
+            object.stops_at = is_running.then(|| object.stops_at.map_or(hook_deadline, |at| at.min(hook_deadline)));
+            object.gone_at = (!is_running).then(|| now + rng.random_range(1..=5));
         }
     }
 
@@ -284,13 +284,13 @@ impl Kubernetes {
     /// Returns the workers whose shutdown is complete, because all their Pods have stopped or the grace
     /// period has expired.
     pub(crate) fn finished_shutdowns(&self, now: i64) -> Vec<WorkerName> {
-        let runs = |w: &WorkerName| {
+        let has_running_pod = |w: &WorkerName| {
             self.pods.values().any(|o| o.pod.worker.as_ref() == Some(w) && o.process.is_some())
         };
-        let due = |o: &&WorkerObject| {
-            !o.powered_off && o.shutdown.is_some_and(|s| s.off_at <= now || !runs(&o.worker.name))
+        let is_finished = |o: &&WorkerObject| {
+            !o.powered_off && o.shutdown.is_some_and(|s| s.off_at <= now || !has_running_pod(&o.worker.name))
         };
-        self.workers.values().filter(due).map(|o| o.worker.name.clone()).collect()
+        self.workers.values().filter(is_finished).map(|o| o.worker.name.clone()).collect()
     }
 
     /// Marks a worker unreachable once its kubelet has missed heartbeats for too long.
@@ -301,14 +301,14 @@ impl Kubernetes {
             if self.unreachable {
                 continue;
             }
-            let late = object.offline_since.is_some_and(|since| now - since >= ticks(GRACE_MS));
-            if !late && object.worker.unreachable_since.is_some() {
+            let is_timed_out = object.offline_since.is_some_and(|since| now - since >= ticks(HEARTBEAT_TIMEOUT_MS));
+            if !is_timed_out && object.worker.unreachable_since.is_some() {
                 object.worker.ready_since = Some(Moment(now * TICK_MS));
             }
             object.worker.unreachable_since =
-                if late { object.worker.unreachable_since.or(Some(Moment(now * TICK_MS))) } else { None };
-            let free = object.is_schedulable() && !offline && object.capacity >= AMPLE_CAPACITY;
-            object.free_since = if free { object.free_since.or(Some(now)) } else { None };
+                if is_timed_out { object.worker.unreachable_since.or(Some(Moment(now * TICK_MS))) } else { None };
+            let is_free = object.is_schedulable() && !offline && object.capacity >= AMPLE_CAPACITY;
+            object.free_since = if is_free { object.free_since.or(Some(now)) } else { None };
         }
     }
 
@@ -405,42 +405,42 @@ impl Kubernetes {
     /// worker without a zone is ineligible. Terminating Pods are ignored, as are zones without a
     /// schedulable worker.
     fn satisfies_zone_spread(&self, object: &PodObject, w: &Worker) -> bool {
-        let open = self.workers.values().filter(|o| o.is_schedulable());
-        let zones: BTreeSet<&Zone> = open.filter_map(|o| o.worker.zone.as_ref()).collect();
+        let schedulable = self.workers.values().filter(|o| o.is_schedulable());
+        let zones: BTreeSet<&Zone> = schedulable.filter_map(|o| o.worker.zone.as_ref()).collect();
         let zone_of = |o: &PodObject| self.workers.get(o.pod.worker.as_ref()?)?.worker.zone.as_ref();
-        let counts = |o: &&PodObject| {
+        let is_counted = |o: &&PodObject| {
             o.pod.shard == object.pod.shard
                 && o.pod.placement.has_anti_affinity_label
                 && !o.pod.terminating
                 && !matches!(o.pod.phase, Phase::Finished { .. })
         };
         let copies =
-            |zone: &Zone| self.pods.values().filter(counts).filter(|o| zone_of(o) == Some(zone)).count();
-        let least = zones.iter().map(|z| copies(z)).min().unwrap_or(0);
-        let itself = usize::from(object.pod.placement.has_anti_affinity_label);
-        w.zone.as_ref().is_some_and(|zone| copies(zone) + itself <= least + 1)
+            |zone: &Zone| self.pods.values().filter(is_counted).filter(|o| zone_of(o) == Some(zone)).count();
+        let min_copies = zones.iter().map(|z| copies(z)).min().unwrap_or(0);
+        let own_count = usize::from(object.pod.placement.has_anti_affinity_label);
+        w.zone.as_ref().is_some_and(|zone| copies(zone) + own_count <= min_copies + 1)
     }
 
     /// Binds each pending Pod to its preferred worker if possible, or else to the eligible worker with
     /// the fewest Pods.
     fn schedule(&mut self, now: i64, rng: &mut StdRng) {
-        let waiting: Vec<PodName> = self
+        let unscheduled: Vec<PodName> = self
             .pods
             .iter()
             .filter(|(_, o)| o.pod.worker.is_none() && !o.pod.terminating)
             .map(|(n, _)| n.clone())
             .collect();
-        for name in waiting {
-            let load =
+        for name in unscheduled {
+            let pod_count =
                 |w: &WorkerName| self.pods.values().filter(|o| o.pod.worker.as_ref() == Some(w)).count();
-            let open = self.workers.values().filter(|w| {
+            let eligible = self.workers.values().filter(|w| {
                 w.is_schedulable()
-                    && load(&w.worker.name) < w.capacity
+                    && pod_count(&w.worker.name) < w.capacity
                     && self.satisfies_constraints(&self.pods[&name], &w.worker)
             });
             let preferred_worker = self.pods[&name].preferred_worker.clone();
-            let best = open
-                .min_by_key(|w| (Some(&w.worker.name) != preferred_worker.as_ref(), load(&w.worker.name)));
+            let best = eligible
+                .min_by_key(|w| (Some(&w.worker.name) != preferred_worker.as_ref(), pod_count(&w.worker.name)));
             let chosen = best.map(|w| w.worker.name.clone());
             let Some(object) = self.pods.get_mut(&name) else { continue };
             match chosen {

@@ -87,9 +87,9 @@ impl World {
     /// Observes the nodes using the frozen watch caches. Returns `None` if the API server is reachable.
     pub(crate) fn observe_without_api(&self, operator: &mut Operator) -> Option<Snapshot> {
         let caches = self.outage_caches()?;
-        let mut seen = self.snapshot_with(caches.pods.clone(), &operator.applied, &mut operator.history);
-        seen.kubernetes.workers = caches.workers.clone().into();
-        Some(seen)
+        let mut snapshot = self.snapshot_with(caches.pods.clone(), &operator.applied, &mut operator.history);
+        snapshot.kubernetes.workers = caches.workers.clone().into();
+        Some(snapshot)
     }
 
     /// Returns the Pods whose hosts have stopped acknowledging TCP packets from this operator's
@@ -97,13 +97,13 @@ impl World {
     /// connection to the others.
     pub(crate) fn unacknowledged(&self, operator: &Operator) -> BTreeSet<PodUid> {
         let observations = &operator.history.observations;
-        let is_lost = |pod: &&Pod| {
+        let is_unacknowledged = |pod: &&Pod| {
             let is_unreachable = |w| self.is_silent_to(self.acting_process(), w);
             let was_connected = |w| observations.node_workers.values().any(|known| known == w);
             observations.unreachable_since.contains_key(&pod.uid)
                 && pod.worker.as_ref().is_some_and(|w| is_unreachable(w) && was_connected(w))
         };
-        self.kube.pods.values().map(|o| &o.pod).filter(is_lost).map(|pod| pod.uid.clone()).collect()
+        self.kube.pods.values().map(|o| &o.pod).filter(is_unacknowledged).map(|pod| pod.uid.clone()).collect()
     }
 
     /// Returns the process at an address, if the operator can reach it.

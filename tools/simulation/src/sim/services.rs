@@ -79,20 +79,20 @@ impl World {
         route: Option<Route>,
         snapshot: &Snapshot,
     ) -> Result<(), String> {
-        let seen =
+        let observed_version =
             snapshot.kubernetes.services.get(&target).and_then(|state| state.present()?.version.clone());
-        let live = self.services.all.get(&target).filter(|live| Some(live.version.to_string()) == seen);
+        let live = self.services.all.get(&target).filter(|live| Some(live.version.to_string()) == observed_version);
         let live = live.ok_or("the Service has just changed")?;
         let (former, ip) = (live.selected(self.now), live.ip);
         let previous_node = self.node_behind(ip).filter(|_| route.as_ref().map(|route| route.to) != former);
-        let is_needed = |node: &&Node| {
+        let is_announcing_primary = |node: &&Node| {
             node.owns_slots()
                 && announced_address_in(&node.config) == Some(ip)
                 && self.valkey.responds_to(node, None)
         };
-        let is_seen =
+        let is_observed_as_primary =
             |node: &&Node| ClusterView::new(snapshot).by_id(&node.id).is_some_and(|m| m.link().is_none());
-        if let Some(primary) = previous_node.filter(is_needed).filter(is_seen) {
+        if let Some(primary) = previous_node.filter(is_announcing_primary).filter(is_observed_as_primary) {
             let why = format!("{ip} is led away from {}, which is a primary and announces it", primary.id);
             self.checks.record_violation(self.now, why);
         }
@@ -134,7 +134,7 @@ impl World {
             let Some(node) = self.node_behind(service.ip) else {
                 return Some(format!("{target:?} leads to no node"));
             };
-            let is_right = match target {
+            let is_correct = match target {
                 _ if announced.contains(&service.ip) => {
                     announced_address_in(&node.config) == Some(service.ip)
                 }
@@ -142,7 +142,7 @@ impl World {
                 ServiceTarget::Member(shard, _) => node.owns_slots() && self.shard_of(node) == Some(*shard),
                 ServiceTarget::Primary | ServiceTarget::AnyMember => node.owns_slots(),
             };
-            if !is_right {
+            if !is_correct {
                 return Some(format!("{target:?} leads to {}", node.id));
             }
         }

@@ -152,10 +152,10 @@ impl World {
             let value = file.lines().rev().find_map(|line| line.strip_prefix(key)?.strip_prefix(' '));
             value.expect("valkey.conf should have every memory setting").trim_matches('"')
         };
-        let is_old = |key: &str| {
+        let uses_old_value = |key: &str| {
             self.mutant.omits_setting(key) || (load.has_old_pods && !self.resource.formation_complete)
         };
-        let chosen = EARLIER_SETTINGS.map(|(key, old)| (key, if is_old(key) { old } else { in_file(key) }));
+        let chosen = EARLIER_SETTINGS.map(|(key, old)| (key, if uses_old_value(key) { old } else { in_file(key) }));
         let policy = if load.is_cache { "allkeys-lru" } else { "noeviction" };
         let others =
             [(MAXMEMORY, in_file(MAXMEMORY)), (BACKLOG, in_file(BACKLOG)), ("maxmemory-policy", policy)];

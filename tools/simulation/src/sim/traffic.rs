@@ -92,12 +92,12 @@ impl World {
 
 impl Node {
     /// Adds keys for `ms` milliseconds, until the node is full or its slots hold their share of the
-    /// cluster's `all` bytes.
-    fn fill(&mut self, load: Load, all: u64, ms: i64) {
+    /// cluster's `total_bytes` bytes.
+    fn fill(&mut self, load: Load, total_bytes: u64, ms: i64) {
         let max_bytes = self.capacity();
-        let share = mul_div(all, load.data_share(&self.slots), load.data_share(&Slots::all()));
-        let more = load.limit() * ms.unsigned_abs() / FILL_MS;
-        self.memory.data = (self.memory.data + more).min(share).min(max_bytes);
+        let share = mul_div(total_bytes, load.data_share(&self.slots), load.data_share(&Slots::all()));
+        let added_bytes = load.limit() * ms.unsigned_abs() / FILL_MS;
+        self.memory.data = (self.memory.data + added_bytes).min(share).min(max_bytes);
     }
 
     /// Overwrites this many keys. A page is copied when it is first touched after the fork.
@@ -112,9 +112,9 @@ impl Node {
 
     /// Buffers the messages of one tick for subscribers that do not read.
     fn publish(&mut self, load: Load, now: i64) {
-        let more = load.limit() * TICK_MS.unsigned_abs() / FILL_MS;
+        let added_bytes = load.limit() * TICK_MS.unsigned_abs() / FILL_MS;
         let unread =
-            if now < self.memory.subscribers_resume_at { self.memory.subscriber_buffers + more } else { 0 };
+            if now < self.memory.subscribers_resume_at { self.memory.subscriber_buffers + added_bytes } else { 0 };
         self.memory.subscriber_buffers = unread.min(self.client_buffer_limit());
     }
 }

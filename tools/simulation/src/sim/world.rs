@@ -319,12 +319,12 @@ impl World {
             n.config.get(NODENAME).is_some_and(|v| *v == format!("{RELEASED}{uid}"))
                 || (n.peers.is_empty() && n.slots.is_empty())
         };
-        let held = self.kube.pods.iter().filter(|(_, o)| o.is_leaving() && !o.is_ending());
-        let free: Vec<PodName> = held
+        let in_hook = self.kube.pods.iter().filter(|(_, o)| o.is_leaving() && !o.is_ending());
+        let finished: Vec<PodName> = in_hook
             .filter(|(name, o)| self.process(name).is_none_or(|n| can_finish(n, &o.pod.uid)))
             .map(|(name, _)| name.clone())
             .collect();
-        for name in free {
+        for name in finished {
             self.kube.finish_pre_stop(&name, self.now, &mut self.rng);
         }
     }
@@ -364,8 +364,8 @@ impl World {
         self.kube.free(node.ip);
         let (at, now) = (self.moment(), self.now);
         if let Some(object) = self.kube.pods.values_mut().find(|o| o.pod.uid == node.uid) {
-            let ran = now - object.started_at.unwrap_or(now);
-            object.pod.phase = Phase::Finished { at, ran_ms: ran * TICK_MS };
+            let ran_ticks = now - object.started_at.unwrap_or(now);
+            object.pod.phase = Phase::Finished { at, ran_ms: ran_ticks * TICK_MS };
             object.process = None;
         }
     }
@@ -401,17 +401,17 @@ impl World {
             return;
         }
         (object.powered_off, object.shutdown) = (false, None);
-        for number in 0..self.processes.len() {
-            if self.processes[number].worker.as_ref() == Some(worker) {
-                let ended = std::mem::take(&mut self.operators[number]);
-                self.operators[number] = self.restart_operator(number, ended);
+        for index in 0..self.processes.len() {
+            if self.processes[index].worker.as_ref() == Some(worker) {
+                let old_operator = std::mem::take(&mut self.operators[index]);
+                self.operators[index] = self.restart_operator(index, old_operator);
             }
         }
         let (at, now) = (self.moment(), self.now);
         let on_worker = self.kube.pods.values_mut().filter(|o| o.pod.worker.as_ref() == Some(worker));
         for object in on_worker.filter(|o| o.pod.phase == Phase::Running) {
-            let ran = now - object.started_at.unwrap_or(now);
-            object.pod.phase = Phase::Finished { at, ran_ms: ran * TICK_MS };
+            let ran_ticks = now - object.started_at.unwrap_or(now);
+            object.pod.phase = Phase::Finished { at, ran_ms: ran_ticks * TICK_MS };
             object.process = None;
             // The Pod status loses its IP, so the address survives only in the readiness gate's
             // message.
@@ -439,19 +439,19 @@ impl World {
         self.valkey.partitioned_together.remove(worker);
         self.valkey.rejecting.remove(worker);
         self.valkey.healed_at = self.now;
-        let known: BTreeSet<NodeId> = self.kube.pods.values().filter_map(|o| o.process.clone()).collect();
+        let with_pods: BTreeSet<NodeId> = self.kube.pods.values().filter_map(|o| o.process.clone()).collect();
         let zombies = self.valkey.nodes.values_mut().filter(|n| n.worker == *worker && n.cluster == 0);
-        for zombie in zombies.filter(|n| !known.contains(&n.id) && n.dies_at.is_none()) {
+        for zombie in zombies.filter(|n| !with_pods.contains(&n.id) && n.dies_at.is_none()) {
             zombie.dies_at = Some((self.now + self.rng.random_range(10..=30), ExitCause::Operator));
         }
     }
 
     /// Records slots whose owner only this process knew.
-    fn record_abandoned_slots(&mut self, gone: &Node) {
+    fn record_abandoned_slots(&mut self, exited: &Node) {
         let known_slots = |n: &Node| n.peers.values().fold(n.slots.clone(), |all, e| all.or(&e.slots));
         let others = self.valkey.nodes.values().filter(|n| n.cluster == 0);
-        let left = others.fold(known_slots(gone), |left, n| left.minus(&known_slots(n)));
-        self.checks.abandoned = self.checks.abandoned.or(&left);
+        let abandoned = others.fold(known_slots(exited), |abandoned, n| abandoned.minus(&known_slots(n)));
+        self.checks.abandoned = self.checks.abandoned.or(&abandoned);
     }
 
     /// Accepts the loss of data that exists only on this node, or on other nodes that are about to

@@ -19,11 +19,11 @@ const RESET_TICKS: i64 = 60;
 impl World {
     /// Returns an error if a fence rejects writes although an operator could have reset it.
     pub(crate) fn needless_outage(&mut self) -> Option<String> {
-        let before = std::mem::take(&mut self.checks.partitions.resettable_for);
+        let previous_ticks = std::mem::take(&mut self.checks.partitions.resettable_for);
         for id in self.tripped_primaries() {
             let node = &self.valkey.nodes[&id];
-            let mut ticks = before.get(&id).copied().unwrap_or(0);
-            if (0..self.processes.len()).any(|number| self.can_reset(number, node)) {
+            let mut ticks = previous_ticks.get(&id).copied().unwrap_or(0);
+            if (0..self.processes.len()).any(|process_index| self.can_reset(process_index, node)) {
                 ticks += 1;
             } else if ticks <= RESET_TICKS {
                 ticks = 0;
@@ -40,11 +40,11 @@ impl World {
     }
 
     /// Records the fences that an operator process must reset before it exits.
-    pub(crate) fn note_clean_exit(&mut self, number: usize) {
+    pub(crate) fn note_clean_exit(&mut self, process_index: usize) {
         for id in self.tripped_primaries() {
             let node = &self.valkey.nodes[&id];
-            if self.can_reset(number, node)
-                && self.sees_all_following(number, node)
+            if self.can_reset(process_index, node)
+                && self.sees_all_following(process_index, node)
                 && !node.lacks_replicas(self.now)
             {
                 self.checks.partitions.resettable_for.insert(id, RESET_TICKS + 1);
@@ -69,16 +69,16 @@ impl World {
 
     /// Whether this operator process is healthy, can reach the primary, and can tell that no replica is
     /// taking over.
-    fn can_reset(&self, number: usize, primary: &Node) -> bool {
+    fn can_reset(&self, process_index: usize, primary: &Node) -> bool {
         let (process, operator, faults) =
-            (&self.processes[number], &self.operators[number], &self.operator_faults);
+            (&self.processes[process_index], &self.operators[process_index], &self.operator_faults);
         let is_impaired = operator.has_empty_caches
             || operator.failures_until.is_some_and(|until| self.now < until)
             || faults.steps_to_reject + faults.responses_to_lose + faults.slow_passes > 0
             || faults.stale.or(faults.stale_pods).is_some();
-        let watched = process.frozen_caches.as_ref().or(self.api_outage.as_ref());
+        let stale_cache = process.frozen_caches.as_ref().or(self.api_outage.as_ref());
         let is_known = self.kube.by_uid(&primary.uid).is_some_and(|object| {
-            watched.is_none_or(|old| {
+            stale_cache.is_none_or(|old| {
                 old.pods.get(&object.pod.name).is_some_and(|pod| pod.phase == Phase::Running)
             })
         });
@@ -94,13 +94,13 @@ impl World {
         let controls_takeovers = is_leader && is_undisputed && self.valkey.reaches_majority(&primary.id);
         self.resource.desired.failover.is_unfenced
             || controls_takeovers
-            || self.sees_all_following(number, primary)
+            || self.sees_all_following(process_index, primary)
     }
 
     /// Whether the operator process knows and can reach every other member of the shard, and all of
     /// them replicate from this primary.
-    fn sees_all_following(&self, number: usize, primary: &Node) -> bool {
-        let process = &self.processes[number];
+    fn sees_all_following(&self, process_index: usize, primary: &Node) -> bool {
+        let process = &self.processes[process_index];
         let Some(shard) = self.kube.by_uid(&primary.uid).map(|object| object.pod.shard) else { return false };
         let follows = |node: &Node| {
             node.id == primary.id

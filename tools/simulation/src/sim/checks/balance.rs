@@ -42,11 +42,11 @@ impl World {
         let has_data = !self.transfers.is_restore_pending;
         let load = self.valkey.load.filter(|load| has_data && load.skew_percent >= LARGE_SKEW_PERCENT)?;
         self.valkey.nodes.values().filter(|node| node.owns_slots()).find_map(|node| {
-            let all = node.capacity() * load.filled_percent / 100 * u64::from(self.initial_shards);
-            let own = mul_div(all, load.data_share(&node.slots), load.data_share(&Slots::all()));
-            let harm = if node.evicts() { "evicts keys" } else { "refuses writes" };
-            (own > node.numeric_setting(MAXMEMORY))
-                .then(|| format!("{} {harm}: its slots have {own} bytes", node.id))
+            let total_bytes = node.capacity() * load.filled_percent / 100 * u64::from(self.initial_shards);
+            let own_bytes = mul_div(total_bytes, load.data_share(&node.slots), load.data_share(&Slots::all()));
+            let effect = if node.evicts() { "evicts keys" } else { "refuses writes" };
+            (own_bytes > node.numeric_setting(MAXMEMORY))
+                .then(|| format!("{} {effect}: its slots have {own_bytes} bytes", node.id))
         })
     }
 
@@ -103,10 +103,10 @@ impl World {
     /// Whether a rebalancing round is in progress and nothing has disturbed the cluster since it began.
     /// Repeatedly failing migrations count as a disturbance.
     pub(crate) fn is_only_rebalancing(&self, plan: &Plan) -> bool {
-        let watch = &self.checks;
-        let disturbed_at = watch.rounds.disturbed_at.max(watch.invalidated_at).max(watch.rounds.impaired_at);
+        let checks = &self.checks;
+        let disturbed_at = checks.rounds.disturbed_at.max(checks.invalidated_at).max(checks.rounds.impaired_at);
         self.is_in_round()
-            && watch.rounds.last_start.is_some_and(|began| began > disturbed_at)
+            && checks.rounds.last_start.is_some_and(|began| began > disturbed_at)
             && plan.blocked.iter().all(|b| b.code != BlockReason::SlotsStuck)
     }
 

@@ -75,10 +75,10 @@ impl World {
                 }
                 Some(_) => {}
             }
-            if let Some(mark @ StaleCopyState::Known) =
+            if let Some(state @ StaleCopyState::Known) =
                 self.checks.stale.get_mut(&node.id).filter(|_| node.owns_slots())
             {
-                *mark = StaleCopyState::PrimarySince(self.now);
+                *state = StaleCopyState::PrimarySince(self.now);
             }
         }
     }
@@ -87,12 +87,12 @@ impl World {
     /// in time.
     pub(crate) fn stale_primary(&self) -> Option<String> {
         let undisturbed_since = self.undisturbed_since();
-        let is_late = |mark: &StaleCopyState| match mark {
+        let is_late = |state: &StaleCopyState| match state {
             StaleCopyState::PrimarySince(since) => self.now - undisturbed_since.max(*since) > REACTION_TICKS,
             StaleCopyState::Known | StaleCopyState::Accepted => false,
         };
         let owns_slots = |id: &NodeId| self.valkey.nodes.get(id).is_some_and(Node::owns_slots);
-        let (id, _) = self.checks.stale.iter().find(|(id, mark)| is_late(mark) && owns_slots(id))?;
+        let (id, _) = self.checks.stale.iter().find(|(id, state)| is_late(state) && owns_slots(id))?;
         Some(format!("the stale copy {id} leads, and no loss is reported"))
     }
 

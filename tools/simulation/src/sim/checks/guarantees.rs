@@ -42,7 +42,7 @@ impl World {
         }
         self.accept_reported_losses();
         let violation = self
-            .second_writer()
+            .split_brain_violation()
             .or_else(|| self.missing_confirmed_write())
             .or_else(|| self.unenforced_fence())
             .or_else(|| self.stop_without_operator());
@@ -60,7 +60,7 @@ impl World {
     }
 
     /// Checks that, with `Safe`, two nodes never accept writes for the same slot.
-    fn second_writer(&self) -> Option<String> {
+    fn split_brain_violation(&self) -> Option<String> {
         if !self.resource.desired.failover.is_safe {
             return None;
         }
@@ -96,10 +96,10 @@ impl World {
     }
 
     /// Checks that the operator promotes a non-empty replica only if it is in its shard's in-sync set.
-    pub(crate) fn check_promotion(&mut self, on: &Target) {
-        let (sets, replica) = (self.in_sync_sets(), &on.node);
+    pub(crate) fn check_promotion(&mut self, target: &Target) {
+        let (sets, replica) = (self.in_sync_sets(), &target.node);
         self.checks.guarantees.promoted_at.insert(replica.clone(), self.now);
-        let is_excluded = sets.get(&on.shard).is_some_and(|set| !set.members.contains_key(replica));
+        let is_excluded = sets.get(&target.shard).is_some_and(|set| !set.members.contains_key(replica));
         if is_excluded
             && self.resource.desired.records_in_sync_sets()
             && !self.valkey.nodes[replica].data.is_empty()
@@ -214,12 +214,12 @@ impl World {
             self.checks.record_violation(self.now, why);
             return false;
         }
-        let before = guarantees.confirmed.get(&slot).map_or(0, |write| write.value);
-        if value <= before {
+        let previous_value = guarantees.confirmed.get(&slot).map_or(0, |write| write.value);
+        if value <= previous_value {
             return false;
         }
         guarantees.confirmed.insert(slot, ConfirmedWrite { value, position: Some(position) });
-        self.tally.increment_by(tally::CONFIRMED, value - before);
+        self.tally.increment_by(tally::CONFIRMED, value - previous_value);
         true
     }
 

@@ -36,8 +36,8 @@ impl World {
     }
 
     fn violation(&mut self) -> Option<String> {
-        if let Some((slot, known, best)) = self.clients.lost_write(&self.valkey) {
-            return Some(format!("slot {slot}: {known} was acknowledged, and the best copy left has {best}"));
+        if let Some((slot, acknowledged, best_copy)) = self.clients.lost_write(&self.valkey) {
+            return Some(format!("slot {slot}: {acknowledged} was acknowledged, and the best copy left has {best_copy}"));
         }
         if let Some(n) =
             self.cluster_nodes().find(|n| !n.slots.is_empty() && !self.resource.formation_started)
@@ -58,7 +58,7 @@ impl World {
             return Some(why);
         }
         if let Some(why) =
-            self.low_timeout().or_else(|| self.harmful_statistics()).or_else(|| self.overfilled_shard())
+            self.low_timeout_violation().or_else(|| self.harmful_statistics()).or_else(|| self.overfilled_shard())
         {
             return Some(why);
         }
@@ -74,24 +74,24 @@ impl World {
         }
     }
 
-    fn low_timeout(&mut self) -> Option<String> {
-        let low = [FORMING_TIMEOUT_MS, FORMING_TIMEOUT_LARGE_MS].map(i64::from);
-        let keys = self.cluster_nodes().any(|n| !n.data.is_empty());
+    fn low_timeout_violation(&mut self) -> Option<String> {
+        let forming_timeouts = [FORMING_TIMEOUT_MS, FORMING_TIMEOUT_LARGE_MS].map(i64::from);
+        let has_keys = self.cluster_nodes().any(|n| !n.data.is_empty());
         // A low timeout is harmless on an empty node without slots, which has no vote and nothing to
         // lose. It is also tolerated on a node that is, or recently was, unreachable.
-        let newcomer = |n: &Node| n.replica_of.is_none() && n.slots.is_empty() && n.data.is_empty();
+        let is_newcomer = |n: &Node| n.replica_of.is_none() && n.slots.is_empty() && n.data.is_empty();
         let is_unreachable = |w: &WorkerName| {
             self.valkey.partitioned.contains(w) || self.valkey.hidden_from_operator.contains(w)
         };
         let out_of_reach = |n: &Node| {
             is_unreachable(&n.worker) || n.is_blocked() || self.now - self.valkey.healed_at < SETTLING_TICKS
         };
-        let harmless = |n: &Node| self.resource.formation_complete && (newcomer(n) || out_of_reach(n));
-        let has_low_timeout = |n: &&Node| low.contains(&n.timeout_ms()) && !n.peers.is_empty();
-        let found = self.cluster_nodes().find(|n| has_low_timeout(n) && !harmless(n));
-        let found = found
+        let is_harmless = |n: &Node| self.resource.formation_complete && (is_newcomer(n) || out_of_reach(n));
+        let has_low_timeout = |n: &&Node| forming_timeouts.contains(&n.timeout_ms()) && !n.peers.is_empty();
+        let offender = self.cluster_nodes().find(|n| has_low_timeout(n) && !is_harmless(n));
+        let offender = offender
             .map(|n| (n.id.clone(), n.timeout_ms(), n.slots.is_empty() && self.resource.formation_complete));
-        let Some((id, timeout, is_tolerated)) = found else {
+        let Some((id, timeout, is_tolerated)) = offender else {
             self.checks.low_timeout_since = None;
             return None;
         };
@@ -101,7 +101,7 @@ impl World {
         if is_tolerated && self.now - since <= SETTLING_TICKS {
             return None;
         }
-        (keys && !low.contains(&i64::from(self.current_spec().node_timeout_ms())))
+        (has_keys && !forming_timeouts.contains(&i64::from(self.current_spec().node_timeout_ms())))
             .then(|| format!("{id} runs with node-timeout {timeout} while keys exist"))
     }
 
@@ -112,17 +112,17 @@ impl World {
             .filter(|n| n.owns_slots() && !self.valkey.is_out_of_contact(n))
             .map(|n| (&n.id, &n.slots))
             .collect();
-        let mut all = Slots::none();
+        let mut claimed = Slots::none();
         let mut second_owner = None;
         for (id, slots) in claims {
-            if all.overlaps(slots) {
+            if claimed.overlaps(slots) {
                 second_owner = Some(id.clone());
             }
-            all = all.or(slots);
+            claimed = claimed.or(slots);
         }
-        let missing = Slots::all().minus(&all);
-        let forgotten = |n: &Node| n.slots.is_empty() && n.peers.values().all(|e| e.slots.is_empty());
-        if self.cluster_nodes().all(forgotten) {
+        let missing = Slots::all().minus(&claimed);
+        let knows_no_owner = |n: &Node| n.slots.is_empty() && n.peers.values().all(|e| e.slots.is_empty());
+        if self.cluster_nodes().all(knows_no_owner) {
             // Every node that knew of a slot owner has exited.
             self.checks.abandoned = missing.clone();
         }
@@ -137,9 +137,9 @@ impl World {
                 return Some(format!("slots {unlisted} have no owner in any node's view"));
             }
         }
-        let (now, settling) = (self.now, second_owner.is_some());
+        let (now, has_overlap) = (self.now, second_owner.is_some());
         let since = *self.checks.overlap_since.get_or_insert(now);
-        if !settling {
+        if !has_overlap {
             self.checks.overlap_since = None;
         } else if now - since > SETTLING_TICKS {
             return second_owner.map(|id| format!("{id} claims slots that another node owns, for 3 s"));
@@ -151,35 +151,35 @@ impl World {
     /// although another worker has had capacity since before the newest copy was created. That means
     /// the operator either misplaced a copy or chose the wrong member to remove.
     pub(crate) fn poor_spread_after_deletion(&self, shard: Shard, leaving: &PodName) -> Option<String> {
-        let places = |copies: &[&PodObject]| copies.iter().filter_map(|o| o.pod.worker.clone()).collect();
-        let after = self.copies(shard, Some(leaving));
-        let (before, left): (BTreeSet<WorkerName>, BTreeSet<WorkerName>) =
-            (places(&self.copies(shard, None)), places(&after));
-        let last = after.iter().map(|o| o.pod.created.0 / TICK_MS).max()?;
+        let workers_of = |copies: &[&PodObject]| copies.iter().filter_map(|o| o.pod.worker.clone()).collect();
+        let remaining = self.copies(shard, Some(leaving));
+        let (workers_before, workers_after): (BTreeSet<WorkerName>, BTreeSet<WorkerName>) =
+            (workers_of(&self.copies(shard, None)), workers_of(&remaining));
+        let newest_created_at = remaining.iter().map(|o| o.pod.created.0 / TICK_MS).max()?;
         // The scheduler may override the operator's preferred worker.
         let was_overridden =
-            after.iter().any(|o| o.preferred_worker.is_some() && o.preferred_worker != o.pod.worker);
-        let zones = self.resource.desired.template.scheduling.zone.shard == SpreadMode::Required;
+            remaining.iter().any(|o| o.preferred_worker.is_some() && o.preferred_worker != o.pod.worker);
+        let requires_zone_spread = self.resource.desired.template.scheduling.zone.shard == SpreadMode::Required;
         // If more members are still to be removed, this is not the final placement.
-        if after.len() < 2
-            || after.len() > self.resource.desired.copies()
-            || left.len() > 1
-            || before.len() < 2
-            || zones
+        if remaining.len() < 2
+            || remaining.len() > self.resource.desired.copies()
+            || workers_after.len() > 1
+            || workers_before.len() < 2
+            || requires_zone_spread
             || was_overridden
-            || self.checks.invalidated_at.max(self.valkey.healed_at) >= last
+            || self.checks.invalidated_at.max(self.valkey.healed_at) >= newest_created_at
         {
             return None;
         }
         let was_free = |w: &&WorkerObject| {
-            !left.contains(&w.worker.name) && w.free_since.is_some_and(|since| since < last)
+            !workers_after.contains(&w.worker.name) && w.free_since.is_some_and(|since| since < newest_created_at)
         };
-        let free = self.kube.workers.values().find(was_free)?;
-        let names: Vec<_> = after.iter().map(|o| o.pod.name.as_str()).collect();
+        let free_worker = self.kube.workers.values().find(was_free)?;
+        let names: Vec<_> = remaining.iter().map(|o| o.pod.name.as_str()).collect();
         Some(format!(
             "deleting {leaving} leaves {} on one worker, and {} was free",
             names.join(" and "),
-            free.worker.name
+            free_worker.worker.name
         ))
     }
 
@@ -192,19 +192,19 @@ impl World {
     }
 
     /// Returns the first difference between the cluster and its spec. There must be none once the plan
-    /// is quiet. `leaving` tolerates terminating Pods and a rebalancing round in progress.
-    pub(crate) fn spec_mismatch(&self, plan: &Plan, leaving: bool) -> Option<String> {
+    /// is quiet. `allow_leaving` tolerates terminating Pods and a rebalancing round in progress.
+    pub(crate) fn spec_mismatch(&self, plan: &Plan, allow_leaving: bool) -> Option<String> {
         let desired = &self.resource.desired;
-        if let Some((slot, known, best)) = self.clients.unreadable_write(&self.valkey) {
-            return Some(format!("slot {slot}: {known} was acknowledged, its owner has {best}"));
+        if let Some((slot, acknowledged, best)) = self.clients.unreadable_write(&self.valkey) {
+            return Some(format!("slot {slot}: {acknowledged} was acknowledged, its owner has {best}"));
         }
         if !self.resource.formation_complete {
             return Some("the formation was never seen complete".to_owned());
         }
-        if let Some(why) = self.wrong_certificates(leaving) {
+        if let Some(why) = self.wrong_certificates(allow_leaving) {
             return Some(why);
         }
-        let is_exempt = |n: &Node| leaving && self.kube.by_uid(&n.uid).is_none_or(PodObject::is_leaving);
+        let is_exempt = |n: &Node| allow_leaving && self.kube.by_uid(&n.uid).is_none_or(PodObject::is_leaving);
         if let Some(why) = self.unequal_copy(is_exempt) {
             return Some(why);
         }
@@ -215,11 +215,11 @@ impl World {
             return Some(format!("slots {} have no owner", Slots::all().minus(&owned)));
         }
         for shard in (0..desired.shards).map(Shard) {
-            if let Some(why) = self.shard_mismatch(shard, leaving) {
+            if let Some(why) = self.shard_mismatch(shard, allow_leaving) {
                 return Some(why);
             }
         }
-        let mut pods = self.kube.pods.values().filter(|o| !(leaving && o.is_leaving()));
+        let mut pods = self.kube.pods.values().filter(|o| !(allow_leaving && o.is_leaving()));
         if let Some(o) = pods.find(|o| !desired.wants(o.pod.shard)) {
             return Some(format!("{} is of a shard that is not wanted", o.pod.name));
         }
@@ -227,7 +227,7 @@ impl World {
         for node in self.cluster_nodes().filter(|n| !is_exempt(n)) {
             let listed: BTreeSet<NodeId> = node.peers.keys().cloned().chain([node.id.clone()]).collect();
             let unknown = ids.iter().any(|id| !listed.contains(id));
-            if unknown || (listed != ids && !leaving) {
+            if unknown || (listed != ids && !allow_leaving) {
                 return Some(format!("{} lists {listed:?} and the cluster has {ids:?}", node.id));
             }
             if node.timeout_ms() != timeout_ms {
@@ -239,7 +239,7 @@ impl World {
             if let Some(why) = self.wrong_statistics(node) {
                 return Some(why);
             }
-            let may_move = leaving && self.is_in_round();
+            let may_move = allow_leaving && self.is_in_round();
             if !node.open_slots.is_empty() && !may_move {
                 return Some(format!("{} has slots half way", node.id));
             }
@@ -252,7 +252,7 @@ impl World {
         }
         let members: Vec<&Node> = self.cluster_nodes().collect();
         if let Some(why) =
-            self.wrong_address(&members).or_else(|| self.unfinished_rollout()).filter(|_| !leaving)
+            self.wrong_address(&members).or_else(|| self.unfinished_rollout()).filter(|_| !allow_leaving)
         {
             return Some(why);
         }
@@ -262,7 +262,7 @@ impl World {
         let stays_ready = |b: &Blocked| {
             self.is_retry_in_round(b) || b.failure.as_ref().is_some_and(|failure| failure.is_for_address)
         };
-        let is_tolerated = |b: &Blocked| self.is_expected_block(b.code) || (leaving && stays_ready(b));
+        let is_tolerated = |b: &Blocked| self.is_expected_block(b.code) || (allow_leaving && stays_ready(b));
         if let Some(b) = plan.blocked.iter().find(|b| !is_tolerated(b)) {
             return Some(format!("still blocked: {}", b.message));
         }
@@ -291,15 +291,15 @@ impl World {
     /// Returns a setting whose value differs from the spec, or from the default if the spec omits it.
     /// Spec values that the server rejects are ignored.
     fn wrong_setting<'a>(&self, node: &'a Node) -> Option<(&'a String, &'a String)> {
-        let (first, config) = (self.initial_config(), &self.resource.desired.config);
+        let (initial, config) = (self.initial_config(), &self.resource.desired.config);
         let desired_value = |key: &String| {
-            config.get(key).map(|v| normalize_config_value(v)).or_else(|| first.get(key).cloned())
+            config.get(key).map(|v| normalize_config_value(v)).or_else(|| initial.get(key).cloned())
         };
-        let free = ["maxmemory", "maxmemory-policy", "timeout", SERVE_STALE_DATA, MIN_REPLICAS, MAX_LAG];
+        let checked_keys = ["maxmemory", "maxmemory-policy", "timeout", SERVE_STALE_DATA, MIN_REPLICAS, MAX_LAG];
         let has_fence = self.in_sync_sets().values().any(|set| set.fence_of(&node.id) > 0);
         let differs = |(k, v): &(&String, &String)| {
             let is_fence = has_fence && [MIN_REPLICAS, MAX_LAG].contains(&k.as_str());
-            free.contains(&k.as_str())
+            checked_keys.contains(&k.as_str())
                 && !is_fence
                 && desired_value(k).is_some_and(|w| w != **v && w != "nonsense")
         };
@@ -344,19 +344,19 @@ impl World {
         }
     }
 
-    fn shard_mismatch(&self, shard: Shard, leaving: bool) -> Option<String> {
+    fn shard_mismatch(&self, shard: Shard, allow_leaving: bool) -> Option<String> {
         let desired = &self.resource.desired;
-        let stays = |o: &&PodObject| o.pod.shard == shard && !(leaving && o.is_leaving());
+        let stays = |o: &&PodObject| o.pod.shard == shard && !(allow_leaving && o.is_leaving());
         let pods: Vec<_> = self.kube.pods.values().filter(stays).collect();
         if pods.len() != desired.copies() {
             return Some(format!("shard {shard} has {} Pods instead of {}", pods.len(), desired.copies()));
         }
-        let places: BTreeSet<_> = pods.iter().map(|o| &o.pod.worker).collect();
+        let workers: BTreeSet<_> = pods.iter().map(|o| &o.pod.worker).collect();
         let strict = desired.template.scheduling.node.shard == SpreadMode::Required;
         // A member that shares a worker with another copy is moved only after a quiet period.
         let has_recent_pod =
             self.kube.pods.values().any(|o| self.moment().since(o.pod.created) < 2 * PAUSE_MS);
-        if strict && places.len() != pods.len() && !has_recent_pod {
+        if strict && workers.len() != pods.len() && !has_recent_pod {
             return Some(format!("two copies of shard {shard} share a worker"));
         }
         if let Some(o) = pods.iter().find(|o| o.pod.phase != Phase::Running || o.pod.gate != Some(true)) {
@@ -364,7 +364,7 @@ impl World {
         }
         let nodes = pods.iter().filter_map(|o| self.process(&o.pod.name));
         let owned = nodes.fold(Slots::none(), |all, n| all.or(&n.slots));
-        if let Some(why) = self.wrong_slots(shard, &owned).filter(|_| !(leaving && self.is_in_round())) {
+        if let Some(why) = self.wrong_slots(shard, &owned).filter(|_| !(allow_leaving && self.is_in_round())) {
             return Some(why);
         }
         if let Some(o) = pods.iter().find(|o| {
@@ -373,11 +373,11 @@ impl World {
         }) {
             return Some(format!("the role label of {} is wrong", o.pod.name));
         }
-        let leaders =
+        let primaries =
             pods.iter().filter_map(|o| self.process(&o.pod.name)).filter(|n| n.owns_slots()).count();
         let synced = self.in_sync(shard, None).len();
-        if leaders != 1 || synced + 1 != pods.len() {
-            return Some(format!("shard {shard} has {leaders} primaries and {synced} replicas in sync"));
+        if primaries != 1 || synced + 1 != pods.len() {
+            return Some(format!("shard {shard} has {primaries} primaries and {synced} replicas in sync"));
         }
         None
     }

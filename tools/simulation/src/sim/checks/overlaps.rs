@@ -32,21 +32,21 @@ impl World {
         else {
             return;
         };
-        let planned = matches!(why, Reason::Upgrade | Reason::Evacuate | Reason::Placement);
-        if !planned || self.is_impaired(shard) || self.is_partly_hidden(shard) {
+        let is_planned = matches!(why, Reason::Upgrade | Reason::Evacuate | Reason::Placement);
+        if !is_planned || self.is_impaired(shard) || self.is_partly_hidden(shard) {
             return;
         }
-        let served =
+        let serving_shards =
             self.resource.shards_with_slots.iter().copied().filter(|s| self.resource.desired.wants(*s));
         let is_exempt = |s: Shard| {
-            let waits = why == Reason::Evacuate && self.waits_for_capacity(s);
-            waits || self.is_claimed_twice(s) || self.has_migrated_all_slots(s)
+            let is_waiting = why == Reason::Evacuate && self.waits_for_capacity(s);
+            is_waiting || self.has_two_primaries(s) || self.has_migrated_all_slots(s)
         };
         let uses_budget = |s: &Shard| self.is_impaired(*s) && !is_exempt(*s);
-        let others: BTreeSet<Shard> = served.filter(uses_budget).collect();
+        let disrupted: BTreeSet<Shard> = serving_shards.filter(uses_budget).collect();
         let budget = usize::from(self.resource.desired.max_disrupted_shards);
-        if others.len() >= budget && !self.keys_are_dropped() {
-            let why = format!("shard {shard} is disrupted ({why:?}) beside {others:?}, and {budget} may be");
+        if disrupted.len() >= budget && !self.keys_are_dropped() {
+            let why = format!("shard {shard} is disrupted ({why:?}) beside {disrupted:?}, and {budget} may be");
             self.checks.record_violation(self.now, why);
         }
     }
@@ -58,14 +58,14 @@ impl World {
             return;
         };
         let desired = &self.resource.desired;
-        let waiting = self.kube.pods.values().filter(|o| self.is_prestarted(o)).count();
-        let replacing = desired.shards().filter(|s| self.remaining(*s) > desired.copies()).count();
+        let prestarted = self.kube.pods.values().filter(|o| self.is_prestarted(o)).count();
+        let replacing = desired.shards().filter(|s| self.unretired_count(*s) > desired.copies()).count();
         let why = if let Some(shard) =
             desired.shards().find(|s| self.active_members(*s).len() < desired.copies())
         {
             format!("{name} is prestarted while shard {shard} lacks a member")
-        } else if waiting + replacing >= usize::from(desired.max_disrupted_shards) + MAX_PRESTARTED {
-            format!("{name} is prestarted beside {waiting} others and {replacing} replacements")
+        } else if prestarted + replacing >= usize::from(desired.max_disrupted_shards) + MAX_PRESTARTED {
+            format!("{name} is prestarted beside {prestarted} others and {replacing} replacements")
         } else {
             return;
         };
@@ -87,8 +87,8 @@ impl World {
         let is_reachable =
             |n: &&Node| !n.is_blocked() && self.reachable_node(n.ip).is_some_and(|other| other.id == n.id);
         let reachable = self.active_members(shard).into_iter().flatten().filter(is_reachable);
-        let is_second = reachable.filter(|n| !is_retired(n)).count() > self.resource.desired.copies();
-        if why != Reason::Upgrade || is_second {
+        let is_extra_replacement = reachable.filter(|n| !is_retired(n)).count() > self.resource.desired.copies();
+        if why != Reason::Upgrade || is_extra_replacement {
             self.checks.record_violation(self.now, format!("{name} joins before its turn ({why:?})"));
         }
         self.check_disruption(shard);
@@ -97,18 +97,18 @@ impl World {
     /// Whether the Pod was created ahead of its turn, is not terminating, and does not have replication
     /// enabled yet.
     fn is_prestarted(&self, o: &PodObject) -> bool {
-        let waits = match o.pod.phase {
+        let is_waiting = match o.pod.phase {
             Phase::Pending => true,
             Phase::Running => {
                 o.pod.gate.is_none() && self.process(&o.pod.name).is_none_or(|n| !n.replication_enabled)
             }
             Phase::Finished { .. } => false,
         };
-        o.pod.placement.prestarted && !o.is_leaving() && waits
+        o.pod.placement.prestarted && !o.is_leaving() && is_waiting
     }
 
     /// Counts the active members that are not retired.
-    fn remaining(&self, shard: Shard) -> usize {
+    fn unretired_count(&self, shard: Shard) -> usize {
         self.active_members(shard).into_iter().filter(|n| !n.is_some_and(is_retired)).count()
     }
 
@@ -119,7 +119,7 @@ impl World {
         let has_primary = self.active_members(shard).into_iter().flatten().any(Node::owns_slots);
         let synced = self.in_sync(shard, None);
         let synced = synced.iter().filter(|id| !self.valkey.nodes[*id].is_retiring()).count();
-        !has_primary || synced < usize::from(desired.replicas) || self.remaining(shard) != desired.copies()
+        !has_primary || synced < usize::from(desired.replicas) || self.unretired_count(shard) != desired.copies()
     }
 
     /// Whether any of the shard's members is on a worker that only the operator cannot reach.
@@ -133,13 +133,13 @@ impl World {
     /// the next pass.
     fn has_migrated_all_slots(&self, shard: Shard) -> bool {
         let pods = self.kube.pods.values();
-        let leading =
+        let owning_shards =
             pods.filter(|o| self.process(&o.pod.name).is_some_and(Node::owns_slots)).map(|o| o.pod.shard);
-        self.unowned_slots().is_empty() && !leading.into_iter().any(|s| s == shard)
+        self.unowned_slots().is_empty() && !owning_shards.into_iter().any(|s| s == shard)
     }
 
     /// Whether two members own slots, so that the primary may change at any moment.
-    fn is_claimed_twice(&self, shard: Shard) -> bool {
+    fn has_two_primaries(&self, shard: Shard) -> bool {
         let pods = self.kube.pods.values().filter(|o| o.pod.shard == shard);
         pods.filter(|o| self.process(&o.pod.name).is_some_and(|n| !n.slots.is_empty())).count() > 1
     }
@@ -148,8 +148,8 @@ impl World {
     /// `None` if the server has not started.
     fn active_members(&self, shard: Shard) -> Vec<Option<&Node>> {
         let pods = self.kube.pods.values().filter(|o| o.pod.shard == shard && !o.is_leaving());
-        let stays = pods.filter(|o| !matches!(o.pod.phase, Phase::Finished { .. }) && !self.is_prestarted(o));
-        stays.map(|o| self.process(&o.pod.name)).collect()
+        let active = pods.filter(|o| !matches!(o.pod.phase, Phase::Finished { .. }) && !self.is_prestarted(o));
+        active.map(|o| self.process(&o.pod.name)).collect()
     }
 
     /// Whether the shard is fully replicated and its replacement Pod is unschedulable.
@@ -198,7 +198,7 @@ impl World {
             return;
         };
         let primary = &self.valkey.nodes[id].replica_of;
-        let leaves = |n: &&Node| {
+        let is_other_retiring = |n: &&Node| {
             n.id != *id
                 && n.is_retiring()
                 && !n.is_marked_stale()
@@ -206,7 +206,7 @@ impl World {
                 && n.slots.is_empty()
                 && self.reachable_node(n.ip).is_some_and(|other| other.id == n.id)
         };
-        if let Some(other) = self.active_members(shard).into_iter().flatten().find(leaves) {
+        if let Some(other) = self.active_members(shard).into_iter().flatten().find(is_other_retiring) {
             let why = format!("{id} of shard {shard} is retired while {} is on its way out", other.id);
             self.checks.record_violation(self.now, why);
         }

@@ -21,7 +21,7 @@ use crate::sim::{TICK_MS, ticks};
 const FAST_OVERLAP_MS: i64 = 4_000;
 
 /// Milliseconds beyond the node timeout for which two nodes may accept writes for one slot.
-const LONGEST_OVERLAP_MS: i64 = 2_500;
+const OVERLAP_MARGIN_MS: i64 = 2_500;
 
 /// Milliseconds for which `Safe` may reject writes after a replica crashes.
 const SAFE_STALL_MS: i64 = 2_000;
@@ -61,8 +61,8 @@ impl World {
     }
 
     /// Records the deadline by which a primary that the operator has replaced must reject writes.
-    pub(crate) fn record_takeover(&mut self, primary: &NodeId, by: FailoverBasis) {
-        let FailoverBasis::WithoutMajority(evidence) = by else { return };
+    pub(crate) fn record_takeover(&mut self, primary: &NodeId, basis: FailoverBasis) {
+        let FailoverBasis::WithoutMajority(evidence) = basis else { return };
         self.tally.increment(tally::TAKEOVERS);
         let overlap_ms = match evidence {
             StopEvidence::Fence if self.has_failed_open(primary) => return self.record_unfenced(primary),
@@ -173,20 +173,20 @@ impl World {
             valkey.nodes.get(id).is_some_and(|node| node.owns_slots() && valkey.is_out_of_contact(node))
         });
         // A fence cannot trip while a script is blocking the node.
-        for (_, from) in replaced.iter_mut().filter(|(id, _)| valkey.nodes[*id].is_blocked()) {
-            *from = (*from).max(now + 1 + ticks(LAST_WAIT_MS.cast_signed()));
+        for (_, deadline) in replaced.iter_mut().filter(|(id, _)| valkey.nodes[*id].is_blocked()) {
+            *deadline = (*deadline).max(now + 1 + ticks(LAST_WAIT_MS.cast_signed()));
         }
         let (id, _) =
-            replaced.iter().find(|(id, from)| now >= **from && valkey.nodes[*id].accepts_writes(now))?;
+            replaced.iter().find(|(id, deadline)| now >= **deadline && valkey.nodes[*id].accepts_writes(now))?;
         Some(format!("{id} was replaced without a majority, and still accepts writes"))
     }
 
     fn lasting_overlap(&mut self) -> Option<String> {
-        let (mut accepted, mut contested) = (Slots::none(), Slots::none());
+        let (mut writable, mut contested) = (Slots::none(), Slots::none());
         if !self.valkey.partitioned.is_empty() {
             for node in self.valkey.nodes.values().filter(|n| n.cluster == 0 && n.accepts_writes(self.now)) {
-                contested = contested.or(&accepted.and(&node.slots));
-                accepted = accepted.or(&node.slots);
+                contested = contested.or(&writable.and(&node.slots));
+                writable = writable.or(&node.slots);
             }
         }
         let partitions = &mut self.checks.partitions;
@@ -197,7 +197,7 @@ impl World {
             return None;
         }
         let lasted_ms = (self.now - *partitions.overlap_since.get_or_insert(self.now)) * TICK_MS;
-        (lasted_ms > i64::from(self.current_spec().node_timeout_ms()) + LONGEST_OVERLAP_MS)
+        (lasted_ms > i64::from(self.current_spec().node_timeout_ms()) + OVERLAP_MARGIN_MS)
             .then(|| format!("two nodes have accepted writes for slots {contested} for {lasted_ms} ms"))
     }
 
@@ -241,8 +241,8 @@ impl World {
     }
 
     fn reports_loss_of(&self, write: &PartitionedWrite) -> bool {
-        let last = self.resource.status.as_ref().and_then(|status| status.last_loss.as_ref());
-        last.is_some_and(|loss| {
+        let last_loss = self.resource.status.as_ref().and_then(|status| status.last_loss.as_ref());
+        last_loss.is_some_and(|loss| {
             let is_later = loss.time.0.as_second() >= write.at * TICK_MS / 1000;
             is_later && loss.slots.parse().is_ok_and(|slots: Slots| slots.contains(write.slot))
         })
@@ -253,18 +253,18 @@ impl World {
     /// they do not write the status.
     fn was_loss_undetectable(&self, id: &NodeId, lost_at: i64) -> bool {
         let partitions = &self.checks.partitions;
-        let has_ended = !self.valkey.nodes.contains_key(id)
+        let has_exited = !self.valkey.nodes.contains_key(id)
             && self.now - lost_at.max(partitions.impaired_at) <= ticks(1000);
-        let is_known = |operator: &Operator| {
+        let knows_of_loss = |operator: &Operator| {
             let losses = &operator.history.observations.losses;
             losses.absent.contains_key(id) || !losses.found.is_empty()
         };
-        let all = self.operators.iter().zip(&self.processes);
-        let mut leaders = all.filter(|(_, process)| !process.is_standby && self.has_power(process));
+        let operators = self.operators.iter().zip(&self.processes);
+        let mut leaders = operators.filter(|(_, process)| !process.is_standby && self.has_power(process));
         let has_lost_process =
             partitions.restarted_at > 0 || !self.processes.iter().all(|p| self.has_power(p));
-        let is_forgotten = has_lost_process && !leaders.any(|(operator, _)| is_known(operator));
-        has_ended || is_forgotten || !partitions.unfenced.is_empty()
+        let is_forgotten = has_lost_process && !leaders.any(|(operator, _)| knows_of_loss(operator));
+        has_exited || is_forgotten || !partitions.unfenced.is_empty()
     }
 
     /// Returns an error if a fence stops a primary although the operator and the network are healthy.
@@ -309,11 +309,11 @@ impl World {
             return None;
         }
         // A replica that is promoted with a fence rejects writes until it has a replica, or the fence is lowered.
-        let is_new = |n: &Node| {
+        let was_recently_fenced = |n: &Node| {
             partitions.fenced_as_replica_at.get(&n.id).is_some_and(|at| self.now - at <= REACTION_TICKS)
         };
         let mut primaries = valkey.nodes.values().filter(|n| n.cluster == 0 && n.owns_slots());
-        let stopped = primaries.find(|n| n.lacks_replicas(self.now) && !is_new(n))?;
+        let stopped = primaries.find(|n| n.lacks_replicas(self.now) && !was_recently_fenced(n))?;
         Some(format!("the fence of {} stops its writes without a reason", stopped.id))
     }
 }

@@ -22,12 +22,12 @@ impl World {
             pods.map(|pod| pod.image == image).collect::<Vec<_>>()
         };
         let shards = snapshot.desired.shards().map(has_image);
-        let updated = shards.filter(|pods| !pods.is_empty() && !pods.contains(&false)).count();
-        let is_everywhere =
+        let updated_shards = shards.filter(|pods| !pods.is_empty() && !pods.contains(&false)).count();
+        let is_in_every_shard =
             snapshot.recorded.shards_with_slots.iter().all(|other| has_image(*other).contains(&true));
         if image != stable
-            && !is_everywhere
-            && updated >= usize::from(limit)
+            && !is_in_every_shard
+            && updated_shards >= usize::from(limit)
             && !has_image(shard).contains(&true)
         {
             self.checks.record_violation(
@@ -40,12 +40,12 @@ impl World {
     /// Returns an error if a Pod lacks the desired image or memory limit, or is still being resized.
     pub(crate) fn unfinished_rollout(&self) -> Option<String> {
         let desired = &self.resource.desired;
-        let behind = self.kube.pods.values().find(|object| {
+        let outdated = self.kube.pods.values().find(|object| {
             let has_image = object.image == desired.template.image || desired.canary_shards.is_some();
             !has_image
                 || object.pod.memory_limit != memory_limit(desired)
                 || object.pod.resources.attempt.is_some()
         });
-        behind.map(|object| format!("{} lacks the image or the memory of the spec", object.pod.name))
+        outdated.map(|object| format!("{} lacks the image or the memory of the spec", object.pod.name))
     }
 }

@@ -13,7 +13,7 @@ impl World {
     /// layout, slots may move only in `Report` mode, which evens out the slot counts.
     pub(crate) fn unrecorded_move(&self, snapshot: &Snapshot, plan: &Plan) -> Option<String> {
         if let Some(restore) = &snapshot.recorded.restore {
-            let step = stray_move(Some(&restore.layout), snapshot, plan)?;
+            let step = move_outside_layout(Some(&restore.layout), snapshot, plan)?;
             return Some(format!("{step} does not follow the layout of the restore"));
         }
         let settings = snapshot.desired.balance?;
@@ -21,14 +21,14 @@ impl World {
         if layout.is_none() && !settings.is_automatic {
             return None;
         }
-        let step = stray_move(layout, snapshot, plan)?;
+        let step = move_outside_layout(layout, snapshot, plan)?;
         Some(format!("{step} follows no layout that the API server has accepted"))
     }
 }
 
 /// Returns the first step that migrates slots to a shard that does not own them in `layout`. Migrations
 /// already in progress are exempt.
-fn stray_move<'p>(layout: Option<&Layout>, snapshot: &Snapshot, plan: &'p Plan) -> Option<&'p Step> {
+fn move_outside_layout<'p>(layout: Option<&Layout>, snapshot: &Snapshot, plan: &'p Plan) -> Option<&'p Step> {
     let nodes = snapshot.valkey.nodes.values().filter_map(Observed::reported);
     let migrating = nodes.fold(Slots::none(), |all, node| all.or(&node.open_slots.all()));
     plan.steps.iter().map(|p| &p.step).find(|step| {

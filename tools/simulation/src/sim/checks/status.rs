@@ -30,7 +30,7 @@ const READY_CHECK_TICKS: i64 = 5;
 const MAX_WAIT_TICKS: i64 = 2000;
 
 /// The slowest acceptable data transfer, in bytes per second.
-const SLOWEST_COPY: u64 = 2_000_000;
+const MIN_TRANSFER_RATE: u64 = 2_000_000;
 
 /// Maximum number of problems that the `Degraded` condition lists, most severe first.
 const MAX_LISTED_PROBLEMS: usize = 3;
@@ -38,28 +38,28 @@ const MAX_LISTED_PROBLEMS: usize = 3;
 impl World {
     /// Writes a pass's status, as the real operator does, and checks it.
     pub(crate) fn publish(&mut self, snapshot: &Snapshot, pass: &Pass, has_current_snapshot: bool) {
-        let done = &pass.results;
+        let step_results = &pass.results;
         let Report { status, events, problems, refusal_remedies, .. } =
-            report(snapshot, &pass.plan, done, self.resource.status.as_ref());
+            report(snapshot, &pass.plan, step_results, self.resource.status.as_ref());
         self.summarise_events(&events);
-        let is_full = problems.len() >= MAX_LISTED_PROBLEMS;
+        let is_problem_list_full = problems.len() >= MAX_LISTED_PROBLEMS;
         let was_ready = self.resource.status.as_ref().is_some_and(reports_ready);
         let is_idle = pass.fresh && pass.plan.quiet() && pass.plan.blocked.is_empty();
-        let needless = self.needless_write(&status, is_idle);
+        let needless_write = self.needless_write(&status, is_idle);
         if self.refuses_layout(&status) {
             return;
         }
         // A status computed for an outdated generation must not overwrite a newer status.
-        if snapshot.desired.generation == self.resource.desired.generation && can_write_status(done) {
-            self.write(status.clone());
+        if snapshot.desired.generation == self.resource.desired.generation && can_write_status(step_results) {
+            self.store_status(status.clone());
             self.resource.suggestions.problems = problems;
             self.resource.suggestions.for_refusals = refusal_remedies;
             if snapshot.desired.source != SpecSource::UntriedTemplate || snapshot.is_revision_in_service() {
                 self.resource.working_image = Some(snapshot.desired.template.image.clone());
             }
         }
-        let missing =
-            self.unreported_block(&status, pass, is_full).or_else(|| self.unreported_wait(&status, snapshot));
+        let unreported =
+            self.unreported_block(&status, pass, is_problem_list_full).or_else(|| self.unreported_wait(&status, snapshot));
         // Checking the whole world is expensive, so do it only periodically and on a transition to
         // Ready.
         let is_check_due =
@@ -72,10 +72,10 @@ impl World {
         let wrongly_unready = (!reports_ready(&status) && self.is_only_rebalancing(&pass.plan)).then(|| {
             format!("only a round is under way, and the status says {}: {}", status.reason, status.message)
         });
-        if let Some(why) = missing
+        if let Some(why) = unreported
             .or(wrongly_ready)
             .or(wrongly_unready)
-            .or(needless)
+            .or(needless_write)
             .or_else(|| Self::unreported_loss(pass, &events))
         {
             self.checks.record_violation(self.now, why);
@@ -95,33 +95,33 @@ impl World {
     }
 
     /// Stores the status, and extracts the fields that later passes read.
-    fn write(&mut self, status: ValkeyClusterStatus) {
+    fn store_status(&mut self, status: ValkeyClusterStatus) {
         self.check_rewind_update(status.rewind.as_ref());
         let resource = &mut self.resource;
         let recorded = recorded_state(&status);
         resource.formation_complete |= recorded.formation_complete;
         resource.shards_with_slots = recorded.shards_with_slots;
         resource.shape = recorded.shape;
-        let before = self.unbalanced_reason().map(str::to_owned);
+        let previous_reason = self.unbalanced_reason().map(str::to_owned);
         self.resource.status = Some(status);
         self.store_balance_record(recorded.balance);
-        if self.unbalanced_reason() != before.as_deref() {
+        if self.unbalanced_reason() != previous_reason.as_deref() {
             self.note(&format!("Unbalanced: {}", self.unbalanced_reason().unwrap_or("no")));
         }
     }
 
     /// Returns an error if a step is blocked, does not become possible by itself, and is not in the
     /// status.
-    /// `is_full` means that the `Degraded` condition has no room for another problem.
+    /// `is_problem_list_full` means that the `Degraded` condition has no room for another problem.
     fn unreported_block(
         &mut self,
         status: &ValkeyClusterStatus,
         pass: &Pass,
-        is_full: bool,
+        is_problem_list_full: bool,
     ) -> Option<String> {
         let (ready, degraded) = (reports_ready(status), degraded(status));
         let unmentioned: Vec<&Blocked> =
-            pass.plan.blocked.iter().filter(|b| !is_full && !is_quoted(status, b)).collect();
+            pass.plan.blocked.iter().filter(|b| !is_problem_list_full && !is_in_conditions(status, b)).collect();
         if let Some(b) =
             unmentioned.iter().find(|b| (ready && !self.is_retry_in_round(b)) || !is_transient(b.code))
         {
@@ -132,14 +132,14 @@ impl World {
         let newest = self.kube.pods.values().map(|o| o.pod.created).max().unwrap_or_default();
         let step_key = |b: &&Blocked| match b.code {
             BlockReason::DisruptionBudget => (b.code, b.shard, format!("since the Pod of {newest:?}")),
-            _ => (b.code, b.shard, subject(b)),
+            _ => (b.code, b.shard, blocked_subject(b)),
         };
         // Another problem explains why these steps wait.
         let unmentioned = if degraded { Vec::new() } else { unmentioned };
-        let before = std::mem::take(&mut self.checks.unreported.refused);
-        let since = |step_key: &BlockedStepKey| before.get(step_key).copied().unwrap_or(now);
+        let first_seen = std::mem::take(&mut self.checks.unreported.refused);
+        let since = |step_key: &BlockedStepKey| first_seen.get(step_key).copied().unwrap_or(now);
         self.checks.unreported.refused =
-            unmentioned.iter().map(step_key).map(|a| (a.clone(), since(&a))).collect();
+            unmentioned.iter().map(step_key).map(|key| (key.clone(), since(&key))).collect();
         let (step_key, _) =
             self.checks.unreported.refused.iter().find(|(_, since)| now - **since > MAX_UNREPORTED_TICKS)?;
         Some(format!(
@@ -162,14 +162,14 @@ impl World {
             unchanged.take().filter(|(last, _)| *last == progress).map_or(self.now, |(_, since)| since);
         *unchanged = Some((progress, since));
         let transfer_ticks =
-            self.valkey.load.map_or(0, |load| ticks((load.limit() / SLOWEST_COPY).cast_signed() * 1000));
-        let is_ending = snapshot.kubernetes.pods.values().any(|pod| pod.terminating);
-        let grace = if is_ending {
+            self.valkey.load.map_or(0, |load| ticks((load.limit() / MIN_TRANSFER_RATE).cast_signed() * 1000));
+        let has_terminating_pod = snapshot.kubernetes.pods.values().any(|pod| pod.terminating);
+        let grace_ticks = if has_terminating_pod {
             ticks(snapshot.desired.template.termination_grace_period_seconds * 1000)
         } else {
             0
         };
-        (self.now - since > MAX_WAIT_TICKS + transfer_ticks + grace)
+        (self.now - since > MAX_WAIT_TICKS + transfer_ticks + grace_ticks)
             .then(|| format!("the status names no problem, and has said for minutes: {}", status.message))
     }
 
@@ -188,8 +188,8 @@ impl World {
             return None;
         };
         let since = *self.checks.unreported.wrongly_ready_since.get_or_insert(self.now);
-        let late = self.now - since.max(self.checks.invalidated_at) > MAX_FALSE_READY_TICKS;
-        late.then(|| {
+        let is_overdue = self.now - since.max(self.checks.invalidated_at) > MAX_FALSE_READY_TICKS;
+        is_overdue.then(|| {
             format!(
                 "the status has said for {} s that it is ready, and yet: {why}",
                 MAX_FALSE_READY_TICKS / 10
@@ -218,7 +218,7 @@ fn degraded(status: &ValkeyClusterStatus) -> bool {
 }
 
 /// Returns the kind of step that has failed, or the name of the Pod that is being kept.
-fn subject(blocked: &Blocked) -> String {
+fn blocked_subject(blocked: &Blocked) -> String {
     match &blocked.failure {
         Some(failure) => format!("{:?}", failure.kind),
         None => blocked.kept_pod.as_ref().map(ToString::to_string).unwrap_or_default(),
@@ -226,7 +226,7 @@ fn subject(blocked: &Blocked) -> String {
 }
 
 /// Whether a condition shows the user why the step is blocked.
-fn is_quoted(status: &ValkeyClusterStatus, blocked: &Blocked) -> bool {
+fn is_in_conditions(status: &ValkeyClusterStatus, blocked: &Blocked) -> bool {
     let cause = blocked.failure.as_ref().map_or_else(|| blocked.message.clone(), ToString::to_string);
     status.conditions.iter().any(|condition| condition.message.contains(&cause))
 }

@@ -16,33 +16,33 @@ use crate::sim::valkey::ExitCause;
 use crate::sim::world::World;
 
 impl World {
-    pub(crate) fn mark_stale(&mut self, on: &Target, primary: &Target, deposed: bool) -> Result<(), Stale> {
-        let facts = self.verified_facts(on)?;
+    pub(crate) fn mark_stale(&mut self, target: &Target, primary: &Target, deposed: bool) -> Result<(), Stale> {
+        let facts = self.verified_facts(target)?;
         self.verified_facts(primary)?;
-        let waits = self.valkey.full_syncs(&self.valkey.nodes[&primary.node]).is_due_for(on.ip);
+        let awaits_full_sync = self.valkey.full_syncs(&self.valkey.nodes[&primary.node]).is_due_for(target.ip);
         self.mutant.guarded(
             "mark_stale",
-            guard::check_mark_stale(&facts, &primary.node, deposed, waits),
+            guard::check_mark_stale(&facts, &primary.node, deposed, awaits_full_sync),
             || (),
         )?;
-        self.set_mark(&on.node, STALE_USER, "yes")?;
-        if waits {
-            self.valkey.disconnect(&primary.node, &on.node, self.now);
+        self.set_mark(&target.node, STALE_USER, "yes")?;
+        if awaits_full_sync {
+            self.valkey.disconnect(&primary.node, &target.node, self.now);
         }
         Ok(())
     }
 
-    pub(crate) fn accept_stale(&mut self, on: &Target) -> Result<(), Stale> {
-        if self.verified_facts(on)?.own.slots.is_empty() {
+    pub(crate) fn accept_stale(&mut self, target: &Target) -> Result<(), Stale> {
+        if self.verified_facts(target)?.own.slots.is_empty() {
             return Err("it owns no slots".to_owned());
         }
-        self.checks.stale.entry(on.node.clone()).and_modify(|mark| *mark = StaleCopyState::Accepted);
-        self.set_mark(&on.node, REPLICATION_USER, "no")
+        self.checks.stale.entry(target.node.clone()).and_modify(|mark| *mark = StaleCopyState::Accepted);
+        self.set_mark(&target.node, REPLICATION_USER, "no")
     }
 
-    pub(crate) fn shut_down(&mut self, id: &NodeId, at: IpAddr) -> Result<(), Stale> {
+    pub(crate) fn shut_down(&mut self, id: &NodeId, ip: IpAddr) -> Result<(), Stale> {
         let node = self
-            .reachable_node(at)
+            .reachable_node(ip)
             .filter(|n| n.cluster == 0)
             .ok_or_else(|| format!("node {id} does not answer"))?;
         self.mutant.guarded("shut_down", guard::check_shutdown(&read_facts(node), id), || ())?;
@@ -50,8 +50,8 @@ impl World {
         Ok(())
     }
 
-    fn set_mark(&mut self, on: &NodeId, user: &str, retired: &str) -> Result<(), Stale> {
-        self.valkey.config_set(on, PRIMARY_USER, user)?;
-        self.valkey.config_set(on, "cluster-replica-no-failover", retired)
+    fn set_mark(&mut self, target: &NodeId, user: &str, no_failover: &str) -> Result<(), Stale> {
+        self.valkey.config_set(target, PRIMARY_USER, user)?;
+        self.valkey.config_set(target, "cluster-replica-no-failover", no_failover)
     }
 }

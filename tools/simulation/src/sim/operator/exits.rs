@@ -11,7 +11,7 @@ use crate::sim::ticks;
 use crate::sim::world::World;
 
 /// Milliseconds until a standby notices that the Lease is free.
-const RETRY_MS: i64 = 2_000;
+const LEASE_RETRY_MS: i64 = 2_000;
 
 /// Milliseconds until a replacement operator process has started.
 const RESTART_MS: i64 = 5_000;
@@ -20,9 +20,9 @@ impl World {
     /// Scales the operator to zero.
     pub(crate) fn stop_operators(&mut self) {
         self.checks.guarantees.needs_no_operator = self.is_protected_by_majority();
-        for number in 0..self.processes.len() {
-            self.exit(number);
-            self.processes[number].is_stopped = true;
+        for index in 0..self.processes.len() {
+            self.exit(index);
+            self.processes[index].is_stopped = true;
         }
     }
 
@@ -40,30 +40,30 @@ impl World {
 
     /// Replaces the leader with a new process, as an upgrade does.
     pub(crate) fn exit_leader(&mut self) {
-        let Some(number) = self.processes.iter().position(|process| !process.is_standby) else { return };
-        self.exit(number);
-        self.processes[number].frozen_until = self.now + ticks(RESTART_MS);
+        let Some(index) = self.processes.iter().position(|process| !process.is_standby) else { return };
+        self.exit(index);
+        self.processes[index].frozen_until = self.now + ticks(RESTART_MS);
         for process in &mut self.processes {
-            process.lease_retry_at = self.now + ticks(RETRY_MS);
+            process.lease_retry_at = self.now + ticks(LEASE_RETRY_MS);
         }
     }
 
-    fn last_pass(&mut self, number: usize, operator: &mut Operator) {
-        self.current_operator = number;
+    fn last_pass(&mut self, index: usize, operator: &mut Operator) {
+        self.current_operator = index;
         let mut snapshot = Arc::unwrap_or_clone(self.observe(operator).0);
         for proposal in plan_resets(&mut snapshot).steps {
             self.execute(&proposal.step, &snapshot, &mut operator.applied);
         }
     }
 
-    fn exit(&mut self, number: usize) {
-        self.note_clean_exit(number);
-        let mut ended = std::mem::take(&mut self.operators[number]);
-        if self.is_running(&self.processes[number]) && !ended.has_empty_caches {
-            self.last_pass(number, &mut ended);
+    fn exit(&mut self, index: usize) {
+        self.note_clean_exit(index);
+        let mut old_operator = std::mem::take(&mut self.operators[index]);
+        if self.is_running(&self.processes[index]) && !old_operator.has_empty_caches {
+            self.last_pass(index, &mut old_operator);
         }
-        self.operators[number] = self.restart_operator(number, ended);
-        let process = &mut self.processes[number];
+        self.operators[index] = self.restart_operator(index, old_operator);
+        let process = &mut self.processes[index];
         // The Lease can only be released if the API server is reachable.
         if process.api_contact_at == self.now {
             process.is_standby = true;

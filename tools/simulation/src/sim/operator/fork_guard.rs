@@ -27,8 +27,8 @@ const ADMIT_OVERRUN_MS: i64 = 1;
 impl World {
     /// Returns an operator's running and failed fork guards.
     pub(crate) fn guard_states(&self, operator: usize) -> BTreeMap<PodUid, GuardState> {
-        let own = self.guards.iter().filter(|((number, _), _)| *number == operator);
-        own.map(|((_, uid), task)| (uid.clone(), task.state)).collect()
+        let own_tasks = self.guards.iter().filter(|((owner, _), _)| *owner == operator);
+        own_tasks.map(|((_, uid), task)| (uid.clone(), task.state)).collect()
     }
 
     /// Sends new limits and a sync permission to this primary's fork guard, starting the guard if
@@ -43,12 +43,12 @@ impl World {
         if self.mutant == Mutant::Protection(PACING) {
             (limits.memory, limits.replica_buffer, limits.cautious) = (1 << 60, 1 << 60, false);
         }
-        let order = Order { limits, sync };
+        let request = Order { limits, sync };
         if let Some(task) = self.guards.get_mut(&key).filter(|task| task.state.is_running) {
             if let Some(failure) = task.guard.failure() {
                 return Err(failure);
             }
-            task.guard.renew(order);
+            task.guard.renew(request);
             return Ok(());
         }
         let failure = self.guards.get(&key).and_then(|task| task.state.failure);
@@ -62,7 +62,7 @@ impl World {
                 slows_writers: false,
                 failure,
             },
-            guard: ForkGuard::new(Owner::Operator, order, is_marked),
+            guard: ForkGuard::new(Owner::Operator, request, is_marked),
             actions: VecDeque::new(),
             acts_at: self.valkey.clock_ms,
             frozen_until: 0,
@@ -70,9 +70,9 @@ impl World {
             switch_at: None,
         };
         self.run_task(&mut task);
-        let refusal = task.guard.failure();
+        let start_failure = task.guard.failure();
         self.guards.insert(key, task);
-        refusal.map_or(Ok(()), Err)
+        start_failure.map_or(Ok(()), Err)
     }
 
     /// Whether any fork guard is running.
@@ -117,7 +117,7 @@ impl World {
         while task.acts_at == now
             && let Some(action) = task.actions.pop_front()
         {
-            self.act(task, action);
+            self.run_action(task, action);
         }
         if task.guard.has_ended() && task.actions.is_empty() {
             task.end(task.guard.failure());
@@ -150,7 +150,7 @@ impl World {
         }
     }
 
-    fn act(&mut self, task: &mut GuardTask, action: Action) {
+    fn run_action(&mut self, task: &mut GuardTask, action: Action) {
         let (now, id) = (self.valkey.clock_ms, &task.node);
         match action {
             Action::Sleep(ms) => task.acts_at = now + ms.cast_signed(),

@@ -30,17 +30,17 @@ impl World {
     pub(crate) fn may_meet(
         &self,
         on: &Target,
-        with: &[Target],
+        peers: &[Target],
     ) -> Result<(Vec<IpAddr>, Option<Stale>), Stale> {
         let own = self.verified_facts(on)?;
-        let read: Vec<(&Target, Result<NodeFacts, Stale>)> =
-            with.iter().map(|t| (t, self.verified_facts(t))).collect();
-        let ours: BTreeSet<IpAddr> =
-            read.iter().filter(|(_, f)| f.is_ok()).map(|(t, _)| t.ip).chain([on.ip]).collect();
+        let peer_facts: Vec<(&Target, Result<NodeFacts, Stale>)> =
+            peers.iter().map(|t| (t, self.verified_facts(t))).collect();
+        let verified_ips: BTreeSet<IpAddr> =
+            peer_facts.iter().filter(|(_, f)| f.is_ok()).map(|(t, _)| t.ip).chain([on.ip]).collect();
         let (mut addresses, mut refused) = (Vec::new(), None);
-        for (peer, facts) in read {
+        for (peer, facts) in peer_facts {
             let verdict = facts.and_then(|f| {
-                self.mutant.guarded("introduce", guard::check_meet(&own, &f, &ours), || Some(()))
+                self.mutant.guarded("introduce", guard::check_meet(&own, &f, &verified_ips), || Some(()))
             });
             match verdict {
                 Ok(Some(())) => addresses.push(peer.ip),
@@ -56,7 +56,7 @@ impl World {
         &self,
         on: &Target,
         witnesses: &[Target],
-        at: Option<IpAddr>,
+        dead_ip: Option<IpAddr>,
         dead: &NodeId,
     ) -> Result<FailoverFacts, Stale> {
         let candidate = self.verified_facts(on)?;
@@ -68,7 +68,7 @@ impl World {
                 .map(crate::sim::operator::observe::replication_link)
         };
         let others = witnesses.iter().filter_map(|t| self.verified_facts(t).ok());
-        let address_owner = match at.and_then(|ip| self.reachable_node(ip)) {
+        let address_owner = match dead_ip.and_then(|ip| self.reachable_node(ip)) {
             None => AddressOwner::Free,
             Some(n) if n.id == *dead => AddressOwner::SamePrimary,
             Some(_) => AddressOwner::OtherProcess,
@@ -80,20 +80,20 @@ impl World {
 
     /// Returns the nodes that may forget `id`. Any single node's state can veto the whole step.
     pub(crate) fn may_forget(&self, id: &NodeId, on: &[Target]) -> Result<Vec<NodeId>, Stale> {
-        let read: Vec<Result<NodeFacts, Stale>> = on.iter().map(|t| self.verified_facts(t)).collect();
-        let all_empty = read.iter().all(|f| f.as_ref().is_ok_and(|f| f.keys == 0));
-        let mut todo = Vec::new();
-        for facts in read.into_iter().flatten() {
+        let node_facts: Vec<Result<NodeFacts, Stale>> = on.iter().map(|t| self.verified_facts(t)).collect();
+        let all_empty = node_facts.iter().all(|f| f.as_ref().is_ok_and(|f| f.keys == 0));
+        let mut forgetting = Vec::new();
+        for facts in node_facts.into_iter().flatten() {
             let verdict = guard::check_forget(&facts, id, all_empty);
             if self.mutant.guarded("forget", verdict, || Some(()))?.is_some() {
-                let listed = facts.others.iter().find(|n| n.id == *id).and_then(|n| n.ip);
-                let alive = listed.and_then(|ip| self.reachable_node(ip)).is_some_and(|n| n.id == *id);
+                let listed_ip = facts.others.iter().find(|n| n.id == *id).and_then(|n| n.ip);
+                let alive = listed_ip.and_then(|ip| self.reachable_node(ip)).is_some_and(|n| n.id == *id);
                 let verdict = if alive { Err(format!("node {id} is alive")) } else { Ok(()) };
                 self.mutant.guarded("forget: it answers", verdict, || ())?;
-                todo.push(facts.own.id);
+                forgetting.push(facts.own.id);
             }
         }
-        Ok(todo)
+        Ok(forgetting)
     }
 
     pub(crate) fn may_delete(
@@ -112,8 +112,8 @@ impl World {
         let node = object.pod.ip.and_then(|ip| self.reachable_node(ip)).filter(|n| n.cluster == 0);
         match (only_if, node.map(read_facts)) {
             (DeletionPrecondition::Unreachable, _) => {
-                let lost = object.pod.worker.as_ref().and_then(|w| self.kube.workers.get(w));
-                let reachable = lost.is_none_or(|w| !w.worker.is_given_up());
+                let worker = object.pod.worker.as_ref().and_then(|w| self.kube.workers.get(w));
+                let reachable = worker.is_none_or(|w| !w.worker.is_given_up());
                 let verdict =
                     if reachable { Err("its worker is reachable again".to_owned()) } else { Ok(()) };
                 self.mutant.guarded("delete: its worker is heard", verdict, || ())?;
@@ -173,8 +173,8 @@ impl World {
                 let verdict = guard::check_holds_data(&read_facts(source), &primary);
                 self.mutant.guarded("holds_data", verdict, || ())?;
                 // Count the primary's actual replicas, regardless of their shard labels.
-                let rest = self.valkey.nodes.values().filter(|n| n.id != facts.own.id);
-                let linked = rest.filter(|n| n.repl.up && n.repl.partner.as_ref() == Some(&primary));
+                let other_nodes = self.valkey.nodes.values().filter(|n| n.id != facts.own.id);
+                let linked = other_nodes.filter(|n| n.repl.up && n.repl.partner.as_ref() == Some(&primary));
                 let online = linked.count();
                 self.mutant.guarded("enough_others", guard::check_enough_copies(online, others), || ())
             }
@@ -189,13 +189,13 @@ impl World {
             .filter(|(_, o)| !o.is_leaving())
             .filter_map(|(_, o)| self.valkey.nodes.get(o.process.as_ref()?))
             .collect();
-        let owner = self.kube.pods.values().filter(|o| o.pod.shard == shard);
+        let shard_pods = self.kube.pods.values().filter(|o| o.pod.shard == shard);
         let owners =
-            owner.filter_map(|o| self.valkey.nodes.get(o.process.as_ref()?)).filter(|n| n.owns_slots());
+            shard_pods.filter_map(|o| self.valkey.nodes.get(o.process.as_ref()?)).filter(|n| n.owns_slots());
         // A partitioned primary still claims its slots after a replica was elected. The highest epoch
         // wins.
-        let Some(owner) = owners.max_by_key(|n| n.epoch) else { return Vec::new() };
-        let copies = members.iter().filter(|n| n.repl.up && n.repl.partner.as_ref() == Some(&owner.id));
+        let Some(shard_pods) = owners.max_by_key(|n| n.epoch) else { return Vec::new() };
+        let copies = members.iter().filter(|n| n.repl.up && n.repl.partner.as_ref() == Some(&shard_pods.id));
         copies.filter(|n| !n.is_marked_stale()).map(|n| n.id.clone()).collect()
     }
 }
@@ -208,7 +208,7 @@ pub(crate) fn read_facts(node: &Node) -> NodeFacts {
         epoch: node.epoch,
         ..Entry::new(node.ip, 0)
     };
-    let mut own = line(&node.id, &entry);
+    let mut own = node_line(&node.id, &entry);
     own.open_slots = node
         .open_slots
         .iter()
@@ -222,19 +222,19 @@ pub(crate) fn read_facts(node: &Node) -> NodeFacts {
     if node.is_retiring() {
         own.flags.insert(Flag::NoFailover);
     }
-    let view = [own].into_iter().chain(node.peers.iter().map(|(id, e)| line(id, e))).collect();
+    let view = [own].into_iter().chain(node.peers.iter().map(|(id, e)| node_line(id, e))).collect();
     NodeFacts::new(view, u64::try_from(node.data.len()).unwrap_or(u64::MAX))
         .expect("the list should include the node itself")
 }
 
-fn line(id: &NodeId, e: &Entry) -> NodeLine {
+fn node_line(id: &NodeId, e: &Entry) -> NodeLine {
     let mut flags = BTreeSet::from([if e.replica_of.is_some() { Flag::Replica } else { Flag::Primary }]);
-    for (flag, set) in [
+    for (flag, is_set) in [
         (Flag::Handshake, e.handshake),
         (Flag::Failed, e.failed),
         (Flag::Suspected, e.suspected && !e.failed),
     ] {
-        if set {
+        if is_set {
             flags.insert(flag);
         }
     }

@@ -22,7 +22,7 @@ impl World {
             return LoadObservation::default();
         };
         operator.load.take_if(|w| (w.settings.by, w.settings.window_ms) != (settings.by, settings.window_ms));
-        let watch = operator.load.get_or_insert_with(|| LoadWatch {
+        let sampler = operator.load.get_or_insert_with(|| LoadWatch {
             since: s.now,
             settings,
             primaries: BTreeMap::new(),
@@ -33,9 +33,9 @@ impl World {
             s.valkey.nodes.get(&pod.uid).and_then(Observed::reported).is_some_and(|n| !n.slots().is_empty())
         };
         let primaries = s.kubernetes.pods.values().filter(owns_slots);
-        watch.primaries = primaries.filter_map(|pod| Some((pod.shard, pod.ip?))).collect();
-        watch.settings = settings;
-        LoadObservation { since: watch.since, latest: watch.window.load() }
+        sampler.primaries = primaries.filter_map(|pod| Some((pod.shard, pod.ip?))).collect();
+        sampler.settings = settings;
+        LoadObservation { since: sampler.since, latest: sampler.window.load() }
     }
 
     /// Takes the size measurements that are due, and returns the sizes known to this pass. Under load,
@@ -46,38 +46,38 @@ impl World {
             return None;
         }
         let survey = operator.sizes.get_or_insert_default();
-        let earlier = self.valkey.load.map(|_| survey.observe(s));
+        let previous_sizes = self.valkey.load.map(|_| survey.observe(s));
         for reading in survey.take_due(s).into_iter().filter_map(|ip| self.read_primary(ip)) {
             // All values have the same size, so key counts are enough.
             survey.record(&reading, &PerSlot::default());
         }
-        earlier.or_else(|| Some(survey.observe(s)))
+        previous_sizes.or_else(|| Some(survey.observe(s)))
     }
 
     /// Takes the load samples that are due.
     pub(crate) fn sample_load(&mut self) {
-        for number in 0..self.operators.len() {
-            let due = self.operators[number].load.take_if(|watch| watch.next_sample_at <= self.now);
-            let Some(mut watch) = due else { continue };
-            let sample = self.read_primaries(&watch);
+        for index in 0..self.operators.len() {
+            let due = self.operators[index].load.take_if(|sampler| sampler.next_sample_at <= self.now);
+            let Some(mut sampler) = due else { continue };
+            let sample = self.read_primaries(&sampler);
             if let Some(sample) = &sample
-                && watch.window.needs_key_sizes(&watch.settings, self.moment())
+                && sampler.window.needs_key_sizes(&sampler.settings, self.moment())
             {
                 let size = self.valkey.load.map_or(KEY_BYTES, |load| load.value_bytes);
-                let filled = sample.values().flat_map(|reading| &reading.slots).filter(|s| s.keys > 0);
-                watch.window.record_key_sizes(filled.map(|s| (s.slot, size)).collect(), self.moment());
+                let non_empty = sample.values().flat_map(|reading| &reading.slots).filter(|s| s.keys > 0);
+                sampler.window.record_key_sizes(non_empty.map(|s| (s.slot, size)).collect(), self.moment());
             }
-            watch.window.record(sample);
-            watch.next_sample_at = self.now + ticks(watch.window.interval_ms(&watch.settings));
-            self.operators[number].load = Some(watch);
+            sampler.window.record(sample);
+            sampler.next_sample_at = self.now + ticks(sampler.window.interval_ms(&sampler.settings));
+            self.operators[index].load = Some(sampler);
             self.tally.increment(tally::LOAD_SAMPLES);
         }
     }
 
     /// Reads the counters of the primaries found by the last pass. Returns `None` unless all of them
     /// respond.
-    fn read_primaries(&self, watch: &LoadWatch) -> Option<LoadSample> {
-        watch.primaries.iter().map(|(shard, ip)| Some((*shard, self.read_primary(*ip)?))).collect()
+    fn read_primaries(&self, sampler: &LoadWatch) -> Option<LoadSample> {
+        sampler.primaries.iter().map(|(shard, ip)| Some((*shard, self.read_primary(*ip)?))).collect()
     }
 
     fn read_primary(&self, ip: IpAddr) -> Option<Reading> {

@@ -49,16 +49,16 @@ pub(crate) struct Pass {
 
 impl World {
     /// Runs one reconcile pass on the operator with this index.
-    pub(crate) fn pass(&mut self, number: usize) -> Pass {
-        let mut operator = std::mem::take(&mut self.operators[number]);
-        self.current_operator = number;
+    pub(crate) fn pass(&mut self, index: usize) -> Pass {
+        let mut operator = std::mem::take(&mut self.operators[index]);
+        self.current_operator = index;
         operator.has_empty_caches &= self.outage_caches().is_some();
         if operator.has_empty_caches || !self.is_running(self.acting_process()) {
             operator.next_pass = self.now + World::pass_interval(true);
-            self.operators[number] = operator;
+            self.operators[index] = operator;
             return Pass { plan: Plan::default(), results: Vec::new(), crashed: false, fresh: false };
         }
-        operator.history.observations.guards = self.guard_states(number);
+        operator.history.observations.guards = self.guard_states(index);
         operator.history.observations.unacknowledged = self.unacknowledged(&operator);
         operator.history.observations.last_contacts = self.last_contacts();
         let (mut snapshot, fresh) = self.observe(&mut operator);
@@ -75,16 +75,16 @@ impl World {
         if let Some(why) = self.unrecorded_move(&snapshot, &plan) {
             self.checks.record_violation(self.now, why);
         }
-        self.processes[number].fence_orders.clone_from(&plan.fences);
-        self.processes[number].known_lost.clone_from(&snapshot.history.unacknowledged);
-        self.processes[number].planned_without_lease_at = (!may_renew_fences(&snapshot)).then_some(self.now);
-        self.disarm_unrequested_fences(number);
+        self.processes[index].fence_orders.clone_from(&plan.fences);
+        self.processes[index].known_lost.clone_from(&snapshot.history.unacknowledged);
+        self.processes[index].planned_without_lease_at = (!may_renew_fences(&snapshot)).then_some(self.now);
+        self.disarm_unrequested_fences(index);
         let has_current_snapshot = fresh && self.operator_faults.slow_passes == 0;
         let (results, crashed) =
-            self.execute_plan((number, has_current_snapshot), &plan, &snapshot, &mut operator);
+            self.execute_plan((index, has_current_snapshot), &plan, &snapshot, &mut operator);
         self.checks.operations.current_step = None;
         if crashed {
-            operator = self.restart_operator(number, operator);
+            operator = self.restart_operator(index, operator);
         } else {
             operator.history.record_plan(&snapshot, &plan, &results);
             let is_held_back = plan.blocked.iter().any(|blocked| blocked.code == BlockReason::WouldNotFit);
@@ -93,7 +93,7 @@ impl World {
             self.checks.is_replacing_purged_pods &= !is_spec_met;
             operator.next_pass = self.now + World::pass_interval(plan.quiet());
         }
-        self.operators[number] = operator;
+        self.operators[index] = operator;
         let pass = Pass { plan, results, crashed, fresh };
         if !crashed && self.outage_caches().is_none() && snapshot.leadership == LeadershipState::Leader {
             self.publish(&snapshot, &pass, has_current_snapshot);
@@ -105,30 +105,30 @@ impl World {
             tally::SAMPLED_REPORTS,
             snapshot.valkey.nodes.values().filter_map(Observed::reported).filter(inferred).count() as u64,
         );
-        self.note_pass(number, &pass);
+        self.note_pass(index, &pass);
         pass
     }
 
     /// Terminates an operator process and returns its replacement.
-    pub(crate) fn restart_operator(&mut self, number: usize, ended: Operator) -> Operator {
-        self.checks.operations.forget(number);
+    pub(crate) fn restart_operator(&mut self, index: usize, old_operator: Operator) -> Operator {
+        self.checks.operations.forget(index);
         self.checks.rounds.busy_at = self.now;
         self.checks.partitions.restarted_at = self.now;
-        self.guards.retain(|(operator, _), _| *operator != number);
-        self.close_fence_connections(number);
+        self.guards.retain(|(operator, _), _| *operator != index);
+        self.close_fence_connections(index);
         Operator {
-            old_snapshots: ended.old_snapshots,
+            old_snapshots: old_operator.old_snapshots,
             next_pass: self.now + 1,
-            has_empty_caches: self.api_outage.is_some() || self.processes[number].frozen_caches.is_some(),
+            has_empty_caches: self.api_outage.is_some() || self.processes[index].frozen_caches.is_some(),
             ..Operator::default()
         }
     }
 
     fn observe(&mut self, operator: &mut Operator) -> (Arc<Snapshot>, bool) {
-        if let Some(seen) = self.observe_without_api(operator) {
+        if let Some(snapshot) = self.observe_without_api(operator) {
             // Later stale reads must not return node reports from before the outage.
             operator.old_snapshots.clear();
-            return (Arc::new(seen), false);
+            return (Arc::new(snapshot), false);
         }
         let fresh = Arc::new(self.snapshot(&operator.applied, &mut operator.history));
         operator.old_snapshots.push_front(Arc::clone(&fresh));
@@ -136,10 +136,10 @@ impl World {
         let snapshot_at_age = |age: usize, old_snapshots: &VecDeque<Arc<Snapshot>>| {
             old_snapshots.get(age.min(old_snapshots.len() - 1)).cloned()
         };
-        if let Some((age, left)) = take_one(&mut self.operator_faults.stale)
+        if let Some((age, passes_left)) = consume_stale_pass(&mut self.operator_faults.stale)
             && let Some(old) = snapshot_at_age(age, &operator.old_snapshots)
         {
-            self.operator_faults.stale = (left > 0).then_some((age, left));
+            self.operator_faults.stale = (passes_left > 0).then_some((age, passes_left));
             self.tally.increment(tally::STALE);
             self.checks.invalidated_at = self.now;
             // A stale cache does not affect the process's own writes or its in-memory state.
@@ -155,34 +155,34 @@ impl World {
             };
             return (Arc::new(old), false);
         }
-        if let Some((age, left)) = take_one(&mut self.operator_faults.stale_pods)
+        if let Some((age, passes_left)) = consume_stale_pass(&mut self.operator_faults.stale_pods)
             && let Some(old) = snapshot_at_age(age, &operator.old_snapshots)
         {
-            self.operator_faults.stale_pods = (left > 0).then_some((age, left));
+            self.operator_faults.stale_pods = (passes_left > 0).then_some((age, passes_left));
             self.tally.increment(tally::STALE_PODS);
             self.checks.invalidated_at = self.now;
             let pods = old.kubernetes.pods.clone();
-            let seen = self.snapshot_with(pods, &operator.applied, &mut operator.history);
-            return (Arc::new(seen), false);
+            let snapshot = self.snapshot_with(pods, &operator.applied, &mut operator.history);
+            return (Arc::new(snapshot), false);
         }
         (fresh, true)
     }
 
     /// Checks that planning is deterministic: the same snapshot yields the same plan, even when
     /// reordered. This doubles the cost of a pass, so only some passes are checked.
-    fn check_determinism(&mut self, snapshot: &Snapshot, attempts: &FailureBackoff, first: &Plan) {
-        let is_backing_off = first.blocked.iter().any(|blocked| blocked.code == BlockReason::BackingOff);
+    fn check_determinism(&mut self, snapshot: &Snapshot, backoff: &FailureBackoff, plan: &Plan) {
+        let is_backing_off = plan.blocked.iter().any(|blocked| blocked.code == BlockReason::BackingOff);
         match self.tally.count(tally::PASSES) % (2 * EXPENSIVE_CHECK_INTERVAL) {
-            0 if self.mutant.plan(snapshot, attempts) != *first => {
+            0 if self.mutant.plan(snapshot, backoff) != *plan => {
                 self.checks.record_violation(self.now, "the same facts gave two plans".to_owned());
             }
             // Skip this during a backoff, because reordering changes the keys that failures and
             // repeated steps are stored under.
-            EXPENSIVE_CHECK_INTERVAL if *attempts == FailureBackoff::default() && !is_backing_off => {
+            EXPENSIVE_CHECK_INTERVAL if *backoff == FailureBackoff::default() && !is_backing_off => {
                 let reversed = with_reversed_uids(snapshot);
-                let again = self.mutant.plan(&reversed, attempts);
+                let reversed_plan = self.mutant.plan(&reversed, backoff);
                 let (original, reordered) =
-                    (without_lane_order(first, snapshot), without_lane_order(&again, &reversed));
+                    (without_lane_order(plan, snapshot), without_lane_order(&reversed_plan, &reversed));
                 if original != reordered {
                     let why = format!(
                         "the same facts in another order gave another plan: {original:#?} {reordered:#?}"
@@ -198,16 +198,16 @@ impl World {
     /// within each lane is preserved.
     fn execute_plan(
         &mut self,
-        (number, has_current_snapshot): (usize, bool),
+        (index, has_current_snapshot): (usize, bool),
         plan: &Plan,
-        facts: &Snapshot,
+        snapshot: &Snapshot,
         operator: &mut Operator,
     ) -> (Vec<StepResult>, bool) {
         let mut lanes: BTreeMap<ExecutionLane, VecDeque<Proposal>> = BTreeMap::new();
         for p in &plan.steps {
             lanes.entry(p.step.lane()).or_default().push_back(p.clone());
         }
-        let mut done: Vec<StepResult> = Vec::new();
+        let mut step_results: Vec<StepResult> = Vec::new();
         let mut steps_until_crash = self.operator_faults.crash_after.filter(|n| *n < plan.steps.len());
         if steps_until_crash.is_some() {
             self.operator_faults.crash_after = None;
@@ -220,23 +220,23 @@ impl World {
         while !lanes.is_empty() {
             let has_priority_lane =
                 lanes.contains_key(&ExecutionLane::Urgent) || lanes.contains_key(&ExecutionLane::First);
-            let at = if has_priority_lane { 0 } else { self.rng.random_range(0..lanes.len()) };
-            let lane = lanes.keys().nth(at).expect("the index should be in range").clone();
+            let lane_index = if has_priority_lane { 0 } else { self.rng.random_range(0..lanes.len()) };
+            let lane = lanes.keys().nth(lane_index).expect("the index should be in range").clone();
             let Some(proposal) = lanes.get_mut(&lane).and_then(VecDeque::pop_front) else {
                 lanes.remove(&lane);
                 continue;
             };
             if steps_until_crash == Some(0) {
                 self.tally.increment(tally::DIED);
-                return (done, true);
+                return (step_results, true);
             }
             steps_until_crash = steps_until_crash.map(|n| n - 1);
             if slow {
                 self.tick();
             }
             self.checks.operations.current_step =
-                Some(StepContext { operator: number, has_current_snapshot, why: proposal.why });
-            let outcome = self.execute(&proposal.step, facts, &mut operator.applied);
+                Some(StepContext { operator: index, has_current_snapshot, why: proposal.why });
+            let outcome = self.execute(&proposal.step, snapshot, &mut operator.applied);
             let ends_lane = outcome != Outcome::Done && !proposal.step.may_fail_alone();
             if matches!(outcome, Outcome::Failed(_)) {
                 operator.failures_until = Some(self.now + ticks(30_000));
@@ -248,15 +248,15 @@ impl World {
             }
             let result = StepResult { proposal, outcome };
             operator.history.record_result(&result, self.moment());
-            done.push(result);
+            step_results.push(result);
             if ends_lane {
                 lanes.remove(&lane);
             }
         }
-        (done, false)
+        (step_results, false)
     }
 }
 
-fn take_one(budget: &mut Option<(usize, usize)>) -> Option<(usize, usize)> {
-    budget.take().map(|(age, passes)| (age, passes.saturating_sub(1)))
+fn consume_stale_pass(fault: &mut Option<(usize, usize)>) -> Option<(usize, usize)> {
+    fault.take().map(|(age, passes)| (age, passes.saturating_sub(1)))
 }

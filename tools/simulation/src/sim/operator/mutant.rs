@@ -26,11 +26,11 @@ pub enum Mutant {
     Protection(&'static str),
 }
 
-const BUDGET: &str = "the budget of disruptions";
-const CHANGES: &str = "changes of roles that are on their way";
+const DISRUPTION_BUDGET: &str = "the budget of disruptions";
+const PENDING_ROLE_CHANGES: &str = "changes of roles that are on their way";
 const BACK_OFF: &str = "the delay after a failure";
 const PAUSE: &str = "the pause";
-const WARNING: &str = "the warning before an upgrade";
+const UPGRADE_WARNING: &str = "the warning before an upgrade";
 
 /// The protection that throttles writes during a fork.
 pub const PACING: &str = "the pacing of writers";
@@ -47,7 +47,7 @@ pub const SIZES: &str = "the measured sizes of slots";
 pub const ROLLBACK: &str = "the rollback of stalled migrations";
 
 /// The limits that can be disabled.
-pub const LIMITS: &[&str] = &[BUDGET, CHANGES, BACK_OFF, PAUSE, WARNING];
+pub const LIMITS: &[&str] = &[DISRUPTION_BUDGET, PENDING_ROLE_CHANGES, BACK_OFF, PAUSE, UPGRADE_WARNING];
 
 /// The executor guards that the simulation runs.
 pub const GUARDS: &[&str] = &[
@@ -88,48 +88,48 @@ pub const GUARDS: &[&str] = &[
 
 impl Mutant {
     /// Returns the plan that this mutant produces.
-    pub fn plan(self, snapshot: &Snapshot, attempts: &FailureBackoff) -> Plan {
-        let plan_for = |s: Snapshot| plan::plan(&s, attempts);
-        let s = || snapshot.clone();
+    pub fn plan(self, snapshot: &Snapshot, backoff: &FailureBackoff) -> Plan {
+        let plan_for = |cloned: Snapshot| plan::plan(&cloned, backoff);
+        let cloned = || snapshot.clone();
         match self {
-            Mutant::Rule(disabled_rule) => plan::plan_with(snapshot, attempts, |rule| rule != disabled_rule),
+            Mutant::Rule(disabled_rule) => plan::plan_with(snapshot, backoff, |rule| rule != disabled_rule),
             Mutant::Limit(BACK_OFF) => plan::plan(snapshot, &FailureBackoff::default()),
-            Mutant::Limit(BUDGET) => {
-                let mut desired = s().desired;
+            Mutant::Limit(DISRUPTION_BUDGET) => {
+                let mut desired = cloned().desired;
                 desired.max_disrupted_shards = u16::MAX;
-                plan_for(Snapshot { desired, ..s() })
+                plan_for(Snapshot { desired, ..cloned() })
             }
-            Mutant::Limit(CHANGES) => {
-                let past = ObservationHistory { role_changes: Vec::new(), ..s().history };
-                plan_for(Snapshot { history: past, ..s() })
+            Mutant::Limit(PENDING_ROLE_CHANGES) => {
+                let edited_history = ObservationHistory { role_changes: Vec::new(), ..cloned().history };
+                plan_for(Snapshot { history: edited_history, ..cloned() })
             }
             Mutant::Limit(PAUSE) => {
-                let mut desired = s().desired;
+                let mut desired = cloned().desired;
                 desired.paused = false;
-                plan_for(Snapshot { desired, ..s() })
+                plan_for(Snapshot { desired, ..cloned() })
             }
-            Mutant::Limit(WARNING) => {
+            Mutant::Limit(UPGRADE_WARNING) => {
                 let status = report(snapshot, &Plan::default(), &[], None).status;
-                let mut warned = s();
+                let mut warned = cloned();
                 warned.recorded.known_faults = recorded_state(&status).known_faults;
                 plan_for(warned)
             }
             Mutant::Protection(SIZES) if snapshot.desired.balance.is_none() => {
-                let mut average = s();
-                Arc::make_mut(&mut average.valkey.sizes.latest).bytes = PerSlot::default();
-                plan_for(average)
+                let mut without_sizes = cloned();
+                Arc::make_mut(&mut without_sizes.valkey.sizes.latest).bytes = PerSlot::default();
+                plan_for(without_sizes)
             }
             Mutant::Protection(ROLLBACK) => {
-                let past = ObservationHistory { stalls: Stalls::default(), ..s().history };
-                plan_for(Snapshot { history: past, ..s() })
+                let edited_history = ObservationHistory { stalls: Stalls::default(), ..cloned().history };
+                plan_for(Snapshot { history: edited_history, ..cloned() })
             }
             Mutant::Protection(DEPOSED) => {
-                let mut forgetful = s();
-                forgetful.history.copies.unresponsive_owners.clear();
-                plan_for(forgetful)
+                let mut without_deposed = cloned();
+                without_deposed.history.copies.unresponsive_owners.clear();
+                plan_for(without_deposed)
             }
             Mutant::None | Mutant::Limit(_) | Mutant::Guard(_) | Mutant::Protection(_) => {
-                plan::plan(snapshot, attempts)
+                plan::plan(snapshot, backoff)
             }
         }
     }

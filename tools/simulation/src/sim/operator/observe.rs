@@ -127,40 +127,40 @@ impl World {
         addresses: &PodAddresses,
         sampler: &mut ReportSampler,
     ) -> BTreeMap<PodUid, Observed<NodeReport>> {
-        let at = running_pods_by_address(pods);
-        let at: BTreeMap<PodUid, (IpAddr, &Pod)> =
-            at.into_iter().map(|(ip, pod)| (pod.uid.clone(), (ip, pod))).collect();
+        let running = running_pods_by_address(pods);
+        let running: BTreeMap<PodUid, (IpAddr, &Pod)> =
+            running.into_iter().map(|(ip, pod)| (pod.uid.clone(), (ip, pod))).collect();
         // Like the real operator, fetch a full report from every node during formation.
         let node_threshold =
             if self.resource.formation_complete { self.sampling.node_threshold } else { usize::MAX };
-        let mut seen = match sampler.first_round(
-            &at.keys().cloned().collect(),
+        let mut observed = match sampler.first_round(
+            &running.keys().cloned().collect(),
             Sampling { node_threshold, ..self.sampling },
             self.moment(),
         ) {
-            None => at.iter().map(|(uid, (ip, _))| (uid.clone(), self.probe(*ip, addresses))).collect(),
+            None => running.iter().map(|(uid, (ip, _))| (uid.clone(), self.probe(*ip, addresses))).collect(),
             Some(first) => {
-                let answers = at.iter().map(|(uid, (ip, _))| {
+                let results = running.iter().map(|(uid, (ip, _))| {
                     (uid.clone(), self.probe_result(*ip, addresses, !first.needs_full_report.contains(uid)))
                 });
-                let answers: BTreeMap<PodUid, ProbeResult> = answers.collect();
+                let results: BTreeMap<PodUid, ProbeResult> = results.collect();
                 let shards = ShardMembership::new(pods.values(), self.resource.desired.copies());
                 let is_long_unreachable =
                     |uid: &PodUid| observations.unreachable_for_ms(uid, self.moment()) >= UNREACHABLE_MS;
-                let second = sampler.second_round(&first, &answers, &shards, is_long_unreachable);
-                let more = second
+                let second = sampler.second_round(&first, &results, &shards, is_long_unreachable);
+                let full_reports = second
                     .needs_full_report
                     .iter()
-                    .map(|uid| (uid.clone(), self.probe_result(at[uid].0, addresses, false)));
-                let more = more.collect();
-                sampler.finish(second, answers, more)
+                    .map(|uid| (uid.clone(), self.probe_result(running[uid].0, addresses, false)));
+                let full_reports = full_reports.collect();
+                sampler.finish(second, results, full_reports)
             }
         };
-        for (uid, seen) in &mut seen {
-            seen.discard_if_other_pod(&at[uid].1.name);
+        for (uid, observed) in &mut observed {
+            observed.discard_if_other_pod(&running[uid].1.name);
         }
-        node::share_equal_peer_lists(seen.values_mut());
-        seen
+        node::share_equal_peer_lists(observed.values_mut());
+        observed
     }
 
     /// Returns a node's summary or full report.
@@ -222,10 +222,10 @@ impl World {
         addresses: &PodAddresses,
     ) -> BTreeMap<NodeId, Observed<NodeReport>> {
         let reports: Vec<&NodeReport> = nodes.values().filter_map(Observed::reported).collect();
-        let known: BTreeSet<&NodeId> = reports.iter().map(|n| &n.id).collect();
+        let pod_node_ids: BTreeSet<&NodeId> = reports.iter().map(|n| &n.id).collect();
         let mut out = BTreeMap::new();
         for (id, peer) in
-            reports.iter().flat_map(|n| n.peers.iter()).filter(|(id, p)| !p.handshake && !known.contains(id))
+            reports.iter().flat_map(|n| n.peers.iter()).filter(|(id, p)| !p.handshake && !pod_node_ids.contains(id))
         {
             let Some(ip) = peer.ip else { continue };
             out.insert(id.clone(), self.probe_by_id(id, ip, addresses));
@@ -237,7 +237,7 @@ impl World {
     fn probe_by_id(&self, id: &NodeId, ip: IpAddr, addresses: &PodAddresses) -> Observed<NodeReport> {
         match self.probe(ip, addresses) {
             Observed::Reported(other) if other.id != *id => Observed::Unreachable(ProbeFailure::Refused),
-            seen => seen,
+            observed => observed,
         }
     }
 
@@ -291,7 +291,7 @@ pub(crate) fn replication_link(node: &Node) -> ReplicationLink {
 
 /// Returns a node's peer list, including its own entry.
 fn peers(node: &Node) -> Peers {
-    let itself = Peer {
+    let own_entry = Peer {
         ip: announced_address_in(&node.config).or(Some(node.ip)),
         announced: None,
         replica_of: node.replica_of.clone(),
@@ -305,7 +305,7 @@ fn peers(node: &Node) -> Peers {
         endpoint: None,
     };
     let others = node.peers.iter().map(|(id, e)| (id.clone(), peer(e)));
-    Peers::shared(Arc::new(others.chain([(node.id.clone(), itself)]).collect()), node.id.clone())
+    Peers::shared(Arc::new(others.chain([(node.id.clone(), own_entry)]).collect()), node.id.clone())
 }
 
 fn peer(e: &crate::sim::valkey::Entry) -> Peer {
@@ -326,6 +326,6 @@ fn peer(e: &crate::sim::valkey::Entry) -> Peer {
 
 /// Returns the replicas that the primary reports as online, including replicas that are still loading.
 fn online_replicas(valkey: &Valkey, primary: &Node) -> BTreeSet<IpAddr> {
-    let copies = valkey.nodes.values().filter(|r| r.repl.partner.as_ref() == Some(&primary.id));
-    copies.filter(|r| r.repl.up || r.repl.loading).map(|r| r.ip).collect()
+    let replicas = valkey.nodes.values().filter(|r| r.repl.partner.as_ref() == Some(&primary.id));
+    replicas.filter(|r| r.repl.up || r.repl.loading).map(|r| r.ip).collect()
 }

@@ -42,8 +42,8 @@ impl World {
             self.guards =
                 std::mem::take(&mut self.guards).into_iter().map(|((n, pod), g)| ((1 - n, pod), g)).collect();
         }
-        for number in count..self.processes.len() {
-            self.close_fence_connections(number);
+        for index in count..self.processes.len() {
+            self.close_fence_connections(index);
         }
         self.operators.resize(count, Operator::default());
         self.processes.resize(count, Process { api_contact_at: self.now, ..Process::default() });
@@ -80,49 +80,49 @@ impl World {
 
     /// Advances all processes by one tick.
     pub(crate) fn run_processes(&mut self) {
-        for number in 0..self.processes.len() {
-            self.acquire_or_renew_lease(number);
-            if self.is_running(&self.processes[number]) {
-                self.renew_fences(number);
-                self.monitor(number);
+        for index in 0..self.processes.len() {
+            self.acquire_or_renew_lease(index);
+            if self.is_running(&self.processes[index]) {
+                self.renew_fences(index);
+                self.monitor(index);
             }
-            self.disarm_on_reset(number);
-            self.run_fences(number);
+            self.disarm_on_reset(index);
+            self.run_fences(index);
         }
     }
 
-    fn acquire_or_renew_lease(&mut self, number: usize) {
+    fn acquire_or_renew_lease(&mut self, index: usize) {
         let is_partitioned =
-            self.processes[number].worker.as_ref().is_some_and(|w| self.valkey.drops_packets(w));
+            self.processes[index].worker.as_ref().is_some_and(|w| self.valkey.drops_packets(w));
         if !is_partitioned {
-            self.processes[number].frozen_caches = None;
-        } else if self.processes[number].frozen_caches.is_none() {
-            self.processes[number].frozen_caches =
+            self.processes[index].frozen_caches = None;
+        } else if self.processes[index].frozen_caches.is_none() {
+            self.processes[index].frozen_caches =
                 Some(self.api_outage.clone().unwrap_or_else(|| self.watch_caches()));
         }
-        let process = &self.processes[number];
+        let process = &self.processes[index];
         if is_partitioned || self.kube.unreachable || !self.is_running(process) {
             return;
         }
-        let others = self.processes.iter().enumerate().filter(|(n, other)| *n != number && !other.is_standby);
+        let others = self.processes.iter().enumerate().filter(|(n, other)| *n != index && !other.is_standby);
         let last_renewal = others.map(|(_, other)| other.api_contact_at).max();
         if process.is_standby
             && self.now >= process.lease_retry_at
             && last_renewal.is_none_or(|at| self.now - at >= ticks(LEASE_DURATION_MS))
         {
-            self.note(&format!("operator {number} becomes the leader"));
-            self.processes[number].is_standby = false;
+            self.note(&format!("operator {index} becomes the leader"));
+            self.processes[index].is_standby = false;
             self.wake();
         } else if !process.is_standby
             && process.worker.is_some()
             && last_renewal.is_some_and(|at| at - process.api_contact_at >= ticks(LEASE_DURATION_MS))
         {
             // The process has lost the Lease, so it exits and restarts as a standby.
-            let ended = std::mem::take(&mut self.operators[number]);
-            self.operators[number] = self.restart_operator(number, ended);
-            self.processes[number].is_standby = true;
+            let old_operator = std::mem::take(&mut self.operators[index]);
+            self.operators[index] = self.restart_operator(index, old_operator);
+            self.processes[index].is_standby = true;
         }
-        self.processes[number].api_contact_at = self.now;
+        self.processes[index].api_contact_at = self.now;
     }
 
     /// Whether a process can query a node, over either a new connection or its monitor's existing
@@ -141,8 +141,8 @@ impl World {
     }
 
     /// Disarms the fences whose connections a firewall has closed.
-    fn disarm_on_reset(&mut self, number: usize) {
-        let (valkey, Process { fences, worker, .. }) = (&self.valkey, &mut self.processes[number]);
+    fn disarm_on_reset(&mut self, index: usize) {
+        let (valkey, Process { fences, worker, .. }) = (&self.valkey, &mut self.processes[index]);
         fences
             .retain(|id, _| valkey.nodes.get(id).is_none_or(|n| !valkey.resets(&n.worker, worker.as_ref())));
     }
@@ -157,16 +157,16 @@ impl World {
 
     /// Closes an exiting process's connections, which disarms its fences. Unreachable nodes do not see
     /// the disconnect, so their fences stay armed.
-    pub(crate) fn close_fence_connections(&mut self, number: usize) {
-        self.processes[number].fence_orders.clear();
-        self.processes[number].contacts.clear();
-        self.processes[number].links.clear();
-        self.disarm_unrequested_fences(number);
+    pub(crate) fn close_fence_connections(&mut self, index: usize) {
+        self.processes[index].fence_orders.clear();
+        self.processes[index].contacts.clear();
+        self.processes[index].links.clear();
+        self.disarm_unrequested_fences(index);
     }
 
     /// Disarms the fences that the process's latest plan no longer requests.
-    pub(crate) fn disarm_unrequested_fences(&mut self, number: usize) {
-        let process = &self.processes[number];
+    pub(crate) fn disarm_unrequested_fences(&mut self, index: usize) {
+        let process = &self.processes[index];
         let should_disarm = |id: &&NodeId| {
             let node = self.valkey.nodes.get(*id);
             node.is_none_or(|n| {
@@ -174,12 +174,12 @@ impl World {
             })
         };
         for id in process.fences.keys().filter(should_disarm).cloned().collect::<Vec<_>>() {
-            self.processes[number].fences.remove(&id);
+            self.processes[index].fences.remove(&id);
         }
     }
 
-    fn renew_fences(&mut self, number: usize) {
-        let process = &self.processes[number];
+    fn renew_fences(&mut self, index: usize) {
+        let process = &self.processes[index];
         let permitted_at = process.planned_without_lease_at.unwrap_or(process.api_contact_at);
         let is_permitted =
             !process.is_standby && (self.now - permitted_at) * TICK_MS <= RENEW_WITHOUT_LEASE_MS;
@@ -201,7 +201,7 @@ impl World {
         }
         for (id, armed) in renewed {
             self.valkey.get_mut(&id).fence_renewed_at = Some(self.now);
-            let old = self.processes[number].fences.insert(id.clone(), armed);
+            let old = self.processes[index].fences.insert(id.clone(), armed);
             if old.is_some_and(|old| self.now - old.renewed_at >= ticks(TRIPS_AFTER_MS.cast_signed())) {
                 self.valkey.get_mut(&id).config.extend(armed.fence.open.settings());
             }
@@ -209,8 +209,8 @@ impl World {
     }
 
     /// Trips the fences that were not renewed in time, and resets tripped fences that have expired.
-    fn run_fences(&mut self, number: usize) {
-        for (id, armed) in &mut self.processes[number].fences {
+    fn run_fences(&mut self, index: usize) {
+        for (id, armed) in &mut self.processes[index].fences {
             let Some(node) = self.valkey.nodes.get_mut(id) else { continue };
             let trips_at = armed.renewed_at + ticks(TRIPS_AFTER_MS.cast_signed());
             if node.is_blocked() && self.now <= trips_at {
@@ -229,24 +229,24 @@ impl World {
         }
     }
 
-    fn monitor(&mut self, number: usize) {
+    fn monitor(&mut self, index: usize) {
         if self.now % ticks(MONITOR_MS) != 0 {
             return;
         }
         let is_waiting =
             |armed: &ArmedFence| self.now - armed.renewed_at < ticks(TRIPS_AFTER_MS.cast_signed());
-        let reached = self.valkey.nodes.values().filter(|node| self.can_query(&self.processes[number], node));
-        let read = reached.map(|node| {
-            let is_armed = self.processes.iter().any(|any| any.fences.get(&node.id).is_some_and(is_waiting));
+        let reachable = self.valkey.nodes.values().filter(|node| self.can_query(&self.processes[index], node));
+        let readings = reachable.map(|node| {
+            let is_armed = self.processes.iter().any(|process| process.fences.get(&node.id).is_some_and(is_waiting));
             // A monitor cannot distinguish a client blocked in `BLPOP` from an armed fence.
             let is_renewed =
                 node.fence_renewed_at.is_some_and(|at| self.now - at < ticks(TRIPS_AFTER_MS.cast_signed()));
             let was_armed = is_armed || (is_renewed && self.valkey.has_blocked_clients);
             (node.uid.clone(), LastContact { was_armed, changes: node.write_history.changes })
         });
-        let read: Vec<_> = read.collect();
-        self.processes[number].links = read.iter().map(|(uid, _)| uid.clone()).collect();
-        self.processes[number].contacts.extend(read);
+        let readings: Vec<_> = readings.collect();
+        self.processes[index].links = readings.iter().map(|(uid, _)| uid.clone()).collect();
+        self.processes[index].contacts.extend(readings);
     }
 
     /// Returns the last monitor reading for each node that the current operator process can no longer

@@ -25,9 +25,9 @@ pub(crate) fn with_reversed_uids(s: &Snapshot) -> Snapshot {
         pod.uid = remap(&pod.uid);
         pod.placement.replaces = pod.placement.replaces.as_ref().map(remap);
     }
-    out.valkey.nodes = s.valkey.nodes.iter().map(|(uid, seen)| (remap(uid), seen.clone())).collect();
-    for seen in out.valkey.nodes.values_mut().chain(out.valkey.podless_nodes.values_mut()) {
-        if let Observed::Reported(node) = seen {
+    out.valkey.nodes = s.valkey.nodes.iter().map(|(uid, observed)| (remap(uid), observed.clone())).collect();
+    for observed in out.valkey.nodes.values_mut().chain(out.valkey.podless_nodes.values_mut()) {
+        if let Observed::Reported(node) = observed {
             unshare_peer_list(node);
             remap_release_marker(node, remap);
         }

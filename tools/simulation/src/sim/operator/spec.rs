@@ -33,20 +33,20 @@ impl World {
 
     /// Returns the current spec or its fallback. The image is the only part of a simulated Pod template
     /// that can be broken.
-    pub(super) fn chosen_spec(&self, past: &ObservationHistory) -> Desired {
+    pub(super) fn chosen_spec(&self, history: &ObservationHistory) -> Desired {
         let mut desired = self.resource.desired.clone();
         let access = &mut desired.access;
         access.has_primary_service = desired.shards == 1 && access.addresses != Some(Addresses::Pod);
         access.has_standalone_clients &= access.has_primary_service;
 
-        let Some(working) = &self.resource.working_image else { return desired };
-        if *working == desired.template.image || desired.purge {
+        let Some(working_image) = &self.resource.working_image else { return desired };
+        if *working_image == desired.template.image || desired.purge {
             return desired;
         }
         desired.source = SpecSource::UntriedTemplate;
-        if past.template_fallback.is_needed(desired.generation) {
+        if history.template_fallback.is_needed(desired.generation) {
             desired.source = SpecSource::PreviousTemplate;
-            desired.template.image.clone_from(working);
+            desired.template.image.clone_from(working_image);
         }
         desired
     }

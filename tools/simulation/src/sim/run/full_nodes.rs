@@ -13,11 +13,11 @@ use crate::sim::state::start::Start;
 pub(super) const FULL_AT: i64 = 120;
 
 /// Value sizes in bytes, each with the overwrites per second that an unthrottled client achieves.
-const VALUES: [(u64, u64); 3] = [(300, 30_000), (10_000, 1500), (100_000, 200)];
+const VALUE_SIZES: [(u64, u64); 3] = [(300, 30_000), (10_000, 1500), (100_000, 200)];
 
 /// Returns a random load.
 pub(super) fn random_load(rng: &mut StdRng) -> Load {
-    let (value_bytes, fastest) = *VALUES.choose(rng).expect("the list should not be empty");
+    let (value_bytes, max_write_rate) = *VALUE_SIZES.choose(rng).expect("the list should not be empty");
     let limit_mib = *[128, 256, 1024].choose(rng).expect("the list should not be empty");
     let is_cache = rng.random_bool(0.5);
     // A full sync normally takes about 2 s. A slow sync outlasts the preStop hook with a short grace
@@ -28,7 +28,7 @@ pub(super) fn random_load(rng: &mut StdRng) -> Load {
         filled_percent: if is_cache { 100 } else { rng.random_range(50..=90) },
         skew_percent: 0,
         value_bytes,
-        writes: *[0, fastest / 2, fastest].choose(rng).expect("the list should not be empty"),
+        writes: *[0, max_write_rate / 2, max_write_rate].choose(rng).expect("the list should not be empty"),
         copy_mib: limit_mib / if is_slow { 16 } else { 3 },
         grace_seconds: if is_slow { 20 } else { 300 },
         is_cache,
@@ -63,9 +63,9 @@ pub(super) fn random_fault(rng: &mut StdRng, start: &Start, at: i64) -> Vec<(Whe
         }
         6 => {
             // The drift gives the operator a step to execute, which triggers the crash.
-            let during = after(rng.random_range(15..60));
+            let mid_rollout = after(rng.random_range(15..60));
             let restart = Action::Image("valkey:10".into());
-            vec![(after(0), restart), (during, Action::CrashOperator(0)), (during, Action::Drift)]
+            vec![(after(0), restart), (mid_rollout, Action::CrashOperator(0)), (mid_rollout, Action::Drift)]
         }
         7 => {
             let shards = if rng.random_bool(0.5) { start.shards + 1 } else { start.shards - 1 };

@@ -32,14 +32,14 @@ pub(super) fn random_events(start: &Start, span: i64) -> Vec<(When, Action)> {
             vec![(at, Action::Image("valkey:10".into())), (halfway, Action::Paused(true))]
         }
     };
-    let (first, drained) = (at + rng.random_range(40..120), rng.random_range(workers));
+    let (evict_at, drained) = (at + rng.random_range(40..120), rng.random_range(workers));
     if rng.random_bool(0.5) {
-        events.push((first, Action::Drain(drained)));
+        events.push((evict_at, Action::Drain(drained)));
     } else {
         let shard = rng.random_range(0..start.shards);
-        events.push((first, Action::Evict(TargetPod::Replica(shard))));
-        events.push((first + rng.random_range(0..40), Action::Evict(TargetPod::Primary(shard))));
+        events.push((evict_at, Action::Evict(TargetPod::Replica(shard))));
+        events.push((evict_at + rng.random_range(0..40), Action::Evict(TargetPod::Primary(shard))));
     }
-    events.push((first + OBSTACLE_TICKS, Action::Uncordon(drained)));
+    events.push((evict_at + OBSTACLE_TICKS, Action::Uncordon(drained)));
     events.into_iter().map(|(tick, action)| (When::At(tick), action)).collect()
 }

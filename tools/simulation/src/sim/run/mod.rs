@@ -117,8 +117,8 @@ fn continue_with(mut world: World, script: &Script) -> RunResult {
             // Keep waiting if more work is coming. A member may be relocated after a quiet minute,
             // which could be right now. A retry backoff or the rebalancing cooldown can also outlast
             // the quiet period.
-            let waits = will_retry(&world, &pass) || world.awaits_round();
-            if (is_busy(&pass) || waits) && world.now - last_event <= timeout {
+            let has_pending_work = will_retry(&world, &pass) || world.awaits_round();
+            if (is_busy(&pass) || has_pending_work) && world.now - last_event <= timeout {
                 quiet_since = world.now;
                 continue;
             }
@@ -143,9 +143,9 @@ fn continue_with(mut world: World, script: &Script) -> RunResult {
 
 fn due_passes(world: &mut World) -> Vec<Pass> {
     let mut passes = Vec::new();
-    for number in 0..world.operators.len() {
-        if world.operators[number].next_pass <= world.now {
-            passes.push(world.pass(number));
+    for index in 0..world.operators.len() {
+        if world.operators[index].next_pass <= world.now {
+            passes.push(world.pass(index));
         }
     }
     passes

@@ -45,22 +45,22 @@ static FAULTS: [TargetedFault; 17] = [
 
 /// Ticks between two faults: before anything reacts, right after the operator's first pass, during its reaction, and
 /// after `repl-timeout`.
-const GAPS: [i64; 4] = [1, AFTER_FIRST_PASS, 15, LONGEST_GAP];
+const GAP_TICKS: [i64; 4] = [1, AFTER_FIRST_PASS, 15, LONGEST_GAP];
 const AFTER_FIRST_PASS: i64 = 2;
 const LONGEST_GAP: i64 = 250;
 
 /// Each fault's duration in seconds. Long enough for both faults to overlap even with the longest gap.
-const SECONDS: i64 = 32;
+const FAULT_SECONDS: i64 = 32;
 
 /// The first fault's duration in seconds when the gap is [`AFTER_FIRST_PASS`]. Its node then recovers
 /// while the second fault is still delaying the operator's reaction.
-const BRIEF_SECONDS: i64 = 3;
+const BRIEF_FAULT_SECONDS: i64 = 3;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct Cluster {
     size: (u16, u16),
     /// Whether a replacement can be scheduled while the old member still runs.
-    has_room: bool,
+    has_spare_capacity: bool,
     mode: &'static str,
 }
 
@@ -80,42 +80,42 @@ pub struct Pair {
 
 impl fmt::Display for Pair {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Cluster { size: (shards, replicas), has_room, mode } = self.cluster;
-        let room = if has_room { "" } else { "-full" };
+        let Cluster { size: (shards, replicas), has_spare_capacity, mode } = self.cluster;
+        let full_suffix = if has_spare_capacity { "" } else { "-full" };
         let [(first, ..), (second, ..)] = self.faults;
-        write!(f, "{shards}x{replicas}{room}/{mode}/{first}/{}.{}/{second}", self.gap / 10, self.gap % 10)
+        write!(f, "{shards}x{replicas}{full_suffix}/{mode}/{first}/{}.{}/{second}", self.gap / 10, self.gap % 10)
     }
 }
 
 impl Pair {
     /// Returns `false` for pairs that are impossible or add little coverage.
     fn is_worth_running(&self) -> bool {
-        let Cluster { size, has_room, mode } = self.cluster;
+        let Cluster { size, has_spare_capacity, mode } = self.cluster;
         let [first, second] = self.faults;
         if first == second && first.1 != Fault::Kill {
             return false;
         }
-        if !has_room && self.gap != LONGEST_GAP {
+        if !has_spare_capacity && self.gap != LONGEST_GAP {
             return false;
         }
         let hits_other_shard =
             self.faults.iter().any(|(.., target_pod)| matches!(target_pod, TargetPod::Primary(1..)));
-        if hits_other_shard && (size != (3, 1) || !has_room) {
+        if hits_other_shard && (size != (3, 1) || !has_spare_capacity) {
             return false;
         }
         let hits_storage =
             self.faults.iter().any(|(_, fault, _)| matches!(fault, Fault::Storage | Fault::Key));
         if !self.cluster.has_journal() {
             let is_searched = size == (1, 1) || (size == (1, 2) && mode == "cache");
-            return is_searched && has_room && !hits_storage && self.gap != AFTER_FIRST_PASS;
+            return is_searched && has_spare_capacity && !hits_storage && self.gap != AFTER_FIRST_PASS;
         }
         match size {
             (_, 0) => {
                 hits_storage
                     && self.faults.iter().all(|(.., target_pod)| matches!(target_pod, TargetPod::Primary(_)))
             }
-            (1, 1) if has_room && mode == "safe" => true,
-            (3, 1) if !has_room => !hits_storage && matches!(first.2, TargetPod::Replica(_)),
+            (1, 1) if has_spare_capacity && mode == "safe" => true,
+            (3, 1) if !has_spare_capacity => !hits_storage && matches!(first.2, TargetPod::Replica(_)),
             _ => !hits_storage,
         }
     }
@@ -138,13 +138,13 @@ const ALWAYS_SAMPLED: [&str; 9] = [
 /// Returns all pairs, shuffled by `seed`, with the always-sampled pairs first.
 pub fn shuffled_pairs(seed: u64) -> Vec<Pair> {
     let mut pairs = Vec::new();
-    for (size, has_room) in
+    for (size, has_spare_capacity) in
         [((1, 0), true), ((1, 1), true), ((1, 1), false), ((1, 2), true), ((3, 1), true), ((3, 1), false)]
     {
-        for cluster in ["safe", "fast", "cache", "unfenced"].map(|mode| Cluster { size, has_room, mode }) {
+        for cluster in ["safe", "fast", "cache", "unfenced"].map(|mode| Cluster { size, has_spare_capacity, mode }) {
             for first in &FAULTS {
                 for second in &FAULTS {
-                    pairs.extend(GAPS.map(|gap| Pair { cluster, faults: [first, second], gap }));
+                    pairs.extend(GAP_TICKS.map(|gap| Pair { cluster, faults: [first, second], gap }));
                 }
             }
         }
@@ -167,20 +167,20 @@ impl PairRunner {
         let mut world = self.settled.entry(pair.cluster).or_insert_with(|| settle(pair.cluster)).clone();
         world.trace = trace;
         let (mut events, second_at) = (Vec::new(), world.now + pair.gap);
-        let first_seconds = if pair.gap == AFTER_FIRST_PASS { BRIEF_SECONDS } else { SECONDS };
-        let times = [(world.now, first_seconds), (second_at, SECONDS)];
+        let first_seconds = if pair.gap == AFTER_FIRST_PASS { BRIEF_FAULT_SECONDS } else { FAULT_SECONDS };
+        let times = [(world.now, first_seconds), (second_at, FAULT_SECONDS)];
         for ((_, fault, target_pod), (at, seconds)) in pair.faults.into_iter().zip(times) {
             let worker = worker_of(&world, target_pod).expect("the target Pod should be running");
             events.extend(fault.events(target_pod.clone(), worker, at, seconds));
         }
-        run_events(world, sorted_with_cleanup(events, second_at + ticks((SECONDS + 5) * 1000)))
+        run_events(world, sorted_with_cleanup(events, second_at + ticks((FAULT_SECONDS + 5) * 1000)))
     }
 }
 
 fn settle(cluster: Cluster) -> World {
-    let Cluster { size: (shards, replicas), has_room, mode } = cluster;
+    let Cluster { size: (shards, replicas), has_spare_capacity, mode } = cluster;
     let mode = if mode == "cache" { "fast" } else { mode };
-    let spread = if has_room { "" } else { "strict" };
+    let spread = if has_spare_capacity { "" } else { "strict" };
     let text = format!("cluster {shards}x{replicas} {spread}\nat 0 failover {mode}");
     let formed = run_script(&text.parse().expect("the script should parse"), Trace::default());
     assert_eq!(formed.failure, None, "{cluster:?} does not form");
@@ -194,7 +194,7 @@ fn settle(cluster: Cluster) -> World {
             [TransferAction::PlaceJournal(primary), TransferAction::BackUpContinuously].map(Action::Transfer),
         );
     }
-    if !has_room {
+    if !has_spare_capacity {
         actions.push(Action::Capacity(third, 0));
     }
     let settled = run_events(world, actions.into_iter().map(|action| (When::At(0), action)).collect());

@@ -70,7 +70,7 @@ pub fn random_script(seed: u64) -> Script {
     }
     events.extend(random_partitions::random_events(&start, span));
     if start.load.is_some() {
-        events = on_full_nodes(&mut load_rng, &start, events, span);
+        events = loaded_run_events(&mut load_rng, &start, events, span);
     } else if load_rng.random_bool(0.1) {
         let primary = TargetPod::Primary(load_rng.random_range(0..shards));
         events
@@ -81,7 +81,7 @@ pub fn random_script(seed: u64) -> Script {
         When::At(tick) => *tick,
         When::Quiet | When::Round(_) => i64::MAX,
     });
-    let last = events.iter().map(|(w, _)| if let When::At(t) = w { *t } else { 0 }).max().unwrap_or(0);
+    let last_tick = events.iter().map(|(w, _)| if let When::At(t) = w { *t } else { 0 }).max().unwrap_or(0);
     let mut cleanup_events = cleanup(&start);
     if events.iter().any(|(_, action)| matches!(action, Action::Canary(_))) {
         cleanup_events.push(Action::Canary(None));
@@ -99,7 +99,7 @@ pub fn random_script(seed: u64) -> Script {
         cleanup_events.push(Action::Shards(shard_counts.fold(shards, u16::max)));
     }
     let mut cleanup = cleanup_events.len();
-    events.extend(cleanup_events.into_iter().map(|a| (When::At(last + 100), a)));
+    events.extend(cleanup_events.into_iter().map(|a| (When::At(last_tick + 100), a)));
     if start.load.is_none() && seed.is_multiple_of(3) {
         events.push((When::Quiet, random_manual_command(&mut StdRng::seed_from_u64(seed ^ 0xAD31), &start)));
         cleanup += 1;
@@ -109,25 +109,25 @@ pub fn random_script(seed: u64) -> Script {
     Script { start, events, survivable_only, cleanup }
 }
 
-/// Returns the events for a run with a load: memory-related faults, plus the `usual` events in half of
+/// Returns the events for a run with a load: memory-related faults, plus the `base_events` events in half of
 /// the runs. All events are delayed until the nodes are full.
-fn on_full_nodes(
+fn loaded_run_events(
     rng: &mut StdRng,
     start: &Start,
-    usual: Vec<(When, Action)>,
+    base_events: Vec<(When, Action)>,
     span: i64,
 ) -> Vec<(When, Action)> {
-    let later = |(when, action)| match when {
+    let delay = |(when, action)| match when {
         When::At(tick) => (When::At(FULL_AT + tick), action),
         When::Quiet | When::Round(_) => (when, action),
     };
-    let mut events = if rng.random_bool(0.5) { usual } else { Vec::new() };
+    let mut events = if rng.random_bool(0.5) { base_events } else { Vec::new() };
     for _ in 0..rng.random_range(1..=3) {
         let at = rng.random_range(0..span);
         events.extend(full_nodes::random_fault(rng, start, at));
     }
     events.extend(hindered_evictions::random_events(start, span));
-    events.into_iter().map(later).collect()
+    events.into_iter().map(delay).collect()
 }
 
 /// Returns a random manual command to run once the cluster has recovered from the faults.
@@ -176,8 +176,8 @@ pub(super) fn operator_network_faults(rng: &mut StdRng, start: &Start, span: i64
     if rng.random_bool(0.15) {
         let at = rng.random_range(0..span);
         let healed_at = at + rng.random_range(5..=300);
-        let all = rng.random_bool(0.3);
-        let hidden = if all { 1..=workers } else { rng.random_range(1..=workers)..=workers };
+        let hides_all = rng.random_bool(0.3);
+        let hidden = if hides_all { 1..=workers } else { rng.random_range(1..=workers)..=workers };
         for w in hidden {
             out.extend([
                 (When::At(at), Action::HideFromOperator(w)),
@@ -233,12 +233,12 @@ fn another_image(start: &Start, at: i64) -> String {
 /// Returns a random fault, and for some kinds the event that clears it.
 pub(super) fn fault(rng: &mut StdRng, start: &Start, at: i64) -> Vec<(When, Action)> {
     let w = rng.random_range(1..=u16::try_from(start.workers).expect("the worker count should fit in u16"));
-    let later = at + rng.random_range(5..=120);
-    let small = rng.random_range(0..6);
-    let with_recovery = |a: Action, b: Action| vec![(When::At(at), a), (When::At(later), b)];
+    let recover_at = at + rng.random_range(5..=120);
+    let small_count = rng.random_range(0..6);
+    let with_recovery = |a: Action, b: Action| vec![(When::At(at), a), (When::At(recover_at), b)];
     let single = |a: Action| vec![(When::At(at), a)];
     match rng.random_range(0..38) {
-        0 | 1 => single(Action::CrashOperator(small)),
+        0 | 1 => single(Action::CrashOperator(small_count)),
         2 => single(Action::StaleSnapshots(rng.random_range(1..12), rng.random_range(1..8))),
         3 => single(Action::StalePods(rng.random_range(1..12), rng.random_range(1..8))),
         4 => single(Action::RejectSteps(rng.random_range(1..6))),
@@ -254,13 +254,13 @@ pub(super) fn fault(rng: &mut StdRng, start: &Start, at: i64) -> Vec<(When, Acti
         17 | 18 => single(Action::Replicas(rng.random_range(0..=3))),
         19 => single(Action::Config("maxmemory-policy".into(), Some("allkeys-lru".into()))),
         20 => {
-            let bad = if rng.random_bool(0.5) { "missing" } else { "crashing" };
-            with_recovery(Action::Image(bad.into()), Action::Image("valkey:9".into()))
+            let bad_image = if rng.random_bool(0.5) { "missing" } else { "crashing" };
+            with_recovery(Action::Image(bad_image.into()), Action::Image("valkey:9".into()))
         }
         24 | 25 => single(Action::Image(another_image(start, at))),
         21 => with_recovery(Action::Paused(true), Action::Paused(false)),
         22 => single(Action::StartForeignNodes),
-        23 if small < 3 => with_recovery(Action::Quota(Some(small)), Action::Quota(None)),
+        23 if small_count < 3 => with_recovery(Action::Quota(Some(small_count)), Action::Quota(None)),
         26..=28 => single(Action::Shards(rng.random_range(1..=6))),
         29 | 30 => with_recovery(Action::PowerOff(w), Action::Boot(w)),
         31 => single(match rng.random_range(0..3) {
@@ -286,22 +286,22 @@ pub(super) fn fault(rng: &mut StdRng, start: &Start, at: i64) -> Vec<(When, Acti
 /// Minimizes a failing script by removing one event at a time, as long as it still fails.
 pub fn shrink_script(script: &Script) -> Script {
     let fails = |s: &Script| run_script(s, Trace::default()).failure.is_some();
-    let mut small = script.clone();
-    let mut again = true;
-    while again {
-        again = false;
-        let mut i = small.events.len() - small.cleanup;
+    let mut shrunk = script.clone();
+    let mut made_progress = true;
+    while made_progress {
+        made_progress = false;
+        let mut i = shrunk.events.len() - shrunk.cleanup;
         while i > 0 {
             i -= 1;
-            let mut fewer = small.clone();
-            fewer.events.remove(i);
-            if fails(&fewer) {
-                small = fewer;
-                again = true;
+            let mut candidate = shrunk.clone();
+            candidate.events.remove(i);
+            if fails(&candidate) {
+                shrunk = candidate;
+                made_progress = true;
             }
         }
     }
-    small
+    shrunk
 }
 
 /// In one run out of five, returns events that switch between Service and Pod addresses or delete

@@ -33,8 +33,8 @@ pub(super) fn random_events(start: &Start, span: i64) -> Vec<(When, Action)> {
     workers.shuffle(rng);
     let (first, second) = (workers[0], workers[1]);
     let at = FORMED_AT + rng.random_range(0..span);
-    let longest = if rng.random_bool(0.5) { 80 } else { 900 };
-    let end = at + rng.random_range(5..=longest);
+    let max_ticks = if rng.random_bool(0.5) { 80 } else { 900 };
+    let end = at + rng.random_range(5..=max_ticks);
     match rng.random_range(0..8) {
         0..=2 => events.extend([(at, Action::PartitionTogether(first, first)), (end, Action::Heal(first))]),
         3 | 4 => {

@@ -44,8 +44,8 @@ pub fn script_with_recovery(seed: u64) -> Script {
     script
 }
 
-fn pick<T: Copy>(rng: &mut StdRng, all: &[T]) -> T {
-    *all.choose(rng).expect("the list should not be empty")
+fn pick<T: Copy>(rng: &mut StdRng, choices: &[T]) -> T {
+    *choices.choose(rng).expect("the list should not be empty")
 }
 
 fn follow_advice(rng: &mut StdRng) -> String {
@@ -72,15 +72,15 @@ fn scaled_cluster_loses_two_shards(rng: &mut StdRng) -> (u16, String) {
 /// Backups and upgrades must proceed despite a stalled slot, and scaling must finish once the oversized
 /// key is deleted.
 fn slot_cannot_finish(rng: &mut StdRng) -> (u16, String) {
-    let (before, after) = pick(rng, &[(1, 2), (2, 1), (2, 3)]);
+    let (old_shards, new_shards) = pick(rng, &[(1, 2), (2, 1), (2, 3)]);
     let slot = written_slots().last().expect("clients should write to some slot");
-    let work = pick(rng, &["back up", "image valkey:10", "restart the operator", "delete primary 0"]);
+    let operation = pick(rng, &["back up", "image valkey:10", "restart the operator", "delete primary 0"]);
     let (at, operator_fault) = (rng.random_range(21..60), operator_fault(rng));
-    let size = pick(rng, &["", "at 19 large slots\n"]);
+    let large_slots_line = pick(rng, &["", "at 19 large slots\n"]);
     let lines = format!(
-        "{size}at 19 large key {slot}\nat 20 shards {after}\n{operator_fault}\nat {at} {work}\nat 180 large key off"
+        "{large_slots_line}at 19 large key {slot}\nat 20 shards {new_shards}\n{operator_fault}\nat {at} {operation}\nat 180 large key off"
     );
-    (before, lines)
+    (old_shards, lines)
 }
 
 /// The data only fits an uneven layout, which the restore must find without user action.
@@ -100,18 +100,18 @@ fn backup_is_too_large(rng: &mut StdRng) -> (u16, String) {
 
 /// A second fault occurs at a random point during the refill.
 fn refill_is_disturbed(rng: &mut StdRng) -> (u16, String) {
-    let (lost, at, operator_fault) =
+    let (lost_shard, at, operator_fault) =
         (rng.random_range(0..3), rng.random_range(300..420), operator_fault(rng));
     let fault = match rng.random_range(0..4) {
         0 => "kill transfers".to_owned(),
         1 => "restart the operator".to_owned(),
-        2 => format!("kill primary {lost}"),
+        2 => format!("kill primary {lost_shard}"),
         _ => format!("kill shard {}", rng.random_range(0..3)),
     };
     (
         3,
         format!(
-            "at 15 back up\nat 30 kill shard {lost}\n{operator_fault}\nat {}.{} {fault}",
+            "at 15 back up\nat 30 kill shard {lost_shard}\n{operator_fault}\nat {}.{} {fault}",
             at / 10,
             at % 10
         ),
@@ -181,6 +181,6 @@ fn replacement_cannot_start(rng: &mut StdRng) -> (u16, String) {
 /// The partition may be shorter or longer than the node timeout, and may coincide with an upgrade.
 fn one_way_partition(rng: &mut StdRng) -> (u16, String) {
     let (from, to) = pick(rng, &[(1, 2), (2, 1), (1, 3), (3, 2)]);
-    let (work, end) = (pick(rng, &["", "at 20 image valkey:10\n"]), rng.random_range(22..45));
-    (3, format!("at 20 cut w{from} to w{to}\n{work}at {end} heal w{from} to w{to}"))
+    let (upgrade_line, end) = (pick(rng, &["", "at 20 image valkey:10\n"]), rng.random_range(22..45));
+    (3, format!("at 20 cut w{from} to w{to}\n{upgrade_line}at {end} heal w{from} to w{to}"))
 }

@@ -13,16 +13,16 @@ use crate::sim::state::start::Start;
 /// a load.
 pub(super) fn random_events(start: &Start, span: i64) -> Vec<(When, Action)> {
     let rng = &mut StdRng::seed_from_u64(start.seed ^ 0xCA7A);
-    let first = if start.load.is_some() { FULL_AT } else { 0 };
+    let earliest = if start.load.is_some() { FULL_AT } else { 0 };
     let mut events = Vec::new();
     if rng.random_ratio(1, 8) {
-        let at = first + rng.random_range(0..span);
+        let at = earliest + rng.random_range(0..span);
         events.push((When::At(at), Action::Canary(Some(rng.random_range(0..=1)))));
         events.push((When::At(at), Action::Image("valkey:11".into())));
         events.push((When::At(at + rng.random_range(1..400)), Action::Canary(Some(rng.random_range(0..=2)))));
     }
     if let Some(load) = start.load.filter(|_| rng.random_bool(0.5)) {
-        let at = first + rng.random_range(0..span);
+        let at = earliest + rng.random_range(0..span);
         let worker =
             rng.random_range(1..=u16::try_from(start.workers).expect("the worker count should fit in u16"));
         events.push((
@@ -30,14 +30,14 @@ pub(super) fn random_events(start: &Start, span: i64) -> Vec<(When, Action)> {
             Action::Resizes(worker, *ResizeOutcome::ALL.choose(rng).expect("the list should not be empty")),
         ));
         events.push((When::At(at), Action::Memory(load.limit_mib * 2)));
-        let next = [
+        let follow_ups = [
             Action::Resizes(worker, ResizeOutcome::Applied),
             Action::Memory(load.limit_mib * 3),
             Action::RestartOperator,
         ];
         events.push((
             When::At(at + rng.random_range(1..400)),
-            next.choose(rng).expect("the list should not be empty").clone(),
+            follow_ups.choose(rng).expect("the list should not be empty").clone(),
         ));
     }
     events

@@ -42,7 +42,7 @@ pub fn script_with_rounds(seed: u64) -> Script {
         if rng.random_bool(0.3) { operator_network_faults(rng, &start, span) } else { Vec::new() };
     for _ in 0..rng.random_range(1..=4) {
         let at = rng.random_range(0..span);
-        faults.extend(if rng.random_bool(0.3) { fault(rng, &start, at) } else { event(rng, &start, at) });
+        faults.extend(if rng.random_bool(0.3) { fault(rng, &start, at) } else { balance_event(rng, &start, at) });
     }
     let tick = |when: When| if let When::At(tick) = when { tick } else { 0 };
     faults.sort_by_key(|(when, _)| tick(*when));
@@ -56,8 +56,8 @@ pub fn script_with_rounds(seed: u64) -> Script {
             Action::Shards(shard_counts.fold(start.shards, u16::max)),
         ]);
     }
-    let (cleanup, last) = (cleanup_events.len(), faults.last().map_or(0, |(when, _)| tick(*when)));
-    faults.extend(cleanup_events.into_iter().map(|action| (When::At(last + 100), action)));
+    let (cleanup, last_tick) = (cleanup_events.len(), faults.last().map_or(0, |(when, _)| tick(*when)));
+    faults.extend(cleanup_events.into_iter().map(|action| (When::At(last_tick + 100), action)));
     let follows_round = span < 100 || rng.random_bool(0.3);
     let shifted = |when| if follows_round { When::Round(tick(when)) } else { When::At(FULL_AT + tick(when)) };
     events.extend(faults.into_iter().map(|(when, action)| (shifted(when), action)));
@@ -70,14 +70,14 @@ pub fn script_with_rounds(seed: u64) -> Script {
 fn balance_removed(rng: &mut StdRng, start: &Start) -> Script {
     let skew_percent = rng.random_range(LARGE_SKEW_PERCENT..=80);
     // Shard 0 owns all the large slots and starts at 85% of its capacity.
-    let first_fill = 8500 / (u64::from(start.shards) * skew_percent + 100 - skew_percent);
+    let initial_fill = 8500 / (u64::from(start.shards) * skew_percent + 100 - skew_percent);
     let load =
-        Load { filled_percent: first_fill, skew_percent, writes: 0, has_old_pods: false, ..random_load(rng) };
+        Load { filled_percent: initial_fill, skew_percent, writes: 0, has_old_pods: false, ..random_load(rng) };
     let start = Start { load: Some(Load { copy_mib: load.limit_mib, ..load }), ..*start };
     let balance = Action::Balance(Some(short_window(Measure::Memory, true)));
     let mut events = vec![
         (When::At(FULL_AT), balance.clone()),
-        (When::Round(300), Action::Fill(rng.random_range(first_fill..=70))),
+        (When::Round(300), Action::Fill(rng.random_range(initial_fill..=70))),
         (When::Round(400), Action::Balance(None)),
     ];
     let at = When::Round(400 + rng.random_range(0..20));
@@ -86,7 +86,7 @@ fn balance_removed(rng: &mut StdRng, start: &Start) -> Script {
         2 if start.replicas > 0 => events.push((at, Action::Delete(TargetPod::Primary(0)))),
         _ => {}
     }
-    let remedy = if rng.random_bool(0.5) { balance } else { Action::Fill(first_fill / 2) };
+    let remedy = if rng.random_bool(0.5) { balance } else { Action::Fill(initial_fill / 2) };
     events.push((When::Round(700), remedy));
     Script { start, events, survivable_only: true, cleanup: 1 }
 }
@@ -136,7 +136,7 @@ fn random_demand(rng: &mut StdRng) -> Demand {
 }
 
 /// Returns a random event that affects rebalancing, sometimes followed by an event that reverts it.
-fn event(rng: &mut StdRng, start: &Start, at: i64) -> Vec<(When, Action)> {
+fn balance_event(rng: &mut StdRng, start: &Start, at: i64) -> Vec<(When, Action)> {
     let primary = TargetPod::Primary(rng.random_range(0..start.shards));
     let (first, second) = match rng.random_range(0..14) {
         0 | 1 => (Action::RestartOperator, None),

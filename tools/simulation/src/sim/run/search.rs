@@ -72,22 +72,22 @@ impl Search {
 
     /// Runs the world to completion without further faults, branching on every possible fault before
     /// each pass.
-    fn explore(&mut self, mut world: World, faults: usize, path: &mut Vec<String>) -> Result<(), Failure> {
+    fn explore(&mut self, mut world: World, depth: usize, path: &mut Vec<String>) -> Result<(), Failure> {
         self.runs += 1;
-        let last = faults + 1 == self.seen.len();
-        let (began, mut quiet_since, mut chain) = (world.now, world.now, Vec::new());
+        let is_max_depth = depth + 1 == self.seen.len();
+        let (began, mut quiet_since, mut visited) = (world.now, world.now, Vec::new());
         loop {
             let state = world.state_hash();
             world.rng = StdRng::seed_from_u64(state);
-            let known = self.seen[..=faults].iter().any(|seen| seen.contains(&state));
-            if known && self.converging.contains(&state) {
+            let is_seen = self.seen[..=depth].iter().any(|seen| seen.contains(&state));
+            if is_seen && self.converging.contains(&state) {
                 break;
             }
-            chain.push(state);
-            if !known && self.states() < self.max_states {
-                self.seen[faults].insert(state);
-                if !last {
-                    self.branch(&world, faults, path)?;
+            visited.push(state);
+            if !is_seen && self.states() < self.max_states {
+                self.seen[depth].insert(state);
+                if !is_max_depth {
+                    self.branch(&world, depth, path)?;
                 }
             }
             if world.step() {
@@ -108,16 +108,16 @@ impl Search {
                 return fail("the end is not reached".to_owned());
             }
         }
-        self.converging.extend(chain);
+        self.converging.extend(visited);
         Ok(())
     }
 
-    fn branch(&mut self, world: &World, faults: usize, path: &mut Vec<String>) -> Result<(), Failure> {
+    fn branch(&mut self, world: &World, depth: usize, path: &mut Vec<String>) -> Result<(), Failure> {
         for action in (self.faults)(world) {
             let mut child = world.clone();
             child.apply_action(&action, false);
             path.push(format!("at {}.{} {action}", world.now / 10, world.now % 10));
-            self.explore(child, faults + 1, path)?;
+            self.explore(child, depth + 1, path)?;
             path.pop();
         }
         Ok(())

@@ -82,13 +82,13 @@ impl<'w> Canonicalizer<'w> {
             self.node(node);
         }
         for t in &self.w.valkey.migrations {
-            let ends = (self.id(&t.source), self.id(&t.target));
+            let endpoints = (self.id(&t.source), self.id(&t.target));
             let times = (self.ago(t.ends_at), self.ago(t.moved_at));
-            let _ = write!(self.out, "job {ends:?} {} {:?} {times:?};", t.slots, t.state);
+            let _ = write!(self.out, "job {endpoints:?} {} {:?} {times:?};", t.slots, t.state);
         }
         self.operators();
-        let watch = (&self.w.checks.abandoned, self.w.clients.writing, &self.w.operator_faults);
-        let _ = write!(self.out, "{watch:?}");
+        let other_state = (&self.w.checks.abandoned, self.w.clients.writing, &self.w.operator_faults);
+        let _ = write!(self.out, "{other_state:?}");
         self.out
     }
 
@@ -112,17 +112,17 @@ impl<'w> Canonicalizer<'w> {
     fn machines(&mut self) {
         let (now, kube) = (self.w.now, &self.w.kube);
         for w in kube.workers.values() {
-            let lost = w.worker.unreachable_since.map(|m| self.ago(m.0 / crate::sim::TICK_MS));
-            let away = w.offline_since.map(|t| self.ago(t));
+            let unreachable_for = w.worker.unreachable_since.map(|m| self.ago(m.0 / crate::sim::TICK_MS));
+            let offline_for = w.offline_since.map(|t| self.ago(t));
             let fields =
                 (w.worker.schedulable, w.worker.draining, w.worker.out_of_service, w.capacity, w.powered_off);
             let shutdown_state = w.shutdown.map(|s| ((s.off_at - now).max(0), s.boots));
-            let _ = write!(self.out, "{fields:?}{lost:?}{away:?}{shutdown_state:?}|");
+            let _ = write!(self.out, "{fields:?}{unreachable_for:?}{offline_for:?}{shutdown_state:?}|");
         }
         for o in kube.pods.values() {
             let p = &o.pod;
-            let due = [o.starts_at, o.stops_at, o.gone_at].map(|t| t.map(|t| (t - now).max(0)));
-            let since =
+            let due_in = [o.starts_at, o.stops_at, o.gone_at].map(|t| t.map(|t| (t - now).max(0)));
+            let ages =
                 [Some(p.created.0 / crate::sim::TICK_MS), o.started_at].map(|t| t.map(|t| self.ago(t)));
             let ip = p.ip.and_then(|ip| self.ips.get(&ip).copied());
             let process = o.process.as_ref().map(|id| self.id(id));
@@ -140,16 +140,16 @@ impl<'w> Canonicalizer<'w> {
             );
             let _ = write!(
                 self.out,
-                "{fields:?}{}{due:?}{since:?}{ip:?}{process:?}{:?}|",
+                "{fields:?}{}{due_in:?}{ages:?}{ip:?}{process:?}{:?}|",
                 p.revision, o.preferred_worker
             );
         }
         let unreachable = (&self.w.valkey.partitioned, &self.w.valkey.hidden_from_operator, kube.unreachable);
         let _ = write!(self.out, "{:?}{unreachable:?}", kube.drifted);
         // The address of the next Pod matters, because a peer list may still contain it.
-        let next = kube.free_addresses().map(|ip| self.ips.get(&ip).copied()).collect::<Vec<_>>();
+        let next_ips = kube.free_addresses().map(|ip| self.ips.get(&ip).copied()).collect::<Vec<_>>();
         if kube.reuse_addresses {
-            let _ = write!(self.out, "{next:?}");
+            let _ = write!(self.out, "{next_ips:?}");
         }
     }
 
@@ -157,8 +157,8 @@ impl<'w> Canonicalizer<'w> {
         for (target, service) in &self.w.services.all {
             let route = service.route.as_ref();
             let holder = route.and_then(|route| route.holder.as_ref()).map(|holder| self.id(&holder.node));
-            let ends = (route.map(|route| route.to), service.selected(self.w.now));
-            let _ = write!(self.out, "{target:?}{ends:?}{holder:?}|");
+            let endpoints = (route.map(|route| route.to), service.selected(self.w.now));
+            let _ = write!(self.out, "{target:?}{endpoints:?}{holder:?}|");
         }
     }
 
@@ -167,7 +167,7 @@ impl<'w> Canonicalizer<'w> {
         let pod = self.w.kube.pods.values().find(|o| o.pod.uid == n.uid).map(|o| &o.pod.name);
         let epoch = |e: u64| self.epochs.get(&e).copied();
         let epochs = (epoch(n.epoch), epoch(n.current_epoch), epoch(n.last_vote));
-        let own = (
+        let identity = (
             self.id(&n.id),
             n.cluster,
             pod,
@@ -177,15 +177,15 @@ impl<'w> Canonicalizer<'w> {
         );
         let open: Vec<_> = n.open_slots.iter().map(|(s, (out, id))| (s, out, self.id(id))).collect();
         // A `CLUSTER FORGET` ban only matters for IDs that gossip could still reintroduce.
-        let alive = |id: &&NodeId| self.ids.contains_key(id);
+        let is_known = |id: &&NodeId| self.ids.contains_key(id);
         let banned: Vec<_> =
-            n.banned.iter().filter(|(id, _)| alive(id)).map(|(id, t)| (self.id(id), t - now)).collect();
-        let (r, voted) = (&n.repl, n.election_at.map(|t| t - now));
+            n.banned.iter().filter(|(id, _)| is_known(id)).map(|(id, t)| (self.id(id), t - now)).collect();
+        let (r, election_in) = (&n.repl, n.election_at.map(|t| t - now));
         let partner = r.partner.as_ref().map(|id| self.id(id));
         let link = (partner, r.up, r.sync_until.map(|t| t - now), r.loading, r.synced, r.is_full);
-        let down = if r.up { 0 } else { self.ago(r.down_since) };
-        let times = (self.ago(n.started).min(30), self.ago(n.minority_at).min(60), down, voted);
-        let dies = n.dies_at.map(|(t, cause)| ((t - now).min(MAX_AGE_TICKS), cause));
+        let down_for = if r.up { 0 } else { self.ago(r.down_since) };
+        let times = (self.ago(n.started).min(30), self.ago(n.minority_at).min(60), down_for, election_in);
+        let dies_in = n.dies_at.map(|(t, cause)| ((t - now).min(MAX_AGE_TICKS), cause));
         let same_lineage: Vec<usize> = self
             .w
             .valkey
@@ -195,12 +195,12 @@ impl<'w> Canonicalizer<'w> {
             .filter(|(_, o)| o.lineage == n.lineage)
             .map(|(i, _)| i)
             .collect();
-        let behind: Vec<(u16, bool)> =
-            n.data.iter().map(|(slot, v)| (*slot, self.best(*slot) == *v)).collect();
+        let is_up_to_date: Vec<(u16, bool)> =
+            n.data.iter().map(|(slot, v)| (*slot, self.highest_counter(*slot) == *v)).collect();
         let view: Vec<String> = n.peers.iter().map(|(id, e)| self.entry(id, e)).collect();
         let _ = write!(
             self.out,
-            "{own:?}{}{open:?}{epochs:?}{banned:?}{link:?}{times:?}{dies:?}{same_lineage:?}{behind:?}{}{}{:?}{view:?}|",
+            "{identity:?}{}{open:?}{epochs:?}{banned:?}{link:?}{times:?}{dies_in:?}{same_lineage:?}{is_up_to_date:?}{}{}{:?}{view:?}|",
             n.slots, n.state_ok, n.replication_enabled, n.config
         );
     }
@@ -214,18 +214,18 @@ impl<'w> Canonicalizer<'w> {
             if e.failed { self.ago(e.failed_at).min(60) } else { 0 },
         );
         let reports: Vec<_> = e.reports.iter().map(|(by, t)| (self.id(by), self.ago(*t).min(60))).collect();
-        let of = e.replica_of.as_ref().map(|id| self.id(id));
+        let primary = e.replica_of.as_ref().map(|id| self.id(id));
         format!(
-            "{}{ip:?}{of:?}{}{:?}{flags:?}{times:?}{reports:?}",
+            "{}{ip:?}{primary:?}{}{:?}{flags:?}{times:?}{reports:?}",
             self.id(id),
             e.slots,
             self.epochs.get(&e.epoch)
         )
     }
 
-    fn best(&self, slot: u16) -> u64 {
-        let ours = self.w.valkey.nodes.values().filter(|n| n.cluster == 0);
-        ours.filter_map(|n| n.data.get(&slot).copied()).max().unwrap_or(0)
+    fn highest_counter(&self, slot: u16) -> u64 {
+        let cluster_nodes = self.w.valkey.nodes.values().filter(|n| n.cluster == 0);
+        cluster_nodes.filter_map(|n| n.data.get(&slot).copied()).max().unwrap_or(0)
     }
 
     fn operators(&mut self) {
@@ -239,17 +239,17 @@ impl<'w> Canonicalizer<'w> {
             let changes: Vec<_> = changes.collect();
             let synced: Vec<_> = p.synced.iter().map(|(id, s)| (self.id(id), self.id(&s.primary))).collect();
             let max_age_ms = MAX_AGE_TICKS * crate::sim::TICK_MS;
-            let silent: Vec<_> =
+            let unreachable_for: Vec<_> =
                 p.unreachable_since.values().map(|t| moment.since(*t).min(max_age_ms)).collect();
-            let missing = p.primary_missing_since.map(|t| moment.since(t).min(max_age_ms));
+            let primary_missing_for = p.primary_missing_since.map(|t| moment.since(t).min(max_age_ms));
             let applied: Vec<_> = o.applied.iter().map(|((id, key), v)| (self.id(id), key, v)).collect();
-            let failures = o.failures_until.map_or(0, |t| (t - now).max(0));
-            let tried = if failures > 0 { format!("{:?}", o.history.failures) } else { String::new() };
-            let next = o.next_pass - now;
+            let backoff_ticks = o.failures_until.map_or(0, |t| (t - now).max(0));
+            let backoff_state = if backoff_ticks > 0 { format!("{:?}", o.history.failures) } else { String::new() };
+            let next_pass_in = o.next_pass - now;
             let deposed: Vec<_> = p.copies.unresponsive_owners.iter().map(|id| self.id(id)).collect();
             let _ = write!(
                 self.out,
-                "op {next}{deposed:?}{changes:?}{synced:?}{silent:?}{missing:?}{applied:?}{failures}{tried}|"
+                "op {next_pass_in}{deposed:?}{changes:?}{synced:?}{unreachable_for:?}{primary_missing_for:?}{applied:?}{backoff_ticks}{backoff_state}|"
             );
         }
     }

@@ -71,10 +71,10 @@ impl World {
         let part = std::mem::take(&mut self.trace.part);
         let counted =
             COUNTED_STEPS.iter().filter_map(|kind| Some(format!("{} {kind:?}", part.steps.get(kind)?)));
-        let named =
+        let listed =
             LISTED_STEPS.iter().filter(|kind| part.steps.contains_key(kind)).map(|kind| format!("{kind:?}"));
         let lines = [
-            ("steps", counted.chain(named).collect()),
+            ("steps", counted.chain(listed).collect()),
             ("refused", Vec::from_iter(part.refusals)),
             ("warnings", Vec::from_iter(part.warnings)),
             ("remedies", part.remedies),
@@ -82,8 +82,8 @@ impl World {
             ("shards", self.describe_shards()),
         ];
         let mut out = String::new();
-        for (name, words) in lines.iter().filter(|(_, words)| !words.is_empty()) {
-            let _ = writeln!(out, "  {name}: {}", words.join(", "));
+        for (name, items) in lines.iter().filter(|(_, items)| !items.is_empty()) {
+            let _ = writeln!(out, "  {name}: {}", items.join(", "));
         }
         let _ = match next {
             Some(title) => writeln!(out, "{title}"),
@@ -117,8 +117,8 @@ impl World {
             (&self.clients.purged_slots, "as the spec asks"),
         ];
         let losses = losses.iter().filter(|(slots, _)| !slots.is_empty());
-        let words: Vec<String> =
+        let descriptions: Vec<String> =
             losses.map(|(slots, why)| format!("{} counters {why}", slots.len())).collect();
-        if words.is_empty() { "nothing".to_owned() } else { words.join(", ") }
+        if descriptions.is_empty() { "nothing".to_owned() } else { descriptions.join(", ") }
     }
 }

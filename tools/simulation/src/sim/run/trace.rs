@@ -9,9 +9,9 @@ use crate::sim::world::World;
 
 impl World {
     /// Logs a user action or an event in the environment.
-    pub fn note(&mut self, what: &str) {
+    pub fn note(&mut self, message: &str) {
         if self.trace.on {
-            let line = format!("{:>6} s  ** {what}\n", self.seconds());
+            let line = format!("{:>6} s  ** {message}\n", self.seconds());
             self.trace.text.push_str(&line);
         }
     }
@@ -21,12 +21,12 @@ impl World {
     }
 
     /// Logs a pass, if it differs from the previous one.
-    pub(crate) fn note_pass(&mut self, number: usize, pass: &Pass) {
+    pub(crate) fn note_pass(&mut self, index: usize, pass: &Pass) {
         if !self.trace.on {
             return;
         }
         self.summarise_pass(pass);
-        let text = self.pass_text(number, pass);
+        let text = self.pass_text(index, pass);
         if text == self.trace.last_pass && pass.results.is_empty() {
             return;
         }
@@ -42,12 +42,12 @@ impl World {
         (self.trace.last_state, self.trace.last_pass) = (state, text);
     }
 
-    fn pass_text(&self, number: usize, pass: &Pass) -> String {
+    fn pass_text(&self, index: usize, pass: &Pass) -> String {
         let mut out = String::new();
-        let prefix = if self.operators.len() > 1 { format!("[{}] ", number + 1) } else { String::new() };
-        let old = if pass.fresh { "" } else { "(old facts) " };
+        let prefix = if self.operators.len() > 1 { format!("[{}] ", index + 1) } else { String::new() };
+        let stale_prefix = if pass.fresh { "" } else { "(old facts) " };
         for StepResult { proposal: p, outcome } in &pass.results {
-            let _ = write!(out, "          {prefix}{old}{} | {}: {}", p.step, p.why, p.note);
+            let _ = write!(out, "          {prefix}{stale_prefix}{} | {}: {}", p.step, p.why, p.note);
             let _ = match outcome {
                 Outcome::Done => writeln!(out),
                 Outcome::Stale(why) => writeln!(out, " -> stale: {why}"),
@@ -75,16 +75,16 @@ impl World {
         for object in self.kube.pods.values() {
             let pod = &object.pod;
             let worker = pod.worker.as_ref().map_or("?", |w| w.as_str());
-            let mut word = format!("{}@{worker} ", pod.index);
+            let mut text = format!("{}@{worker} ", pod.index);
             match pod.phase {
-                Phase::Pending => word.push_str("pending"),
-                Phase::Finished { .. } => word.push_str("ended"),
-                Phase::Running => word.push_str(&self.node_text(&pod.name)),
+                Phase::Pending => text.push_str("pending"),
+                Phase::Finished { .. } => text.push_str("ended"),
+                Phase::Running => text.push_str(&self.node_text(&pod.name)),
             }
             if object.is_leaving() {
-                word.push_str(" leaving");
+                text.push_str(" leaving");
             }
-            shards.entry(pod.shard.0).or_default().push(word);
+            shards.entry(pod.shard.0).or_default().push(text);
         }
         if shards.is_empty() {
             return "no Pods".to_owned();
@@ -95,7 +95,7 @@ impl World {
 
     fn node_text(&self, name: &valkey_cluster_operator::model::PodName) -> String {
         let Some(node) = self.process(name) else { return "gone".to_owned() };
-        let mut word = match &node.replica_of {
+        let mut text = match &node.replica_of {
             None if node.slots.is_empty() => "empty".to_owned(),
             None => format!("PRIMARY {}", node.slots),
             Some(_) if node.repl.up => "replica".to_owned(),
@@ -104,12 +104,12 @@ impl World {
             Some(_) => "unlinked".to_owned(),
         };
         if !node.replication_enabled {
-            word.push_str(" fenced");
+            text.push_str(" fenced");
         }
         if node.is_retiring() {
-            word.push_str(" retired");
+            text.push_str(" retired");
         }
-        let _ = write!(word, " {}", node.id);
-        word
+        let _ = write!(text, " {}", node.id);
+        text
     }
 }

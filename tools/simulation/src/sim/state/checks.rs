@@ -126,8 +126,8 @@ impl CheckState {
         self.deleted.insert(uid);
     }
 
-    pub(crate) fn count_hand_over(&mut self, done: bool) {
-        if done {
+    pub(crate) fn count_hand_over(&mut self, succeeded: bool) {
+        if succeeded {
             self.hand_overs.0 += 1;
         } else {
             self.hand_overs.1 += 1;

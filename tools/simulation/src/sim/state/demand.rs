@@ -67,7 +67,7 @@ pub(crate) struct Counters {
     /// The baseline: the work accumulated by a slot that was always owned and never hot.
     baseline: u64,
     /// The owned slots, with the value of `baseline` when they were acquired.
-    arrivals: Vec<(Slots, u64)>,
+    acquisitions: Vec<(Slots, u64)>,
     /// The work above the baseline in slots that are or were hot.
     hot: BTreeMap<u16, u64>,
     owned: Slots,
@@ -79,9 +79,9 @@ impl Counters {
         if self.owned == *owned {
             return;
         }
-        self.arrivals.iter_mut().for_each(|(slots, _)| *slots = slots.and(owned));
-        self.arrivals.push((owned.minus(&self.owned), self.baseline));
-        self.arrivals.retain(|(slots, _)| !slots.is_empty());
+        self.acquisitions.iter_mut().for_each(|(slots, _)| *slots = slots.and(owned));
+        self.acquisitions.push((owned.minus(&self.owned), self.baseline));
+        self.acquisitions.retain(|(slots, _)| !slots.is_empty());
         self.hot.retain(|slot, _| owned.contains(*slot));
         self.owned = owned.clone();
     }
@@ -99,7 +99,7 @@ impl Counters {
 
     /// Returns the work in a slot.
     pub(crate) fn of(&self, slot: u16) -> u64 {
-        let arrival = self.arrivals.iter().find(|(slots, _)| slots.contains(slot));
-        arrival.map_or(0, |(_, before)| self.baseline - before + self.hot.get(&slot).copied().unwrap_or(0))
+        let acquisition = self.acquisitions.iter().find(|(slots, _)| slots.contains(slot));
+        acquisition.map_or(0, |(_, baseline_at_start)| self.baseline - baseline_at_start + self.hot.get(&slot).copied().unwrap_or(0))
     }
 }

@@ -60,15 +60,15 @@ impl Load {
     /// Returns a weight proportional to the amount of data in these slots.
     pub(crate) fn data_share(self, slots: &Slots) -> u64 {
         let large_slots_in = |r: &SlotRange| (r.last + 1).min(LARGE_SLOTS).saturating_sub(r.first);
-        let large = u64::from(slots.ranges().iter().map(large_slots_in).sum::<u16>());
-        large * self.data_share_of_slot(0)
-            + (u64::from(slots.len()) - large) * self.data_share_of_slot(LARGE_SLOTS)
+        let large_count = u64::from(slots.ranges().iter().map(large_slots_in).sum::<u16>());
+        large_count * self.data_share_of_slot(0)
+            + (u64::from(slots.len()) - large_count) * self.data_share_of_slot(LARGE_SLOTS)
     }
 
     /// Returns the weight of a single slot.
     pub(crate) fn data_share_of_slot(self, slot: u16) -> u64 {
-        let more = if slot < LARGE_SLOTS { self.skew_percent * u64::from(SLOTS) } else { 0 };
-        (100 - self.skew_percent) * u64::from(LARGE_SLOTS) + more
+        let skew_weight = if slot < LARGE_SLOTS { self.skew_percent * u64::from(SLOTS) } else { 0 };
+        (100 - self.skew_percent) * u64::from(LARGE_SLOTS) + skew_weight
     }
 
     /// Returns the milliseconds needed to transfer `bytes`.

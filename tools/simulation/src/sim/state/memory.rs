@@ -62,7 +62,7 @@ impl Stream {
 
     /// Returns the bytes buffered for the slowest replica. All replicas share one buffer.
     pub(crate) fn unsent_bytes(&self) -> u64 {
-        self.replica_links.values().map(|feed| self.at.offset.saturating_sub(feed.sent)).max().unwrap_or(0)
+        self.replica_links.values().map(|link| self.at.offset.saturating_sub(link.sent)).max().unwrap_or(0)
     }
 }
 

@@ -17,8 +17,8 @@ pub(crate) struct SystemSecret {
     fulfilled: u64,
 }
 
-fn digest(user: &str, number: u64) -> String {
-    format!("{user}{number}")
+fn digest(user: &str, generation: u64) -> String {
+    format!("{user}{generation}")
 }
 
 impl SystemSecret {
@@ -49,11 +49,11 @@ impl SystemSecret {
 
     /// Whether the operator can log in to a node with these users.
     pub(crate) fn can_log_in(&self, users: &AclList) -> bool {
-        let keys = [Some(self.current), self.former].into_iter().flatten();
-        let known: Vec<String> = keys.map(|n| digest("operator", n)).collect();
+        let generations = [Some(self.current), self.former].into_iter().flatten();
+        let digests: Vec<String> = generations.map(|n| digest("operator", n)).collect();
         users
             .get(OPERATOR_USER)
-            .is_some_and(|line| password_digests(line).any(|p| known.iter().any(|k| k == p)))
+            .is_some_and(|line| password_digests(line).any(|p| digests.iter().any(|k| k == p)))
     }
 }
 

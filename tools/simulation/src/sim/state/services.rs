@@ -53,7 +53,7 @@ impl Service {
     /// Returns the Pod that kube-proxy routes connections to. Updates take one to four ticks to
     /// propagate.
     pub(crate) fn selected(&self, now: i64) -> Option<(Shard, u16)> {
-        let is_known = now > self.changed_at + i64::from(self.version % 4);
-        if is_known { self.route.as_ref().map(|route| route.to) } else { self.former }
+        let has_propagated = now > self.changed_at + i64::from(self.version % 4);
+        if has_propagated { self.route.as_ref().map(|route| route.to) } else { self.former }
     }
 }

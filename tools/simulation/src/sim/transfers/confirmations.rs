@@ -15,11 +15,11 @@ impl World {
     /// Returns a primary's replica information as the journal would read it.
     pub(super) fn replicas_of(&self, primary: &Node) -> Replicas {
         let timeout = ticks(i64::from(REPLICATION_TIMEOUT_S) * 1000);
-        let online = primary.acknowledged.values().filter(|last| self.now - last.at < timeout);
+        let online = primary.acknowledged.values().filter(|ack| self.now - ack.at < timeout);
         let lag_s = |at: i64| ((self.now - at) * TICK_MS / 1000).unsigned_abs();
         Replicas {
             online: online
-                .map(|last| Replica { ip: last.ip, offset: last.offset, lag_s: lag_s(last.at) })
+                .map(|ack| Replica { ip: ack.ip, offset: ack.offset, lag_s: lag_s(ack.at) })
                 .collect(),
             listed: primary.peers.values().filter(|e| e.replica_of.as_ref() == Some(&primary.id)).count(),
             terms: ConfirmationPolicy::in_settings(&primary.config),

@@ -22,10 +22,10 @@ use crate::sim::world::World;
 impl Node {
     /// Whether its clients get `NOPERM` for every key, because the operator has closed its shard.
     pub(crate) fn is_closed(&self) -> bool {
-        let has_keys = |line: &String| line.split(' ').any(|rule| rule == "~*");
+        let allows_all_keys = |line: &String| line.split(' ').any(|rule| rule == "~*");
         let default = self.users.get("default");
         let is_rewinding = default.is_some_and(|line| line.contains("-scan"));
-        (is_rewinding || self.users.contains_key(RESTORE_USER)) && !default.is_some_and(has_keys)
+        (is_rewinding || self.users.contains_key(RESTORE_USER)) && !default.is_some_and(allows_all_keys)
     }
 }
 
@@ -34,20 +34,20 @@ impl World {
     fn primaries_for(&self, task: &Task) -> Result<Vec<&Node>, String> {
         let serves =
             |node: &&Node| node.cluster == 0 && node.owns_slots() && !self.valkey.is_out_of_contact(node);
-        let mut all: Vec<&Node> = self
+        let mut primaries: Vec<&Node> = self
             .valkey
             .nodes
             .values()
             .filter(serves)
             .filter(|node| node.slots.overlaps(&task.slots))
             .collect();
-        all.sort_by_key(|node| node.slots.iter().next());
-        let owned = all.iter().fold(Slots::none(), |owned, node| owned.or(&node.slots));
-        let claims: usize = all.iter().map(|node| usize::from(node.slots.len())).sum();
-        if owned != task.slots || claims != usize::from(owned.len()) {
+        primaries.sort_by_key(|node| node.slots.iter().next());
+        let owned = primaries.iter().fold(Slots::none(), |owned, node| owned.or(&node.slots));
+        let claimed_count: usize = primaries.iter().map(|node| usize::from(node.slots.len())).sum();
+        if owned != task.slots || claimed_count != usize::from(owned.len()) {
             return Err("the primaries that respond have other slots than the task".to_owned());
         }
-        Ok(all)
+        Ok(primaries)
     }
 
     /// Returns the counters of half-migrated slots that have already reached the target. Fails if
@@ -57,10 +57,10 @@ impl World {
         for node in primaries {
             for (slot, (is_source, other)) in &node.open_slots {
                 let expected = (!is_source, node.id.clone());
-                let agrees =
-                    |end: &&Node| end.replica_of.is_none() && end.open_slots.get(slot) == Some(&expected);
-                let end = self.valkey.nodes.get(other).filter(agrees).ok_or("slots are moving")?;
-                counters.extend(end.data.get(slot).filter(|_| *is_source).map(|counter| (*slot, *counter)));
+                let has_matching_state =
+                    |peer: &&Node| peer.replica_of.is_none() && peer.open_slots.get(slot) == Some(&expected);
+                let peer = self.valkey.nodes.get(other).filter(has_matching_state).ok_or("slots are moving")?;
+                counters.extend(peer.data.get(slot).filter(|_| *is_source).map(|counter| (*slot, *counter)));
             }
         }
         Ok(counters)
@@ -71,10 +71,10 @@ impl World {
         let mut counters = self.migrated_counters(&primaries)?;
         counters.extend(primaries.iter().flat_map(|node| node.data.clone()));
         let sizes = primaries.iter().flat_map(|node| {
-            let all = load.data_share(&node.slots);
+            let total_share = load.data_share(&node.slots);
             node.slots
                 .iter()
-                .map(move |slot| (slot, mul_div(node.memory.data, load.data_share_of_slot(slot), all)))
+                .map(move |slot| (slot, mul_div(node.memory.data, load.data_share_of_slot(slot), total_share)))
         });
         let backup = Backup {
             counters: counters.into_iter().collect(),
@@ -127,9 +127,9 @@ impl World {
             SourceData { bytes: backup.bytes.clone(), shards: backup.shards.clone(), largest_value: 0 };
         match choose_layout(task, &current_layout, maxmemory.unwrap_or(0), &data) {
             LayoutChoice::Keep => self.flush_primaries(&ids),
-            LayoutChoice::Change(division) => {
+            LayoutChoice::Change(layout) => {
                 self.flush_primaries(&ids);
-                return Ok(TransferResult::NeedsLayout(division));
+                return Ok(TransferResult::NeedsLayout(layout));
             }
             LayoutChoice::TooLarge(why) => {
                 return Err(self.resource.suggestions.record_error(&why, why.remedies()));
@@ -147,13 +147,13 @@ impl World {
     /// primary is being refilled because it lacks confirmed writes.
     fn flush_primaries(&mut self, primaries: &[NodeId]) {
         for id in primaries {
-            let is_replaced = self
+            let is_refilling = self
                 .in_sync_sets()
                 .values()
                 .any(|set| set.members.contains_key(id) && set.recovery() == Some(Recovery::Refill));
             for slot in self.valkey.drop_keys(id, self.now).iter() {
                 let written = self.clients.acknowledged.remove(&slot).unwrap_or(0);
-                if written > self.transfers.loaded.remove(&slot).unwrap_or(0) && !is_replaced {
+                if written > self.transfers.loaded.remove(&slot).unwrap_or(0) && !is_refilling {
                     self.checks.record_violation(
                         self.now,
                         format!("a restore empties slot {slot}, which clients have written to"),

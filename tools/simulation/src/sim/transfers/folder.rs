@@ -86,11 +86,11 @@ impl World {
         let had_backup = folder.backup_history.iter().any(|(_, at)| at.0 < lost_at_ms);
         // Status timestamps are truncated to seconds.
         let has_backup = kept.into_iter().any(|(_, at)| at.0 < lost_at_ms + 1000);
-        let has_named = loss
+        let has_named_backup = loss
             .backup
             .as_ref()
             .is_none_or(|name| self.transfers.folders.values().any(|any| any.data.contains_key(name)));
-        if (had_backup && !has_backup) || !has_named {
+        if (had_backup && !has_backup) || !has_named_backup {
             self.checks
                 .record_violation(self.now, "the last backup from before a loss was deleted".to_owned());
         }
@@ -126,9 +126,9 @@ impl World {
     }
 
     pub(super) fn verify_backup(&self, task: &Task, name: &str) -> Result<Verified, String> {
-        let mut all = self.folder_of(task).catalog.newest_first();
+        let mut backups = self.folder_of(task).catalog.newest_first();
         let backup =
-            all.find(|backup| name == LATEST || backup.name == name).ok_or("there is no such backup")?;
+            backups.find(|backup| name == LATEST || backup.name == name).ok_or("there is no such backup")?;
         Ok(Verified { name: backup.name.clone(), keys: backup.keys, ..Verified::default() })
     }
 }

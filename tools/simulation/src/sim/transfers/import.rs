@@ -25,7 +25,7 @@ impl World {
     /// Makes a running import report that it is following its source. Returns `false` if no import is
     /// running, or if it is cutting over.
     pub(super) fn keep_import_following(&mut self) -> bool {
-        let is_written = self.transfers.source_has_writers;
+        let has_writers = self.transfers.source_has_writers;
         let Some(pod) = &mut self.transfers.pods.restore else { return false };
         let (TransferState::Running(progress), Some(findings)) =
             (&mut pod.state, pod.task.as_ref().and_then(|task| task.following.clone()))
@@ -34,7 +34,7 @@ impl World {
         };
         let refusal = match pod.follow {
             Follow::On => None,
-            Follow::Off if is_written => Some("the source is still being written to".to_owned()),
+            Follow::Off if has_writers => Some("the source is still being written to".to_owned()),
             Follow::Off | Follow::ForcedOff => return false,
         };
         let import = Some(ImportReport { findings, refusal, ..ImportReport::default() });

@@ -21,7 +21,7 @@ use crate::sim::valkey::Node;
 use crate::sim::world::World;
 
 /// Milliseconds between two segments.
-const INTERVAL_MS: i64 = 1_000;
+const SEGMENT_INTERVAL_MS: i64 = 1_000;
 
 impl World {
     /// Advances the journal by one tick.
@@ -37,9 +37,9 @@ impl World {
 
     fn read_streams(&mut self, process: &mut JournalProcess) {
         let (now, primaries) = (self.moment(), self.primaries_for_journal(process));
-        let seen: BTreeSet<String> = primaries.iter().map(|primary| primary.end.id.clone()).collect();
-        for gone in process.linked.difference(&seen) {
-            process.recorder.note_unlinked(gone, now);
+        let reachable: BTreeSet<String> = primaries.iter().map(|primary| primary.end.id.clone()).collect();
+        for unlinked in process.linked.difference(&reachable) {
+            process.recorder.note_unlinked(unlinked, now);
         }
         for primary in &primaries {
             let StreamPosition { id, offset } = primary.end.clone();
@@ -50,22 +50,22 @@ impl World {
             process.chunks.entry(id.clone()).and_modify(|chunk| chunk.length = offset - chunk.from);
             process.recorder.note_read(&id, (offset, offset), &[]);
         }
-        process.linked = seen;
+        process.linked = reachable;
         process.recorder.observe(&primaries, &primaries, now);
-        if self.now % ticks(INTERVAL_MS) == 0 {
+        if self.now % ticks(SEGMENT_INTERVAL_MS) == 0 {
             self.store_segment(process);
         }
     }
 
     fn primaries_for_journal(&self, process: &JournalProcess) -> Vec<Primary> {
-        let admits = |node: &&Node| {
+        let accepts_journal = |node: &&Node| {
             let has_user = node.users.get(JOURNAL_USER).is_some_and(|line| is_on(line));
-            let has_room =
+            let can_connect =
                 self.now >= node.no_connections_until || process.linked.contains(&node.write_history.end.id);
             node.cluster == 0
                 && node.replica_of.is_none()
                 && has_user
-                && has_room
+                && can_connect
                 && self.valkey.responds_to(node, Some(&process.worker))
         };
         let primary = |node: &Node| {
@@ -79,7 +79,7 @@ impl World {
             Some(Primary {
                 node: node.id.clone(),
                 version: node.version,
-                end: self.end_of(node)?,
+                end: self.stream_end_of(node)?,
                 branch: node.write_history.branch.clone(),
                 backlog_from: Some(0),
                 epoch: node.epoch,
@@ -93,11 +93,11 @@ impl World {
                 waived: replicas.terms.and_then(|terms| terms.waived),
             })
         };
-        self.valkey.nodes.values().filter(admits).filter_map(primary).collect()
+        self.valkey.nodes.values().filter(accepts_journal).filter_map(primary).collect()
     }
 
     /// Returns a primary's current stream position, if its stream is being recorded.
-    fn end_of(&self, node: &Node) -> Option<StreamPosition> {
+    fn stream_end_of(&self, node: &Node) -> Option<StreamPosition> {
         let end = &node.write_history.end;
         self.transfers.journal.streams.contains_key(&end.id).then(|| end.clone())
     }
@@ -107,7 +107,7 @@ impl World {
         let folder = self.transfers.folder(&process.storage);
         let newest = folder.catalog.made_by(&cluster).next();
         process.recorder.set_base(newest.and_then(|backup| {
-            let shards = folder.data[&backup.name].snapshots.iter().map(|of| of.position.clone()).collect();
+            let shards = folder.data[&backup.name].snapshots.iter().map(|snapshot| snapshot.position.clone()).collect();
             Some(Base { start: backup.journal.clone()?, shards })
         }));
         process.recorder.note_key_use(&process.key.to_string(), at);
@@ -140,10 +140,10 @@ impl World {
                 self.check_confirmation_with_old_key();
             }
         }
-        let before = process.report.take().unwrap_or_default();
+        let previous_report = process.report.take().unwrap_or_default();
         let (windows, confirmed) = (report.windows.clone(), report.confirmed.clone());
         if report
-            != (JournalReport { windows, confirmed, restorable: report.restorable.clone(), at, ..before })
+            != (JournalReport { windows, confirmed, restorable: report.restorable.clone(), at, ..previous_report })
             || !report.is_whole
         {
             self.checks.rounds.busy_at = self.now;
@@ -165,7 +165,7 @@ impl World {
                 node.open_slots.iter().filter(|(_, (is_outgoing, _))| !is_outgoing).map(|(slot, _)| *slot);
             Some(Snapshot {
                 shard,
-                position: self.end_of(node)?,
+                position: self.stream_end_of(node)?,
                 slots: node.slots.clone(),
                 imported_slots: incoming.collect(),
             })

@@ -50,10 +50,10 @@ impl World {
             let has_kubelet =
                 pod.worker.as_ref().is_some_and(|w| self.kube.workers[w].offline_since.is_none());
             let journal = &self.transfers.journal;
-            let runs = journal.processes.contains_key(&pod.uid);
+            let is_running = journal.processes.contains_key(&pod.uid);
             match pod.state {
                 _ if !has_kubelet => {}
-                _ if pod.terminating && (!runs || journal.grace_ends[&pod.uid] <= self.now) => {
+                _ if pod.terminating && (!is_running || journal.grace_ends[&pod.uid] <= self.now) => {
                     self.transfers.due.remove(&kind);
                     self.wake();
                     continue;
@@ -61,7 +61,7 @@ impl World {
                 TransferState::Pending(_) if self.transfers.due[&kind] <= self.now => {
                     self.start_journal(&mut pod);
                 }
-                TransferState::Running(_) if !runs => {
+                TransferState::Running(_) if !is_running => {
                     pod.state =
                         TransferState::Ended(TransferResult::Failed("its worker restarted".to_owned()));
                 }
@@ -75,10 +75,10 @@ impl World {
     /// `NotReady`.
     fn worker_for_journal(&self, pod: &TransferPod) -> Option<WorkerName> {
         let preferred = self.transfers.journal.preferred_worker.as_ref();
-        let open =
+        let schedulable =
             self.kube.workers.iter().filter(|(_, worker)| worker.is_schedulable()).map(|(name, _)| name);
         let avoided = &pod.task.as_ref()?.order.avoided_workers;
-        open.min_by_key(|name| (avoided.contains(*name), Some(*name) != preferred)).cloned()
+        schedulable.min_by_key(|name| (avoided.contains(*name), Some(*name) != preferred)).cloned()
     }
 
     /// Starts a journal Pod's process. Its predecessor on the same storage exits immediately, so the
@@ -86,9 +86,9 @@ impl World {
     fn start_journal(&mut self, pod: &mut TransferPod) {
         let task = pod.task.as_ref().expect("the Pod should have a task");
         let storage = task.work.storage().expect("a journal task should have storage");
-        let last = self.transfers.folder(storage).segments.last().map(|segment| &segment.header);
-        let mut recorder = Recorder::after(last, self.moment());
-        recorder.end_takeover(last);
+        let last_header = self.transfers.folder(storage).segments.last().map(|segment| &segment.header);
+        let mut recorder = Recorder::after(last_header, self.moment());
+        recorder.end_takeover(last_header);
         let process = JournalProcess {
             worker: pod.worker.clone().expect("the Pod should be scheduled"),
             storage: storage.clone(),
@@ -108,7 +108,7 @@ impl World {
 
     /// Simulates the operator polling the active journal Pod for its report.
     pub(super) fn contact_journal(&mut self) {
-        let before = self.transfers.pods.contact.take().unwrap_or_default();
+        let previous = self.transfers.pods.contact.take().unwrap_or_default();
         let Some((_, pod)) = self.transfers.pods.active_journal() else { return };
         if !matches!(pod.state, TransferState::Running(_)) {
             return;
@@ -120,7 +120,7 @@ impl World {
             Some(process) if !self.is_silent_to(leader, &process.worker) => {
                 JournalContact { report: process.report.clone(), silent_ms: 0 }
             }
-            _ => JournalContact { silent_ms: before.silent_ms + TICK_MS.unsigned_abs(), ..before },
+            _ => JournalContact { silent_ms: previous.silent_ms + TICK_MS.unsigned_abs(), ..previous },
         });
     }
 }

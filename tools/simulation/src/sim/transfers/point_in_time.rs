@@ -43,7 +43,7 @@ impl World {
             {
                 routes.add(&segment.header);
             }
-            if routes.replay(&Slots::all()).owners.iter().any(|leg| self.is_from_another_time(leg, time)) {
+            if routes.replay(&Slots::all()).owners.iter().any(|leg| self.differs_from_actual(leg, time)) {
                 return true;
             }
         }
@@ -52,7 +52,7 @@ impl World {
 
     /// Whether the replayed data differs from the primary's actual data at `time`. Primaries that have
     /// since been replaced are exempt, because their last writes may have been lost.
-    fn is_from_another_time(&self, leg: &Leg, time: Moment) -> bool {
+    fn differs_from_actual(&self, leg: &Leg, time: Moment) -> bool {
         let (journal, last) =
             (&self.transfers.journal, leg.route.pieces.last().expect("a route should not be empty"));
         let Some(ends) = journal.ends.get(&last.id).filter(|ends| ends.contains_key(&self.moment())) else {

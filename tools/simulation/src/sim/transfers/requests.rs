@@ -46,10 +46,10 @@ impl World {
             TransferAction::PlaceJournal(w) => self.transfers.journal.preferred_worker = Some(worker(w)),
             TransferAction::BackUp | TransferAction::BackUpContinuously => {
                 let desired = &mut self.resource.desired;
-                let before = desired.backup.as_ref().map(|backup| backup.journal_interval_ms);
+                let previous_interval = desired.backup.as_ref().map(|backup| backup.journal_interval_ms);
                 let journal_interval_ms =
-                    (action == TransferAction::BackUpContinuously).then_some(1000).or(before.flatten());
-                desired.generation += i64::from(before != Some(journal_interval_ms));
+                    (action == TransferAction::BackUpContinuously).then_some(1000).or(previous_interval.flatten());
+                desired.generation += i64::from(previous_interval != Some(journal_interval_ms));
                 desired.backup = Some(BackupSettings {
                     storage,
                     schedule: None,

@@ -38,9 +38,9 @@ impl World {
         let (cluster, needed) =
             (self.cluster_key(), NeededSegments { starts: Vec::new(), trims: Vec::new() });
         let mut backups = folder.catalog.made_by(&cluster);
-        let found = backups
+        let covering = backups
             .find(|backup| backup.window(timeline, &needed).is_some_and(|window| window.contains(time)));
-        Ok(&found.ok_or("the time is outside the recovery windows")?.name)
+        Ok(&covering.ok_or("the time is outside the recovery windows")?.name)
     }
 
     fn counters_at(&self, time: Moment) -> Result<Counters, String> {
@@ -68,10 +68,10 @@ impl World {
             violation = self.unrestorable_write(next);
         }
         if was_loading {
-            violation = violation.or_else(|| self.open_node());
+            violation = violation.or_else(|| self.node_open_to_clients());
         }
         if was_loading && !is_loading {
-            violation = violation.or_else(|| self.wrong_counter(next));
+            violation = violation.or_else(|| self.counter_mismatch(next));
         }
         if let Some(why) = violation {
             self.checks.record_violation(self.now, format!("rewind: {why}"));
@@ -91,13 +91,13 @@ impl World {
     }
 
     /// Checks that no node serves data while the shards are being loaded.
-    fn open_node(&self) -> Option<String> {
+    fn node_open_to_clients(&self) -> Option<String> {
         let mut nodes = self.valkey.nodes.values().filter(|node| node.cluster == 0 && !node.data.is_empty());
         nodes.find(|node| !node.is_closed()).map(|node| format!("{} is open to clients", node.id))
     }
 
     /// Checks that the shards reopen with exactly the data that they had at the target time.
-    fn wrong_counter(&self, rewind: &RewindStatus) -> Option<String> {
+    fn counter_mismatch(&self, rewind: &RewindStatus) -> Option<String> {
         let expected = self.counters_at(Moment::from_rfc_3339(&rewind.to)?).ok()?;
         let owners = self
             .valkey

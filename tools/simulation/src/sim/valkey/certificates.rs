@@ -26,11 +26,11 @@ const POD_UPDATE_SYNC_TICKS: std::ops::RangeInclusive<i64> = 5..=20;
 impl Secrets {
     /// Returns the certificates that a node uses, according to its settings.
     fn certificates_used_by(&self, node: &Node) -> Option<&CertificateSet> {
-        let same = |t: &&CertificateSet| {
+        let matches_config = |t: &&CertificateSet| {
             let wanted = secret::certificate_settings(t);
             [CA_FILE, CERT_FILE].iter().all(|k| wanted.get(*k) == node.config.get(*k))
         };
-        self.known.iter().find(same)
+        self.known.iter().find(matches_config)
     }
 }
 
@@ -58,12 +58,12 @@ impl World {
     }
 
     fn write_secret(&mut self, authorities: &[String], leaf: &str) {
-        let first = authorities.first().map(String::as_str).unwrap_or_default();
+        let issuer = authorities.first().map(String::as_str).unwrap_or_default();
         let set: BTreeSet<Fingerprint> = authorities.iter().map(|a| Fingerprint::from(a.as_str())).collect();
         let wanted = if leaf == "spoilt" {
             Err("the Secret cannot be used".to_owned())
         } else {
-            Ok(CertificateSet { authorities: set, leaf: Fingerprint::new(format!("{leaf}@{first}")) })
+            Ok(CertificateSet { authorities: set, leaf: Fingerprint::new(format!("{leaf}@{issuer}")) })
         };
         self.resource.desired.template.tls =
             Some(TlsSettings { secret: Some("certs".into()), client_auth: ClientAuth::Optional });
@@ -181,8 +181,8 @@ impl World {
         }
         let has_files = self.kube.secrets.mounted.get(&on.uid).is_some_and(|bundle| {
             let existing = bundle.previous.iter().chain([&bundle.current]).map(secret::certificate_settings);
-            let all: BTreeSet<String> = existing.flat_map(BTreeMap::into_values).collect();
-            settings.iter().filter(|(k, _)| *k != "tls-auth-clients").all(|(_, file)| all.contains(file))
+            let mounted_files: BTreeSet<String> = existing.flat_map(BTreeMap::into_values).collect();
+            settings.iter().filter(|(k, _)| *k != "tls-auth-clients").all(|(_, file)| mounted_files.contains(file))
         });
         if has_files { Ok(()) } else { Err("Unable to update TLS configuration".to_owned()) }
     }
@@ -194,8 +194,8 @@ impl World {
         self.kube.secrets.certificates.as_ref()?;
         let has_pod = |n: &Node| self.kube.pods.values().any(|o| o.process.as_ref() == Some(&n.id));
         let is_relevant = |n: &Node| has_pod(n) || (n.owns_slots() && !self.is_superseded(n));
-        let all = || self.valkey.nodes.values().filter(|n| n.cluster == 0 && n.config.contains_key(CA_FILE));
-        let in_use: Vec<(&Node, Option<&CertificateSet>)> = all()
+        let tls_nodes = || self.valkey.nodes.values().filter(|n| n.cluster == 0 && n.config.contains_key(CA_FILE));
+        let in_use: Vec<(&Node, Option<&CertificateSet>)> = tls_nodes()
             .filter(|n| is_relevant(n))
             .map(|n| (n, self.kube.secrets.certificates_used_by(n)))
             .collect();
@@ -207,27 +207,27 @@ impl World {
         let may_connect = |x: &Node, y: &Node| {
             (has_pod(x) && has_pod(y)) || x.peers.contains_key(&y.id) || y.peers.contains_key(&x.id)
         };
-        let found = pairs
+        let distrusting_pair = pairs
             .filter(|((x, _), (y, _))| may_connect(x, y))
             .filter_map(|((x, a), (y, b))| Some((x, (*a)?, y, (*b)?)))
             .find(|(_, a, _, b)| !trusts(a, b));
-        found.map(|(x, _, y, _)| format!("{} does not trust the certificate of {}", x.id, y.id))
+        distrusting_pair.map(|(x, _, y, _)| format!("{} does not trust the certificate of {}", x.id, y.id))
     }
 
     /// Returns an error if a node does not use the desired certificates. Part of the final state check.
     pub(crate) fn wrong_certificates(&self, allow_in_progress: bool) -> Option<String> {
-        let leaves =
+        let is_leaving =
             |n: &Node| allow_in_progress && self.kube.by_uid(&n.uid).is_none_or(PodObject::is_leaving);
-        let mut cluster_nodes = self.valkey.nodes.values().filter(|n| n.cluster == 0 && !leaves(n));
+        let mut cluster_nodes = self.valkey.nodes.values().filter(|n| n.cluster == 0 && !is_leaving(n));
         if self.resource.desired.template.tls.is_none() {
-            let other = cluster_nodes.find(|n| n.config.contains_key(CA_FILE))?;
-            return Some(format!("{} still has certificates", other.id));
+            let offender = cluster_nodes.find(|n| n.config.contains_key(CA_FILE))?;
+            return Some(format!("{} still has certificates", offender.id));
         }
         let wanted = self.kube.secrets.certificates.as_ref()?.wanted.as_ref().ok()?;
         if let Some(n) = cluster_nodes.clone().find(|n| !n.uses_tls()) {
             return Some(format!("{} speaks plain text", n.id));
         }
-        let other = cluster_nodes.find(|n| self.kube.secrets.certificates_used_by(n) != Some(wanted))?;
-        Some(format!("{} runs with other certificates", other.id))
+        let offender = cluster_nodes.find(|n| self.kube.secrets.certificates_used_by(n) != Some(wanted))?;
+        Some(format!("{} runs with other certificates", offender.id))
     }
 }

@@ -40,24 +40,24 @@ impl Valkey {
             self.nodes.values().filter(|n| !n.is_blocked()).map(|n| n.id.clone()).collect();
         order.shuffle(rng);
         for id in &order {
-            self.handshakes(id, now, rng);
-            self.pings(id, now, rng);
-            self.bus_links(id);
-            self.suspect(id, now);
+            self.run_handshakes(id, now, rng);
+            self.send_pings(id, now, rng);
+            self.update_bus_links(id);
+            self.detect_failures(id, now);
         }
         for id in &order {
             self.update_state(id, now);
         }
     }
 
-    fn handshakes(&mut self, id: &NodeId, now: i64, rng: &mut StdRng) {
+    fn run_handshakes(&mut self, id: &NodeId, now: i64, rng: &mut StdRng) {
         let node = self.get_mut(id);
         node.banned.retain(|_, until| *until > now);
         let handshake_timeout = ticks(node.timeout_ms().max(1000));
         node.peers.retain(|_, e| !e.handshake || now - e.since <= handshake_timeout);
-        let open: Vec<(NodeId, Entry)> =
+        let pending: Vec<(NodeId, Entry)> =
             node.peers.iter().filter(|(_, e)| e.handshake).map(|(i, e)| (i.clone(), e.clone())).collect();
-        for (placeholder, entry) in open {
+        for (placeholder, entry) in pending {
             if rng.random_bool(0.6) {
                 self.complete_handshake(id, &placeholder, &entry, now, rng);
             }
@@ -100,22 +100,22 @@ impl Valkey {
 
     /// Handles a MEET. The receiver starts its own handshake and immediately accepts the sender's
     /// gossip.
-    fn receive_meet(&mut self, at: &NodeId, from: &NodeId, ip: std::net::IpAddr, now: i64, rng: &mut StdRng) {
+    fn receive_meet(&mut self, receiver: &NodeId, from: &NodeId, ip: std::net::IpAddr, now: i64, rng: &mut StdRng) {
         let packet = self.packet(from, rng);
         let placeholder = self.fresh_id(rng);
-        let node = self.get_mut(at);
+        let node = self.get_mut(receiver);
         if !node.knows(from) && !node.peers.values().any(|e| e.handshake && e.ip == Some(ip)) {
             let entry = Entry { handshake: true, ..Entry::new(ip, now) };
             node.peers.insert(NodeId::new(format!("?{placeholder}")), entry);
         }
-        self.gossip(at, &packet, now);
+        self.gossip(receiver, &packet, now);
     }
 
     /// Updates the link states. A closed connection is detected immediately, but an unreachable address
     /// only after the node timeout.
-    fn bus_links(&mut self, id: &NodeId) {
+    fn update_bus_links(&mut self, id: &NodeId) {
         let node = &self.nodes[id];
-        let link = |(peer, e): (&NodeId, &Entry)| {
+        let link_state = |(peer, e): (&NodeId, &Entry)| {
             let listener = e.ip.and_then(|ip| self.node_at(ip, Some(&node.worker)));
             let is_open = match listener {
                 Some(listener) => listener.id == *peer && listener.uses_tls() == node.uses_tls(),
@@ -124,9 +124,9 @@ impl Valkey {
             };
             (is_open, if listener.is_some() { 0 } else { e.silent_ticks + 1 })
         };
-        let links: Vec<(bool, i64)> = node.peers.iter().map(link).collect();
-        for (entry, link) in self.get_mut(id).peers.values_mut().zip(links) {
-            (entry.connected, entry.silent_ticks) = link;
+        let links: Vec<(bool, i64)> = node.peers.iter().map(link_state).collect();
+        for (entry, link_state) in self.get_mut(id).peers.values_mut().zip(links) {
+            (entry.connected, entry.silent_ticks) = link_state;
         }
     }
 
@@ -160,14 +160,14 @@ impl Valkey {
         }
     }
 
-    fn pings(&mut self, id: &NodeId, now: i64, rng: &mut StdRng) {
+    fn send_pings(&mut self, id: &NodeId, now: i64, rng: &mut StdRng) {
         let node = &self.nodes[id];
         // Ping less often than a real small cluster does, so that nodes disagree for longer.
-        let idle = ticks((node.timeout_ms() / 2).min(1000));
+        let ping_interval = ticks((node.timeout_ms() / 2).min(1000));
         let peers: Vec<NodeId> = node
             .peers
             .iter()
-            .filter(|(_, e)| !e.handshake && (now - e.last_heard_at >= idle || rng.random_bool(0.15)))
+            .filter(|(_, e)| !e.handshake && (now - e.last_heard_at >= ping_interval || rng.random_bool(0.15)))
             .map(|(i, _)| i.clone())
             .collect();
         for peer in peers {
@@ -218,8 +218,8 @@ impl Valkey {
     }
 
     /// Processes the sender's own state from a packet. Returns the updates to send back.
-    fn receive(&mut self, at: &NodeId, p: &Packet, now: i64) -> Vec<Update> {
-        let node = self.get_mut(at);
+    fn receive(&mut self, receiver: &NodeId, p: &Packet, now: i64) -> Vec<Update> {
+        let node = self.get_mut(receiver);
         node.current_epoch = node.current_epoch.max(p.current_epoch);
         let Some(entry) = node.peers.get_mut(&p.from) else { return Vec::new() };
         (entry.ip, entry.announced) = (Some(p.ip), p.announced);
@@ -252,9 +252,9 @@ impl Valkey {
         }
     }
 
-    fn gossip(&mut self, at: &NodeId, p: &Packet, now: i64) {
+    fn gossip(&mut self, receiver: &NodeId, p: &Packet, now: i64) {
         let trusted_voter = p.replica_of.is_none() && !p.slots.is_empty();
-        let node = self.get_mut(at);
+        let node = self.get_mut(receiver);
         for (id, ip, failing) in &p.gossip {
             if *id == node.id {
                 continue;
@@ -279,7 +279,7 @@ impl Valkey {
 
     /// Suspects nodes that have not replied within the node timeout. Once a majority of the slot
     /// owners suspects a node, it is marked as failed on all nodes.
-    fn suspect(&mut self, id: &NodeId, now: i64) {
+    fn detect_failures(&mut self, id: &NodeId, now: i64) {
         let node = self.get_mut(id);
         let (timeout, quorum, own_vote) =
             (ticks(node.timeout_ms()), node.voters() / 2 + 1, usize::from(node.owns_slots()));
@@ -317,8 +317,8 @@ impl Valkey {
     /// `clamp(timeout, 500, 5000)` ms after it was last in a minority.
     fn update_state(&mut self, id: &NodeId, now: i64) {
         let node = self.get_mut(id);
-        let primary = node.replica_of.is_none();
-        if primary && !node.state_ok && now - node.started < ticks(2000) {
+        let is_primary = node.replica_of.is_none();
+        if is_primary && !node.state_ok && now - node.started < ticks(2000) {
             return;
         }
         let alive = node.peers.values().filter(|e| !e.slots.is_empty() && !e.failed && !e.suspected).count();
@@ -328,8 +328,8 @@ impl Valkey {
             node.state_ok = false;
             return;
         }
-        let rejoin = ticks(node.timeout_ms().clamp(500, 5000));
-        if !node.state_ok && primary && now - node.minority_at < rejoin {
+        let rejoin_delay = ticks(node.timeout_ms().clamp(500, 5000));
+        if !node.state_ok && is_primary && now - node.minority_at < rejoin_delay {
             return;
         }
         node.state_ok = true;
@@ -338,14 +338,14 @@ impl Valkey {
 
 impl Node {
     /// Applies another node's slot claim. It wins the slots whose current owner has a lower epoch.
-    pub(crate) fn claim(&mut self, by: &NodeId, epoch: u64, slots: &Slots, now: i64) {
+    pub(crate) fn claim(&mut self, claimant: &NodeId, epoch: u64, slots: &Slots, now: i64) {
         let mut gained = Slots::none();
         let mut lost_by_primary = Slots::none();
         let owned = self.peers.iter().fold(self.slots.clone(), |all, (_, e)| all.or(&e.slots));
         gained = gained.or(&slots.minus(&owned));
-        for (id, entry) in self.peers.iter_mut().filter(|(id, _)| *id != by) {
-            let open = if entry.epoch < epoch { slots } else { &entry.unclaimed.and(slots) };
-            let taken = entry.slots.and(open);
+        for (id, entry) in self.peers.iter_mut().filter(|(id, _)| *id != claimant) {
+            let claimable = if entry.epoch < epoch { slots } else { &entry.unclaimed.and(slots) };
+            let taken = entry.slots.and(claimable);
             if !taken.is_empty() {
                 entry.slots = entry.slots.minus(&taken);
                 gained = gained.or(&taken);
@@ -360,14 +360,14 @@ impl Node {
             self.slots = self.slots.minus(&contested);
             gained = gained.or(&contested);
         }
-        if let Some(entry) = self.peers.get_mut(by) {
+        if let Some(entry) = self.peers.get_mut(claimant) {
             entry.slots = entry.slots.or(&gained);
             entry.unclaimed = entry.slots.minus(slots);
         }
         if (loses_slots && self.slots.is_empty() && contested == *slots)
             || (!lost_by_primary.is_empty() && lost_by_primary == *slots)
         {
-            self.follow(by.clone(), now);
+            self.follow(claimant.clone(), now);
         } else if loses_slots {
             // A node deletes the keys in slots that it lost.
             self.data.retain(|slot, _| !contested.contains(*slot));

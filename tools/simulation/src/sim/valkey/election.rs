@@ -21,8 +21,8 @@ impl Valkey {
             let node = self.get_mut(&id);
             match node.election_at {
                 None => {
-                    let quick = node.version >= Version::new(9, 0, 0);
-                    let delay = if quick { rng.random_range(60..=130) } else { rng.random_range(500..=1000) };
+                    let has_short_delay = node.version >= Version::new(9, 0, 0);
+                    let delay = if has_short_delay { rng.random_range(60..=130) } else { rng.random_range(500..=1000) };
                     node.election_at = Some(now + ticks(delay + rank * 1000));
                 }
                 Some(at) if at <= now => self.run_election(&id, now, rng),
@@ -36,9 +36,9 @@ impl Valkey {
     fn may_start_election(&self, id: &NodeId, now: i64) -> bool {
         let node = &self.nodes[id];
         let Some(primary) = node.replica_of.as_ref().and_then(|p| node.peers.get(p)) else { return false };
-        let age = if node.repl.up { 0 } else { now - node.repl.down_since };
-        let limit = ticks(node.timeout_ms() * 10 + 2000);
-        let is_eligible = !node.is_retiring() && !node.is_blocked() && node.repl.synced && age <= limit;
+        let data_age = if node.repl.up { 0 } else { now - node.repl.down_since };
+        let max_age = ticks(node.timeout_ms() * 10 + 2000);
+        let is_eligible = !node.is_retiring() && !node.is_blocked() && node.repl.synced && data_age <= max_age;
         primary.failed && !primary.slots.is_empty() && is_eligible
     }
 
@@ -46,24 +46,24 @@ impl Valkey {
     /// elections earlier.
     fn rank(&self, id: &NodeId) -> usize {
         let node = &self.nodes[id];
-        let amount = |n: &Node| n.data.values().sum::<u64>();
+        let write_count = |n: &Node| n.data.values().sum::<u64>();
         self.nodes
             .values()
             .filter(|n| n.replica_of == node.replica_of && n.id != *id && n.repl.synced && !n.is_retiring())
-            .filter(|n| amount(n) > amount(node) || (amount(n) == amount(node) && n.id < *id))
+            .filter(|n| write_count(n) > write_count(node) || (write_count(n) == write_count(node) && n.id < *id))
             .count()
     }
 
     fn run_election(&mut self, id: &NodeId, now: i64, rng: &mut StdRng) {
         let node = self.get_mut(id);
         node.current_epoch += 1;
-        let (epoch, worker, needed) = (node.current_epoch, node.worker.clone(), node.voters() / 2 + 1);
+        let (epoch, worker, quorum) = (node.current_epoch, node.worker.clone(), node.voters() / 2 + 1);
         let Some(primary) = node.replica_of.clone() else { return };
         let Some(entry) = node.peers.get(&primary) else { return };
         let (slots, slots_epoch) = (entry.slots.clone(), entry.epoch);
         let electorate: Vec<NodeId> =
             node.peers.iter().filter(|(_, e)| !e.slots.is_empty()).map(|(i, _)| i.clone()).collect();
-        let retry = ticks((node.timeout_ms() * 4).max(4000));
+        let retry_delay = ticks((node.timeout_ms() * 4).max(4000));
         let mut granted = 0;
         for voter in electorate {
             let reachable = self.nodes.get(&voter).is_some_and(|v| self.responds_to(v, Some(&worker)));
@@ -71,8 +71,8 @@ impl Valkey {
                 granted += 1;
             }
         }
-        if granted < needed {
-            self.get_mut(id).election_at = Some(now + retry);
+        if granted < quorum {
+            self.get_mut(id).election_at = Some(now + retry_delay);
             return;
         }
         self.promote(id, epoch, &slots, now, rng);
@@ -121,7 +121,7 @@ impl Valkey {
         };
         let (slots, slots_epoch) = (entry.slots.clone(), entry.epoch);
         node.current_epoch += 1;
-        let (epoch, worker, needed) = (node.current_epoch, node.worker.clone(), node.voters() / 2 + 1);
+        let (epoch, worker, quorum) = (node.current_epoch, node.worker.clone(), node.voters() / 2 + 1);
         let electorate: Vec<NodeId> =
             node.peers.iter().filter(|(_, e)| !e.slots.is_empty()).map(|(i, _)| i.clone()).collect();
         let mut granted = 0;
@@ -132,7 +132,7 @@ impl Valkey {
             }
         }
         // OK means that the election has started, not that it succeeds.
-        if granted >= needed {
+        if granted >= quorum {
             self.promote(id, epoch, &slots, now, rng);
         }
         Ok(())
@@ -155,15 +155,15 @@ impl Valkey {
     /// This also applies to a primary without slots. Retired replicas are eligible, since only
     /// automatic elections exclude them (both observed on 9.1.2).
     pub(crate) fn hand_over(&mut self, id: &NodeId, now: i64, rng: &mut StdRng) {
-        let primary =
+        let is_eligible_primary =
             |n: &&Node| n.replica_of.is_none() && !n.is_blocked() && n.version >= Version::new(9, 0, 0);
-        let Some(node) = self.nodes.get(id).filter(primary) else {
+        let Some(node) = self.nodes.get(id).filter(is_eligible_primary) else {
             return;
         };
-        let (slots, needed) = (node.slots.clone(), node.voters() / 2 + 1);
-        let reached = |n: &&Node| self.responds_to(n, Some(&node.worker));
+        let (slots, quorum) = (node.slots.clone(), node.voters() / 2 + 1);
+        let is_reachable = |n: &&Node| self.responds_to(n, Some(&node.worker));
         let replica =
-            self.nodes.values().filter(reached).find(|n| {
+            self.nodes.values().filter(is_reachable).find(|n| {
                 n.repl.up && n.repl.partner.as_ref() == Some(id) && n.replica_of.as_ref() == Some(id)
             });
         let Some(replica) = replica.map(|n| n.id.clone()) else { return };
@@ -171,7 +171,7 @@ impl Valkey {
             n.owns_slots() && n.peers.get(&replica).is_some_and(|e| e.replica_of.as_ref() == Some(id))
         };
         // The primary's own vote does not count, because it exits before the replica requests votes.
-        if self.nodes.values().filter(reached).filter(can_vote).filter(|n| n.id != *id).count() < needed {
+        if self.nodes.values().filter(is_reachable).filter(can_vote).filter(|n| n.id != *id).count() < quorum {
             return;
         }
         let epoch = self.nodes.values().map(|n| n.current_epoch).max().unwrap_or(0) + 1;
@@ -211,11 +211,11 @@ impl Valkey {
             return Err("Master is down or failed, please use CLUSTER FAILOVER FORCE".to_owned());
         };
         let linked = node.repl.up && node.repl.partner.as_ref() == Some(&primary);
-        let reached = |n: &&Node| self.responds_to(n, Some(&node.worker));
+        let is_reachable = |n: &&Node| self.responds_to(n, Some(&node.worker));
         let can_vote = |n: &&Node| {
             n.owns_slots() && n.peers.get(id).is_some_and(|e| e.replica_of.as_ref() == Some(&primary))
         };
-        let votes = self.nodes.values().filter(reached).filter(can_vote).count();
+        let votes = self.nodes.values().filter(is_reachable).filter(can_vote).count();
         if !linked || !self.responds_to(old, Some(&node.worker)) || votes < node.voters() / 2 + 1 {
             return Ok(false);
         }
@@ -242,10 +242,10 @@ impl Valkey {
         let v = self.get_mut(voter);
         let sees_replica = v.peers.get(candidate).is_some_and(|e| e.replica_of.as_ref() == Some(primary));
         let sees_failure = forced || v.peers.get(primary).is_some_and(|e| e.failed);
-        let newer_owner = v.peers.values().any(|e| e.outranks(claim.0, claim.1));
-        let fresh = v.last_vote < epoch && v.current_epoch <= epoch;
+        let has_newer_owner = v.peers.values().any(|e| e.outranks(claim.0, claim.1));
+        let is_new_epoch = v.last_vote < epoch && v.current_epoch <= epoch;
         v.current_epoch = v.current_epoch.max(epoch);
-        let is_granted = v.owns_slots() && sees_replica && sees_failure && !newer_owner && fresh;
+        let is_granted = v.owns_slots() && sees_replica && sees_failure && !has_newer_owner && is_new_epoch;
         if is_granted {
             v.last_vote = epoch;
         }

@@ -20,7 +20,7 @@ const SHM_BYTES: u64 = 64 * MIB;
 
 /// The value sizes, in bytes, at which compression makes the child use as much extra memory as it has
 /// sent (measured on Valkey 8.1 and 9.1).
-const COSTLY_VALUES: std::ops::RangeInclusive<u64> = 8000..=30_000;
+const COMPRESSION_OVERHEAD_SIZES: std::ops::RangeInclusive<u64> = 8000..=30_000;
 
 impl Valkey {
     /// Advances the forks by one tick, ending forks without receivers and starting any that are due.
@@ -41,16 +41,16 @@ impl Valkey {
         let node = &self.nodes[id];
         let delay = node.numeric_setting(SYNC_DELAY).cast_signed() * 1000 / TICK_MS;
         let has_compression_overhead =
-            node.is_set(COMPRESSION, "yes") && COSTLY_VALUES.contains(&load.value_bytes);
+            node.is_set(COMPRESSION, "yes") && COMPRESSION_OVERHEAD_SIZES.contains(&load.value_bytes);
         let is_next =
             |t: &&mut Migration| t.source == *id && t.state == MigrationState::Running && t.ends_at == QUEUED;
-        let end_of = |size| now + ticks(load.copy_ms(size));
+        let finish_tick = |size| now + ticks(load.copy_ms(size));
         let mut size = node.memory.data;
         if self.waiting_for(id).filter_map(|n| n.repl.waits_since).any(|since| now - since >= delay) {
-            self.begin_full_sync(id, end_of(size), now);
-        } else if let Some(transfer) = self.migrations.iter_mut().rev().find(is_next) {
-            size = node.bytes_in(&transfer.slots, load);
-            transfer.ends_at = end_of(size);
+            self.begin_full_sync(id, finish_tick(size), now);
+        } else if let Some(migration) = self.migrations.iter_mut().rev().find(is_next) {
+            size = node.bytes_in(&migration.slots, load);
+            migration.ends_at = finish_tick(size);
         } else {
             return;
         }
@@ -111,8 +111,8 @@ impl Valkey {
         for id in self.waiting_for(source).map(|n| n.id.clone()).collect::<Vec<_>>() {
             let replica = self.get_mut(&id);
             (replica.repl.waits_since, replica.repl.sync_until) = (None, Some(until));
-            let feed = ReplicaLink { ip: replica.ip, sent, last_heard_at: now };
-            self.get_mut(source).stream.replica_links.insert(id, feed);
+            let link = ReplicaLink { ip: replica.ip, sent, last_heard_at: now };
+            self.get_mut(source).stream.replica_links.insert(id, link);
         }
     }
 
@@ -131,9 +131,9 @@ impl Valkey {
                 self.disconnect(source, &id, now);
             }
         }
-        let migrates =
+        let is_sending =
             |t: &Migration| t.source == *source && t.state == MigrationState::Running && t.ends_at != QUEUED;
-        if self.receiving_from(source).next().is_none() && !self.migrations.iter().any(migrates) {
+        if self.receiving_from(source).next().is_none() && !self.migrations.iter().any(is_sending) {
             self.get_mut(source).fork = None;
         }
     }

@@ -76,9 +76,9 @@ impl Footprint {
 impl fmt::Display for Footprint {
     /// Lists the largest overhead first, since it is the likely cause of an OOM kill.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut parts = self.overheads();
-        parts.sort_by_key(|(_, bytes)| std::cmp::Reverse(*bytes));
-        for (name, bytes) in parts.into_iter().filter(|(_, bytes)| *bytes > 0) {
+        let mut overheads = self.overheads();
+        overheads.sort_by_key(|(_, bytes)| std::cmp::Reverse(*bytes));
+        for (name, bytes) in overheads.into_iter().filter(|(_, bytes)| *bytes > 0) {
             write!(f, "{name} {} MiB, ", bytes / MIB)?;
         }
         write!(f, "data {} MiB, backlog {} MiB", self.data / MIB, self.backlog / MIB)
@@ -89,11 +89,11 @@ impl Valkey {
     /// Returns the `INFO` fields that the fork guard reads.
     pub(crate) fn fork_sample(&self, node: &Node) -> ForkSample {
         let footprint = node.footprint();
-        let server = footprint.total() - footprint.copy_on_write - footprint.compression;
+        let parent_bytes = footprint.total() - footprint.copy_on_write - footprint.compression;
         ForkSample {
             at_ms: self.clock_ms.unsigned_abs(),
-            resident: server + CODE_BYTES,
-            allocated: server - PROCESS_BYTES,
+            resident: parent_bytes + CODE_BYTES,
+            allocated: parent_bytes - PROCESS_BYTES,
             unread: if footprint.replica_buffers > 0 { node.stream.unsent_bytes() } else { 0 },
             written: node.stream.at.offset,
             changes: self.load.map_or(0, |load| node.stream.at.offset / load.value_bytes),
@@ -166,10 +166,10 @@ impl Node {
 
     /// Returns the hard limit on a replica's output buffer, which is at least the backlog size.
     pub(crate) fn replica_buffer_limit(&self) -> u64 {
-        let words = self.config.get(BUFFER_LIMITS).map_or("", String::as_str).split(' ');
-        let hard = words.skip_while(|class| !["replica", "slave"].contains(class)).nth(1);
-        let hard = hard.and_then(setting_values::parse_bytes).filter(|bytes| *bytes > 0);
-        hard.unwrap_or(u64::MAX).max(self.numeric_setting(BACKLOG))
+        let fields = self.config.get(BUFFER_LIMITS).map_or("", String::as_str).split(' ');
+        let hard_limit = fields.skip_while(|class| !["replica", "slave"].contains(class)).nth(1);
+        let hard_limit = hard_limit.and_then(setting_values::parse_bytes).filter(|bytes| *bytes > 0);
+        hard_limit.unwrap_or(u64::MAX).max(self.numeric_setting(BACKLOG))
     }
 
     /// Returns the combined limit on all client buffers, in bytes.

@@ -25,7 +25,7 @@ impl Valkey {
         let node = Some(&self.nodes[id]).filter(|n| !n.is_blocked())?;
         let ip = node.peers.get(node.replica_of.as_ref()?)?.ip?;
         let source = self.node_at(ip, Some(&node.worker))?;
-        let serves = source.replica_of.is_none() || source.repl.up;
+        let can_serve_sync = source.replica_of.is_none() || source.repl.up;
         // An open link stays open when the password changes.
         let linked = node.repl.partner.as_ref() == Some(&source.id);
         let can_authenticate =
@@ -35,7 +35,7 @@ impl Valkey {
         // cluster.
         (source.replication_enabled
             && is_accepted
-            && serves
+            && can_serve_sync
             && source.cluster == node.cluster
             && source.id != *id)
             .then_some(source)

@@ -18,9 +18,9 @@ impl Node {
 impl Valkey {
     /// Finishes the scripts that are due to end.
     pub(crate) fn end_scripts(&mut self, now: i64) {
-        let over = self.nodes.values().filter(|n| n.script_until.is_some_and(|until| until <= now));
-        let over: Vec<(NodeId, bool)> = over.map(|n| (n.id.clone(), self.is_deposed(n))).collect();
-        for (id, is_deposed) in over {
+        let finished = self.nodes.values().filter(|n| n.script_until.is_some_and(|until| until <= now));
+        let finished: Vec<(NodeId, bool)> = finished.map(|n| (n.id.clone(), self.is_deposed(n))).collect();
+        for (id, is_deposed) in finished {
             let node = self.get_mut(&id);
             node.script_until = None;
             node.resumed_at = Some(now);

@@ -42,8 +42,8 @@ impl Valkey {
             return Err("I am already migrating slot".into());
         }
         // The server takes one snapshot at a time; further migrations wait.
-        let begins = self.migrations.iter().filter(running).map(|t| t.ends_at).fold(now, i64::max);
-        let ends_at = if self.load.is_some() { QUEUED } else { begins + rng.random_range(1..=20) };
+        let starts_at = self.migrations.iter().filter(running).map(|t| t.ends_at).fold(now, i64::max);
+        let ends_at = if self.load.is_some() { QUEUED } else { starts_at + rng.random_range(1..=20) };
         let (source, target, slots, message) = (on.clone(), to.clone(), slots.clone(), String::new());
         let state = MigrationState::Running;
         self.migrations
@@ -54,7 +54,7 @@ impl Valkey {
     /// Advances the slot migrations by one tick.
     pub(crate) fn run_migrations(&mut self, now: i64, rng: &mut StdRng) {
         // Migrations take far longer under load, so use a lower failure probability per tick.
-        let risk = if self.load.is_some() { 0.001 } else { 0.01 };
+        let failure_probability = if self.load.is_some() { 0.001 } else { 0.01 };
         for i in 0..self.migrations.len() {
             let t = self.migrations[i].clone();
             if t.state != MigrationState::Running {
@@ -62,7 +62,7 @@ impl Valkey {
             }
             let failure_reason = self
                 .failure_reason(&t)
-                .or_else(|| rng.random_bool(risk).then_some("the connection was lost"));
+                .or_else(|| rng.random_bool(failure_probability).then_some("the connection was lost"));
             if let Some(why) = failure_reason {
                 let t = &mut self.migrations[i];
                 (t.state, t.moved_at, t.message) = (MigrationState::Failed, now, why.to_owned());
@@ -124,8 +124,8 @@ impl Valkey {
             }
         }
         let node = self.get_mut(id);
-        let held = node.data.keys().map(|s| SlotRange { first: *s, last: *s });
-        let slots = node.slots.or(&Slots::from_ranges(held));
+        let slots_with_keys = node.data.keys().map(|s| SlotRange { first: *s, last: *s });
+        let slots = node.slots.or(&Slots::from_ranges(slots_with_keys));
         node.dropped += node.data.values().sum::<u64>();
         node.data.clear();
         slots
@@ -161,32 +161,32 @@ impl Valkey {
         rng: &mut StdRng,
     ) -> Result<(), Refusal> {
         // Older versions reject the newer payload format (measured with `MIGRATE` from 9.1.2 to 8.1.1).
-        let refuses =
+        let rejects_payload =
             self.nodes[on].version >= SLOT_MIGRATION_SINCE && self.nodes[to].version < SLOT_MIGRATION_SINCE;
         let mut result = Ok(());
-        let mut done = 0;
-        let mut closed = Vec::new();
+        let mut slots_with_keys = 0;
+        let mut finished = Vec::new();
         let times_out = rng.random_bool(0.02) && may_time_out;
         let selected: Vec<u16> = slots.iter().take(MAX_SLOTS_PER_CALL).collect();
-        for group in selected.chunks(BATCH_SIZE) {
+        for batch in selected.chunks(BATCH_SIZE) {
             let is_open = |slot: &u16| {
                 self.nodes[on].open_slots.contains_key(slot) && self.nodes[to].open_slots.contains_key(slot)
             };
-            let (open, new): (Vec<u16>, Vec<u16>) = group.iter().copied().partition(is_open);
-            let arriving = Some((false, on.clone()));
+            let (open, new): (Vec<u16>, Vec<u16>) = batch.iter().copied().partition(is_open);
+            let importing = Some((false, on.clone()));
             if times_out && !new.is_empty() {
                 // The replicas apply `SETSLOT`, but the operator disconnects before they acknowledge
                 // it, so the primary never applies it.
                 for slot in new {
-                    self.set_slot_on_replicas(to, slot, arriving.as_ref());
+                    self.set_slot_on_replicas(to, slot, importing.as_ref());
                 }
                 break;
             }
             for slot in new {
-                self.set_slot(to, slot, arriving.as_ref());
+                self.set_slot(to, slot, importing.as_ref());
                 self.set_slot(on, slot, Some(&(true, to.clone())));
             }
-            for &slot in group {
+            for &slot in batch {
                 if self.large_key == Some(slot) {
                     self.move_key(slot, on, to);
                     result = Err("the key is too large to move".into());
@@ -195,30 +195,30 @@ impl Valkey {
                 if !self.nodes[on].data.contains_key(&slot) {
                     self.set_slot(on, slot, None);
                     self.set_slot(to, slot, None);
-                    closed.push(SlotRange { first: slot, last: slot });
+                    finished.push(SlotRange { first: slot, last: slot });
                     continue;
                 }
-                done += 1;
-                if refuses {
+                slots_with_keys += 1;
+                if rejects_payload {
                     result = Err("DUMP payload version or checksum are wrong".into());
                 } else if open.contains(&slot) && rng.random_bool(0.7) {
                     self.move_key(slot, on, to);
                 }
             }
-            if done > 3 || result.is_err() {
+            if slots_with_keys > 3 || result.is_err() {
                 break;
             }
         }
-        let closed = Slots::from_ranges(closed);
-        if closed.is_empty() {
+        let finished = Slots::from_ranges(finished);
+        if finished.is_empty() {
             return result;
         }
         let epoch = self.nodes.values().map(|n| n.current_epoch.max(n.epoch)).max().unwrap_or(0) + 1;
-        self.take(to, &closed, epoch);
+        self.take(to, &finished, epoch);
         let (source, id) = (self.get_mut(on), to.clone());
-        source.slots = source.slots.minus(&closed);
+        source.slots = source.slots.minus(&finished);
         if let Some(entry) = source.peers.get_mut(&id) {
-            entry.slots = entry.slots.or(&closed);
+            entry.slots = entry.slots.or(&finished);
             entry.epoch = epoch;
         }
         self.announce(to, now, rng);
@@ -281,8 +281,8 @@ impl Valkey {
     }
 
     fn set_slot_on_replicas(&mut self, id: &NodeId, slot: u16, state: Option<&(bool, NodeId)>) {
-        for copy in self.nodes.values_mut().filter(|n| n.replica_of.as_ref() == Some(id) && n.repl.up) {
-            copy.set_open(slot, state);
+        for replica in self.nodes.values_mut().filter(|n| n.replica_of.as_ref() == Some(id) && n.repl.up) {
+            replica.set_open(slot, state);
         }
     }
 
@@ -300,9 +300,9 @@ impl Valkey {
 pub(crate) fn open_slots(node: &Node) -> OpenSlots {
     let mut out = OpenSlots::default();
     for (slot, (outgoing, other)) in &node.open_slots {
-        let side = if *outgoing { &mut out.outgoing } else { &mut out.incoming };
-        let all = side.entry(other.clone()).or_default();
-        *all = all.or(&Slots::from_ranges([SlotRange { first: *slot, last: *slot }]));
+        let by_peer = if *outgoing { &mut out.outgoing } else { &mut out.incoming };
+        let peer_slots = by_peer.entry(other.clone()).or_default();
+        *peer_slots = peer_slots.or(&Slots::from_ranges([SlotRange { first: *slot, last: *slot }]));
     }
     out
 }

@@ -32,15 +32,15 @@ impl Valkey {
     /// Returns the counters that a node reports.
     pub(crate) fn reading(&self, node: &Node, now: i64) -> Reading {
         let (has_statistics, load) = (node.has_statistics(), self.load.unwrap_or_default());
-        let values = self.load.map_or(0, |load| node.memory.data / load.value_bytes);
-        let (all, mut passed, mut listed) = (load.data_share(&node.slots), 0, 0);
-        let line = |slot| {
-            passed += load.data_share_of_slot(slot);
-            let before = std::mem::replace(&mut listed, values * passed / all);
+        let value_count = self.load.map_or(0, |load| node.memory.data / load.value_bytes);
+        let (total_share, mut cumulative_share, mut cumulative_keys) = (load.data_share(&node.slots), 0, 0);
+        let slot_stats = |slot| {
+            cumulative_share += load.data_share_of_slot(slot);
+            let previous_keys = std::mem::replace(&mut cumulative_keys, value_count * cumulative_share / total_share);
             let work = has_statistics.then(|| node.counters.of(slot));
             SlotStats {
                 slot,
-                keys: listed - before + u64::from(node.data.contains_key(&slot)),
+                keys: cumulative_keys - previous_keys + u64::from(node.data.contains_key(&slot)),
                 cpu_us: work.map(|work| work * COMMANDS_US / WORK),
                 network_bytes: work.map(|work| mul_div(work, NETWORK_BYTES, WORK)),
             }
@@ -51,7 +51,7 @@ impl Valkey {
             busy_us: Some(mul_div(node.counters.busy, BUSY_US, WORK)),
             commands: CommandTime::default(),
             data: node.reported_memory(self.load).data,
-            slots: node.slots.iter().map(line).collect(),
+            slots: node.slots.iter().map(slot_stats).collect(),
         }
     }
 }

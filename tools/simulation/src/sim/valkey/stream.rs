@@ -20,37 +20,37 @@ impl Node {
         let (own, requested) = (&self.stream, replica.stream.at);
         let is_prefix = requested.id == own.at.id
             || (requested.id == own.branched.id && requested.offset <= own.branched.offset);
-        let is_kept = requested.offset + self.numeric_setting(BACKLOG) >= own.at.offset
-            || own.replica_links.get(&replica.id).is_some_and(|feed| feed.sent <= requested.offset);
-        requested.offset.max(own.at.offset) == 0 || (is_prefix && is_kept)
+        let is_buffered = requested.offset + self.numeric_setting(BACKLOG) >= own.at.offset
+            || own.replica_links.get(&replica.id).is_some_and(|link| link.sent <= requested.offset);
+        requested.offset.max(own.at.offset) == 0 || (is_prefix && is_buffered)
     }
 }
 
 impl Valkey {
     /// Records how far each replica has read, and disconnects replicas that are gone or have timed out.
     pub(crate) fn feed_replicas(&mut self, now: i64) {
-        let reading = self.nodes.values().filter(|n| n.repl.up).filter_map(|n| {
-            let feed = ReplicaLink { ip: n.ip, sent: n.stream.at.offset, last_heard_at: now };
-            Some((n.repl.partner.clone()?, n.id.clone(), feed))
+        let active_links = self.nodes.values().filter(|n| n.repl.up).filter_map(|n| {
+            let link = ReplicaLink { ip: n.ip, sent: n.stream.at.offset, last_heard_at: now };
+            Some((n.repl.partner.clone()?, n.id.clone(), link))
         });
-        for (source, replica, feed) in reading.collect::<Vec<_>>() {
+        for (source, replica, link) in active_links.collect::<Vec<_>>() {
             if let Some(source) = self.nodes.get_mut(&source) {
-                source.stream.replica_links.insert(replica, feed);
+                source.stream.replica_links.insert(replica, link);
             }
         }
-        self.close_links(|valkey, source, id, feed| match valkey.nodes.get(id) {
+        self.close_links(|valkey, source, id, link| match valkey.nodes.get(id) {
             Some(replica) if replica.repl.partner.as_ref() == Some(&source.id) => false,
-            _ if now - feed.last_heard_at > ticks(TIMEOUT_MS) => true,
+            _ if now - link.last_heard_at > ticks(TIMEOUT_MS) => true,
             Some(replica) => replica.replica_of.as_ref() != Some(&source.id),
-            None => !valkey.powered_off_ips.contains(&feed.ip),
+            None => !valkey.powered_off_ips.contains(&link.ip),
         });
     }
 
     fn close_links(&mut self, should_close: impl Fn(&Self, &Node, &NodeId, &ReplicaLink) -> bool) {
-        let all =
+        let links =
             self.nodes.values().flat_map(|n| n.stream.replica_links.iter().map(move |(id, f)| (n, id, f)));
-        let over = all.filter(|(source, id, feed)| should_close(self, source, id, feed));
-        for (source, id) in over.map(|(source, id, _)| (source.id.clone(), id.clone())).collect::<Vec<_>>() {
+        let to_close = links.filter(|(source, id, link)| should_close(self, source, id, link));
+        for (source, id) in to_close.map(|(source, id, _)| (source.id.clone(), id.clone())).collect::<Vec<_>>() {
             self.get_mut(&source).stream.replica_links.remove(&id);
         }
     }
@@ -59,7 +59,7 @@ impl Valkey {
     pub(crate) fn close_overflowing_links(&mut self, source: &NodeId, now: i64) {
         let node = self.get_mut(source);
         let oldest = node.stream.at.offset.saturating_sub(node.replica_buffer_limit());
-        let behind = node.stream.replica_links.iter().filter(|(_, feed)| feed.sent < oldest);
+        let behind = node.stream.replica_links.iter().filter(|(_, link)| link.sent < oldest);
         for replica in behind.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
             self.get_mut(source).stream.overflows += 1;
             self.disconnect(source, &replica, now);

@@ -19,12 +19,12 @@ impl Valkey {
     /// partition only through the growing lag.
     pub(crate) fn acknowledge(&mut self, now: i64) {
         let linked = self.nodes.values().filter(|n| n.repl.up);
-        let sent_by = |n: &Node| Acknowledgement { ip: n.ip, at: now, offset: n.write_history.end.offset };
+        let ack_from = |n: &Node| Acknowledgement { ip: n.ip, at: now, offset: n.write_history.end.offset };
         let linked: Vec<_> =
-            linked.filter_map(|n| Some((n.repl.partner.clone()?, n.id.clone(), sent_by(n)))).collect();
-        for (primary, replica, last) in linked {
+            linked.filter_map(|n| Some((n.repl.partner.clone()?, n.id.clone(), ack_from(n)))).collect();
+        for (primary, replica, ack) in linked {
             if let Some(primary) = self.nodes.get_mut(&primary) {
-                primary.acknowledged.insert(replica, last);
+                primary.acknowledged.insert(replica, ack);
             }
         }
         let is_closed = |primary: &Node, replica: &NodeId, ip| match self.nodes.get(replica) {
@@ -32,9 +32,9 @@ impl Valkey {
             Some(replica) => self.can_reach(&primary.worker, Some(&replica.worker)) && !replica.is_blocked(),
             None => !self.powered_off_ips.contains(ip) && !self.partitioned.contains(&primary.worker),
         };
-        let all =
-            self.nodes.values().flat_map(|n| n.acknowledged.iter().map(move |(id, last)| (n, id, last)));
-        let closed = all.filter(|(primary, id, last)| last.at < now && is_closed(primary, id, &last.ip));
+        let acks =
+            self.nodes.values().flat_map(|n| n.acknowledged.iter().map(move |(id, ack)| (n, id, ack)));
+        let closed = acks.filter(|(primary, id, ack)| ack.at < now && is_closed(primary, id, &ack.ip));
         for (primary, replica) in closed.map(|(n, id, _)| (n.id.clone(), id.clone())).collect::<Vec<_>>() {
             self.get_mut(&primary).acknowledged.remove(&replica);
         }
@@ -47,9 +47,9 @@ impl Node {
         let Some(condition) = WriteCondition::in_settings(&self.config).filter(|c| c.lag_s > 0) else {
             return false;
         };
-        let longest = ticks(condition.lag_s.cast_signed() * 1000 + LAG_NOTICED_MS);
-        let good = self.acknowledged.values().filter(|last| now - last.at < longest).count();
-        (good as u64) < condition.replicas
+        let max_lag_ticks = ticks(condition.lag_s.cast_signed() * 1000 + LAG_NOTICED_MS);
+        let good_replicas = self.acknowledged.values().filter(|ack| now - ack.at < max_lag_ticks).count();
+        (good_replicas as u64) < condition.replicas
     }
 
     /// Whether the node accepts writes to its slots, assuming that a client can reach it.
@@ -77,8 +77,8 @@ impl Node {
     /// Whether its replication stream contains this position.
     pub(crate) fn has_written_up_to(&self, position: &StreamPosition) -> bool {
         let history = &self.write_history;
-        let mut known = [&history.end].into_iter().chain(&history.branch);
-        known.any(|end| end.id == position.id && end.offset >= position.offset)
+        let mut ends = [&history.end].into_iter().chain(&history.branch);
+        ends.any(|end| end.id == position.id && end.offset >= position.offset)
     }
 
     /// Adopts the primary's replication history. This is a partial sync if the primary has all of this

@@ -64,11 +64,11 @@ impl World {
             }
             ApiStep::SaveOriginalSetting { pod: PodRef { name, uid, .. }, before } => {
                 let object = self.kube.pods.get_mut(name).filter(|o| o.pod.uid == *uid);
-                let notes = &mut object.ok_or_else(|| stale(format!("{name} is gone")))?.pod.original_config;
+                let originals = &mut object.ok_or_else(|| stale(format!("{name} is gone")))?.pod.original_config;
                 for (key, value) in before {
                     match value {
-                        Some(value) => drop(notes.entry(key.clone()).or_insert_with(|| value.clone())),
-                        None => drop(notes.remove(key)),
+                        Some(value) => drop(originals.entry(key.clone()).or_insert_with(|| value.clone())),
+                        None => drop(originals.remove(key)),
                     }
                 }
             }

@@ -23,22 +23,22 @@ impl World {
         }
         let mut result = Ok(());
         for (shard, change) in changes {
-            if let Err(why) = self.prepare_for(change) {
+            if let Err(why) = self.prepare_set_change(change) {
                 result = Err(StepError::Stale(why));
                 continue;
             }
             change.apply_to(&mut sets, *shard);
             // If the API server's response is lost, the executor stops here.
             if self.operator_faults.responses_to_lose == 0 {
-                result = result.and(self.set_on_each(&change.relax).map_err(StepError::Stale));
+                result = result.and(self.apply_settings(&change.relax).map_err(StepError::Stale));
             }
         }
         self.resource.status.get_or_insert_default().in_sync = in_sync_status(&sets);
         result
     }
 
-    fn prepare_for(&mut self, change: &SetChange) -> Result<(), String> {
-        self.set_on_each(&change.tighten)?;
+    fn prepare_set_change(&mut self, change: &SetChange) -> Result<(), String> {
+        self.apply_settings(&change.tighten)?;
         let Some(primary) = &change.primary else { return Ok(()) };
         if self.verified_facts(primary)?.own.slots.is_empty() {
             return Err("it is no longer a primary".to_owned());
@@ -53,7 +53,7 @@ impl World {
         Ok(())
     }
 
-    fn set_on_each(&mut self, nodes: &[NodeSettings]) -> Result<(), String> {
+    fn apply_settings(&mut self, nodes: &[NodeSettings]) -> Result<(), String> {
         for (on, settings) in nodes {
             self.verified_facts(on)?;
             self.valkey.get_mut(&on.node).config.extend(settings.clone());

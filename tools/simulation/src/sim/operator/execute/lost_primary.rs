@@ -15,16 +15,16 @@ impl World {
     pub(super) fn promote(&mut self, step: &NodeStep) -> Result<(), StepError> {
         let NodeStep::ForceFailover { on, dead, at, by, offset, witnesses } = step else { return Ok(()) };
         let failover_facts = self.failover_facts(on, witnesses, *at, dead).map_err(StepError::Stale)?;
-        let claim = FailoverRequest { dead, by: *by, offset: *offset };
+        let request = FailoverRequest { dead, by: *by, offset: *offset };
         if self
-            .apply_guard("promote", failover_guard::check_forced_failover(&failover_facts, claim), || {
+            .apply_guard("promote", failover_guard::check_forced_failover(&failover_facts, request), || {
                 Some(())
             })?
             .is_none()
         {
             return Ok(());
         }
-        let votes = by.needs_votes();
+        let needs_votes = by.needs_votes();
         let is_given_up = matches!(
             by,
             FailoverBasis::WithoutVotes(DeathEvidence::GivenUp)
@@ -38,7 +38,7 @@ impl World {
             self.record_firewall_failover(dead, &on.node);
         }
         let may_be_alive =
-            votes || is_rejected || is_given_up || matches!(by, FailoverBasis::WithoutMajority(_));
+            needs_votes || is_rejected || is_given_up || matches!(by, FailoverBasis::WithoutMajority(_));
         self.check_promotion(on);
         self.record_takeover(dead, *by);
         if let Some(alive) = self.valkey.nodes.get(dead)
@@ -49,28 +49,28 @@ impl World {
                 format!("{dead} is alive, and {} is to take its place ({by:?})", on.pod),
             );
         }
-        let forced = if votes {
+        let result = if needs_votes {
             self.valkey.force_failover(&on.node, self.now, &mut self.rng)
         } else {
             self.valkey.take_over(&on.node, self.now, &mut self.rng)
         };
-        let released = |n: &crate::sim::valkey::Node| {
+        let is_released = |n: &crate::sim::valkey::Node| {
             n.config.get(NODENAME).is_some_and(|mark| mark.starts_with(RELEASED))
         };
-        if forced.is_ok() && self.valkey.nodes.get(&on.node).is_some_and(released) {
+        if result.is_ok() && self.valkey.nodes.get(&on.node).is_some_and(is_released) {
             self.clients.doomed_nodes.insert(on.node.clone());
         }
-        forced.map_err(StepError::Failed)
+        result.map_err(StepError::Failed)
     }
 
     pub(super) fn forget_lost_primary(
         &mut self,
         id: &NodeId,
-        at: Option<IpAddr>,
-        on: &[Target],
+        dead_ip: Option<IpAddr>,
+        targets: &[Target],
     ) -> Result<(), StepError> {
         let mut pending = Vec::new();
-        for target in on {
+        for target in targets {
             let facts = self.verified_facts(target).map_err(StepError::Stale)?;
             if self
                 .apply_guard("abandon", failover_guard::check_forget_lost_primary(&facts, id), || Some(()))?
@@ -79,7 +79,7 @@ impl World {
                 pending.push(facts.own.id);
             }
         }
-        let alive = at.and_then(|ip| self.reachable_node(ip)).is_some_and(|n| n.id == *id);
+        let alive = dead_ip.and_then(|ip| self.reachable_node(ip)).is_some_and(|n| n.id == *id);
         let verdict = if alive { Err(format!("node {id} is alive")) } else { Ok(()) };
         self.apply_guard("abandon: it answers", verdict, || ())?;
         if self.valkey.nodes.get(id).is_some_and(|node| !self.may_give_up(node)) {
@@ -98,20 +98,20 @@ impl World {
 
     pub(super) fn claim_imported_slots(
         &mut self,
-        on: &Target,
-        from: &NodeId,
-        at: Option<IpAddr>,
+        target: &Target,
+        source: &NodeId,
+        source_ip: Option<IpAddr>,
         slots: &Slots,
     ) -> Result<(), StepError> {
-        let facts = self.verified_facts(on).map_err(StepError::Stale)?;
+        let facts = self.verified_facts(target).map_err(StepError::Stale)?;
         let missing =
-            self.apply_guard("inherit", guard::check_claim_imported_slots(&facts, from, slots), || {
+            self.apply_guard("inherit", guard::check_claim_imported_slots(&facts, source, slots), || {
                 slots.clone()
             })?;
-        let alive = at.and_then(|ip| self.reachable_node(ip)).is_some_and(|n| n.id == *from);
-        let verdict = if alive { Err(format!("node {from} is alive")) } else { Ok(()) };
+        let alive = source_ip.and_then(|ip| self.reachable_node(ip)).is_some_and(|n| n.id == *source);
+        let verdict = if alive { Err(format!("node {source} is alive")) } else { Ok(()) };
         self.apply_guard("abandon: it answers", verdict, || ())?;
-        self.valkey.claim_imported_slots(&on.node, from, &missing, self.now, &mut self.rng);
+        self.valkey.claim_imported_slots(&target.node, source, &missing, self.now, &mut self.rng);
         Ok(())
     }
 }

@@ -21,7 +21,7 @@ use crate::sim::state::operator::Applied;
 use crate::sim::world::World;
 
 /// Milliseconds for which a planned failover pauses writes while the replicas reconnect.
-const RELINK_MS: i64 = 300;
+const RECONNECT_PAUSE_MS: i64 = 300;
 
 /// Maximum rounds of epoch bumps within one step.
 const EPOCH_ROUNDS: usize = 10;
@@ -33,22 +33,22 @@ enum StepError {
 }
 
 impl World {
-    /// Executes a step. `facts` is the snapshot that it was planned from.
-    pub(crate) fn execute(&mut self, step: &Step, facts: &Snapshot, applied: &mut Applied) -> Outcome {
+    /// Executes a step. `snapshot` is the snapshot that it was planned from.
+    pub(crate) fn execute(&mut self, step: &Step, snapshot: &Snapshot, applied: &mut Applied) -> Outcome {
         if self.operator_faults.steps_to_reject > 0 {
             self.operator_faults.steps_to_reject -= 1;
             self.tally.increment(tally::REFUSED);
             return Outcome::Failed("refused by the world".to_owned());
         }
-        let claim = required_successor_claim(facts, step);
+        let claim = required_successor_claim(snapshot, step);
         if self.outage_caches().is_some() && (matches!(step, Step::Api(_)) || claim.is_some()) {
             return Outcome::Failed("the API server does not answer".to_owned());
         }
-        let effect = claim.map_or(Ok(()), |claim| self.record_in_sync(&claim)).and_then(|()| match step {
-            Step::Api(step) => self.run_api_step(step, facts),
-            Step::Node(step) => self.run_node_step(step, facts, applied),
+        let result = claim.map_or(Ok(()), |claim| self.record_in_sync(&claim)).and_then(|()| match step {
+            Step::Api(step) => self.run_api_step(step, snapshot),
+            Step::Node(step) => self.run_node_step(step, snapshot, applied),
         });
-        let outcome = match effect {
+        let outcome = match result {
             Ok(()) => Outcome::Done,
             Err(StepError::Stale(why)) => Outcome::Stale(why),
             Err(StepError::Failed(why)) => Outcome::Failed(why),
@@ -84,10 +84,10 @@ impl World {
                 let (source, target) =
                     (self.verified_facts(on).map_err(stale)?, self.verified_facts(to).map_err(stale)?);
                 let verdict = guard::check_migrate_slots(&source, &target, slots);
-                if let Some(left) = self.apply_guard("migrate", verdict, || Some(slots.clone()))? {
+                if let Some(remaining) = self.apply_guard("migrate", verdict, || Some(slots.clone()))? {
                     let (now, rng) = (self.now, &mut self.rng);
                     self.valkey
-                        .migrate_slots(&on.node, &to.node, &left, now, rng)
+                        .migrate_slots(&on.node, &to.node, &remaining, now, rng)
                         .map_err(StepError::Failed)?;
                 }
             }
@@ -95,18 +95,18 @@ impl World {
                 let (source, target) =
                     (self.verified_facts(on).map_err(stale)?, self.verified_facts(to).map_err(stale)?);
                 let verdict = guard::check_migrate_by_key(&source, &target, slots);
-                if let Some(left) = self.apply_guard("move_slots", verdict, || Some(slots.clone()))? {
+                if let Some(remaining) = self.apply_guard("move_slots", verdict, || Some(slots.clone()))? {
                     let (now, rng) = (self.now, &mut self.rng);
                     self.valkey
-                        .migrate_by_key(&on.node, &to.node, &left, true, now, rng)
+                        .migrate_by_key(&on.node, &to.node, &remaining, true, now, rng)
                         .map_err(StepError::Failed)?;
                 }
             }
             NodeStep::RollBackSlots { on, to, slots, .. } => {
                 let (source, target) =
                     (self.verified_facts(on).map_err(stale)?, self.verified_facts(to).map_err(stale)?);
-                if let Some(left) = guard::check_migrate_by_key(&source, &target, slots).map_err(stale)? {
-                    self.valkey.roll_back(&on.node, &to.node, &left).map_err(StepError::Failed)?;
+                if let Some(remaining) = guard::check_migrate_by_key(&source, &target, slots).map_err(stale)? {
+                    self.valkey.roll_back(&on.node, &to.node, &remaining).map_err(StepError::Failed)?;
                 }
             }
             NodeStep::ClaimImportedSlots { on, from, at, slots } => {
@@ -154,7 +154,7 @@ impl World {
                 let password = self.system_secret.accounts().replication;
                 self.valkey.get_mut(&on.node).primary_password = password;
             }
-            NodeStep::AssignSlots { on, slots } => self.assign(on, slots)?,
+            NodeStep::AssignSlots { on, slots } => self.assign_slots(on, slots)?,
             NodeStep::SetEpoch { on, epoch } => {
                 let facts = self.verified_facts(on).map_err(stale)?;
                 let verdict = guard::check_set_epoch(&facts, *epoch);
@@ -171,7 +171,7 @@ impl World {
                 guard::check_bump_epoch(&self.verified_facts(on).map_err(stale)?).map_err(stale)?;
                 self.valkey.bump_epoch(&on.node);
             }
-            NodeStep::Meet { on, with } => self.introduce(on, with)?,
+            NodeStep::Meet { on, with } => self.meet_peers(on, with)?,
             NodeStep::Replicate { on, primary } => {
                 let facts = self.verified_facts(on).map_err(stale)?;
                 let verdict = guard::check_replicate(&facts, primary);
@@ -211,7 +211,7 @@ impl World {
                 self.verified_facts(on).map_err(stale)?;
                 self.close_clients(&on.node);
             }
-            NodeStep::AllowTermination { on, only_if } => self.release(on, *only_if, desired)?,
+            NodeStep::AllowTermination { on, only_if } => self.allow_termination(on, *only_if, desired)?,
             NodeStep::ForceFailover { .. } => self.promote(step)?,
             NodeStep::ForgetLostPrimary { id, at, on } => self.forget_lost_primary(id, *at, on)?,
             NodeStep::ReassignLostSlots { on, slots } | NodeStep::RestoreSlots { on, slots } => {
@@ -233,14 +233,14 @@ impl World {
     }
 
     /// Bumps the primaries' epochs in turn until they exceed `above`, gossiping after each bump.
-    fn raise_epochs(&mut self, on: &[Target], above: u64) -> Result<(), StepError> {
-        for target in on.iter().cycle().take(on.len() * EPOCH_ROUNDS) {
+    fn raise_epochs(&mut self, primaries: &[Target], above: u64) -> Result<(), StepError> {
+        for target in primaries.iter().cycle().take(primaries.len() * EPOCH_ROUNDS) {
             if self.verified_facts(target).map_err(StepError::Stale)?.own.slots.is_empty() {
                 return Err(StepError::Stale("it owns no slots".to_owned()));
             }
             if self.valkey.nodes[&target.node].epoch <= above {
                 self.valkey.bump_epoch(&target.node);
-                for other in on.iter().filter(|other| other.node != target.node) {
+                for other in primaries.iter().filter(|other| other.node != target.node) {
                     self.valkey.ping(&target.node, &other.node, self.now, &mut self.rng);
                 }
             }
@@ -252,8 +252,8 @@ impl World {
     /// random.
     fn purge(&mut self, on: &[Target], shape: &DataLayout) -> Result<(), StepError> {
         let live = self.current_spec();
-        let now = DataLayout { shards: live.shards, revision: resources::pod_revision(&live) };
-        if !live.purge || live.paused || now != *shape || self.resource.shape.as_ref() == Some(shape) {
+        let live_layout = DataLayout { shards: live.shards, revision: resources::pod_revision(&live) };
+        if !live.purge || live.paused || live_layout != *shape || self.resource.shape.as_ref() == Some(shape) {
             let verdict = Err("the spec no longer requests it".to_owned());
             self.apply_guard("purge: the spec is read again", verdict, || ())?;
         }
@@ -265,9 +265,9 @@ impl World {
             self.checks
                 .record_violation(self.now, format!("keys are dropped for {shape}, and nothing has changed"));
         }
-        let now = self.now;
+        let live_layout = self.now;
         for target in on {
-            let dropped = self.valkey.drop_keys(&target.node, now);
+            let dropped = self.valkey.drop_keys(&target.node, live_layout);
             self.clients.record_purge(&dropped);
         }
         if self.rng.random_bool(0.1) {
@@ -280,7 +280,7 @@ impl World {
         Ok(())
     }
 
-    fn assign(&mut self, on: &Target, slots: &Slots) -> Result<(), StepError> {
+    fn assign_slots(&mut self, on: &Target, slots: &Slots) -> Result<(), StepError> {
         let facts = self.verified_facts(on).map_err(StepError::Stale)?;
         self.record_formation_restart(slots);
         let verdict = guard::check_assign_slots(&facts, slots);
@@ -290,13 +290,13 @@ impl World {
         }
     }
 
-    fn introduce(&mut self, on: &Target, with: &[Target]) -> Result<(), StepError> {
-        let (calls, refused) = self.may_meet(on, with).map_err(StepError::Stale)?;
-        for ip in &calls {
+    fn meet_peers(&mut self, on: &Target, peers: &[Target]) -> Result<(), StepError> {
+        let (addresses, refused) = self.may_meet(on, peers).map_err(StepError::Stale)?;
+        for ip in &addresses {
             self.valkey.meet(&on.node, *ip, self.now, &mut self.rng);
         }
         match refused {
-            Some(why) if calls.is_empty() => Err(StepError::Stale(why)),
+            Some(why) if addresses.is_empty() => Err(StepError::Stale(why)),
             Some(_) | None => Ok(()),
         }
     }
@@ -319,7 +319,7 @@ impl World {
         self.valkey.config_set(&on.node, "cluster-replica-no-failover", value).map_err(StepError::Failed)
     }
 
-    fn hand_over(&mut self, on: &Target, from: &Target, facts: &Snapshot) -> Result<(), StepError> {
+    fn hand_over(&mut self, on: &Target, from: &Target, snapshot: &Snapshot) -> Result<(), StepError> {
         let (replica, primary) = (
             self.verified_facts(on).map_err(StepError::Stale)?,
             self.verified_facts(from).map_err(StepError::Stale)?,
@@ -328,20 +328,20 @@ impl World {
         if !self.valkey.nodes[&on.node].repl.up {
             return Err(StepError::Stale("its replication link is down".to_owned()));
         }
-        if facts.desired.access.has_standalone_clients {
-            self.lock_out_clients(&from.node, facts).map_err(StepError::Stale)?;
+        if snapshot.desired.access.has_standalone_clients {
+            self.lock_out_clients(&from.node, snapshot).map_err(StepError::Stale)?;
         }
         self.check_disruption(from.shard);
-        let done = self.valkey.failover(&on.node, self.now, &mut self.rng).map_err(StepError::Failed)?;
-        if done && self.valkey.load.is_some() {
-            self.valkey.get_mut(&on.node).paused_until_ms = self.valkey.clock_ms + RELINK_MS;
+        let succeeded = self.valkey.failover(&on.node, self.now, &mut self.rng).map_err(StepError::Failed)?;
+        if succeeded && self.valkey.load.is_some() {
+            self.valkey.get_mut(&on.node).paused_until_ms = self.valkey.clock_ms + RECONNECT_PAUSE_MS;
         }
-        self.check_hand_over_start(on.shard, done);
-        self.checks.count_hand_over(done);
+        self.check_hand_over_start(on.shard, succeeded);
+        self.checks.count_hand_over(succeeded);
         Ok(())
     }
 
-    fn release(
+    fn allow_termination(
         &mut self,
         on: &Target,
         only_if: Option<DeletionPrecondition>,
@@ -387,14 +387,14 @@ impl World {
             return;
         }
         let (before, after) = (self.in_sync(shard, None).len(), self.in_sync(shard, Some(name)).len());
-        let floor = before.min(usize::from(desired.replicas));
+        let min_replicas = before.min(usize::from(desired.replicas));
         // A deletion based on a stale snapshot is harmless: the preStop hook keeps the server running
         // until other replicas are in sync, and the next pass re-evaluates it.
-        let held = self.checks.operations.current_step.is_some_and(|a| !a.has_current_snapshot)
+        let is_held_by_hook = self.checks.operations.current_step.is_some_and(|a| !a.has_current_snapshot)
             && matches!(only_if, DeletionPrecondition::Retired { .. });
-        if after < floor && desired.wants(shard) && !held {
+        if after < min_replicas && desired.wants(shard) && !is_held_by_hook {
             let why = format!(
-                "deleting {name} leaves shard {shard} with {after} replicas in sync instead of {floor}"
+                "deleting {name} leaves shard {shard} with {after} replicas in sync instead of {min_replicas}"
             );
             self.checks.record_violation(self.now, why);
         }

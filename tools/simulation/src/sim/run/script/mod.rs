@@ -455,13 +455,13 @@ impl fmt::Display for Script {
         let reuse = if s.reuse_addresses { " reuse-addresses" } else { "" };
         let gentle = if self.survivable_only { " gentle" } else { "" };
         let strict = if s.strict_workers { " strict" } else { "" };
-        let zoned = if s.strict_zones { " strict-zones" } else { "" };
+        let strict_zones = if s.strict_zones { " strict-zones" } else { "" };
         let sampled = if s.sampled_observations { " brief" } else { "" };
-        let pods = if s.pod_addresses { " pod-addresses" } else { "" };
+        let pod_addresses = if s.pod_addresses { " pod-addresses" } else { "" };
         let zones = if s.zones > 0 { format!(" zones {}", s.zones) } else { String::new() };
         writeln!(
             f,
-            "cluster {}x{} workers {} seed {} version {}{reuse}{gentle}{zones}{strict}{zoned}{sampled}{pods}",
+            "cluster {}x{} workers {} seed {} version {}{reuse}{gentle}{zones}{strict}{strict_zones}{sampled}{pod_addresses}",
             s.shards, s.replicas, s.workers, s.seed, s.version
         )?;
         if let Some(load) = s.load {

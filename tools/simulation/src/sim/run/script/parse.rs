@@ -162,9 +162,9 @@ fn parse_action(text: &str) -> Result<Action, String> {
         ["restore", "into", _] => Action::Transfer(TransferAction::Restore(u16_at(2)?)),
         ["canary", "off"] => Action::Canary(None),
         ["canary", _] => Action::Canary(Some(u16_at(1)?)),
-        ["resizes", _, answer] => {
-            let known = ResizeOutcome::ALL.into_iter().find(|known| format!("{known:?}") == *answer);
-            Action::Resizes(u16_at(1)?, known.ok_or_else(|| format!("unknown resize outcome {answer}"))?)
+        ["resizes", _, outcome] => {
+            let variant = ResizeOutcome::ALL.into_iter().find(|variant| format!("{variant:?}") == *outcome);
+            Action::Resizes(u16_at(1)?, variant.ok_or_else(|| format!("unknown resize outcome {outcome}"))?)
         }
         ["memory", _] => Action::Memory(u16_at(1)?.into()),
         ["add", "a", "worker"] => Action::AddWorker,
@@ -248,7 +248,7 @@ fn parse_command(words: &[&str]) -> Result<Command, String> {
 }
 
 fn parse_balance(by: &str, is_automatic: bool) -> Result<Action, String> {
-    let known = MEASURES.iter().find(|(word, _)| *word == by);
-    let (_, by) = known.ok_or_else(|| format!("expected cpu, traffic, memory or off, not {by:?}"))?;
+    let entry = MEASURES.iter().find(|(word, _)| *word == by);
+    let (_, by) = entry.ok_or_else(|| format!("expected cpu, traffic, memory or off, not {by:?}"))?;
     Ok(Action::Balance(Some(short_window(*by, is_automatic))))
 }
