@@ -8,20 +8,20 @@ use valkey_cluster_core::api;
 
 /// Returns the specs that a multi-tenant Kubernetes cluster can allow.
 pub fn permitted_specs() -> Vec<Value> {
-    let mut all = vec![pod_spec(), scheduling_spec(), network_spec(), valkey_io_spec(), import_spec()];
+    let mut specs = vec![pod_spec(), scheduling_spec(), network_spec(), valkey_io_spec(), import_spec()];
     for backend in ["s3", "gcs", "workloadIdentity", "azure", "persistentVolumeClaim"] {
-        all.push(json!({ "shards": 1, "backup": backup(&storage(backend, "backup")) }));
+        specs.push(json!({ "shards": 1, "backup": backup(&storage(backend, "backup")) }));
         let backup = json!({ "name": "latest", "ifMissing": "Fail", "pointInTime": "2026-01-02T03:04:05Z",
             "storage": storage(backend, "restore") });
-        all.push(
+        specs.push(
             json!({ "shards": 1, "restore": { "backup": backup, "serviceAccountName": "valkey-reader" } }),
         );
         let mut files = storage(backend, "rdb");
         files.as_object_mut().unwrap().remove("encryption");
         let rdb = json!({ "files": ["dump.rdb"], "storage": files });
-        all.push(json!({ "shards": 1, "restore": { "rdb": rdb, "serviceAccountName": "valkey-reader" } }));
+        specs.push(json!({ "shards": 1, "restore": { "rdb": rdb, "serviceAccountName": "valkey-reader" } }));
     }
-    all
+    specs
 }
 
 /// Returns the specs with unrestricted network rules, which a multi-tenant Kubernetes cluster rejects.
@@ -42,13 +42,13 @@ fn resources() -> Value {
 
 fn pod_spec() -> Value {
     let probe = json!({ "tcpSocket": { "port": 8000 } });
-    let from = |kind: &str, name: &str| json!({ kind: { "name": name, "key": "key" } });
+    let key_ref = |kind: &str, name: &str| json!({ kind: { "name": name, "key": "key" } });
     let sidecar = json!({
         "name": "sidecar", "image": "registry.example/sidecar:1", "imagePullPolicy": "Always",
         "command": ["run"], "args": ["now"], "workingDir": "/tmp", "restartPolicy": "Always",
         "env": [
-            { "name": "A", "valueFrom": from("secretKeyRef", "valkey-variable") },
-            { "name": "B", "valueFrom": from("configMapKeyRef", "valkey-setting") },
+            { "name": "A", "valueFrom": key_ref("secretKeyRef", "valkey-variable") },
+            { "name": "B", "valueFrom": key_ref("configMapKeyRef", "valkey-setting") },
         ],
         "envFrom": [{ "secretRef": { "name": "valkey-variables" } }, { "configMapRef": { "name": "valkey-settings" } }],
         "ports": [{ "containerPort": 8000 }], "resources": resources(),
@@ -186,17 +186,17 @@ fn storage(backend: &str, purpose: &str) -> Value {
 
 /// Returns the JSON pointer and value of every scalar, empty array and empty object.
 pub fn leaves(value: &Value) -> Vec<(String, &Value)> {
-    let parts: Vec<(String, &Value)> = match value {
-        Value::Object(fields) => fields.iter().map(|(key, part)| (key.replace('/', "~1"), part)).collect(),
-        Value::Array(items) => items.iter().enumerate().map(|(at, part)| (at.to_string(), part)).collect(),
+    let children: Vec<(String, &Value)> = match value {
+        Value::Object(fields) => fields.iter().map(|(key, child)| (key.replace('/', "~1"), child)).collect(),
+        Value::Array(items) => items.iter().enumerate().map(|(index, child)| (index.to_string(), child)).collect(),
         _ => Vec::new(),
     };
-    if parts.is_empty() {
+    if children.is_empty() {
         return vec![(String::new(), value)];
     }
     let mut all = Vec::new();
-    for (step, part) in parts {
-        all.extend(leaves(part).into_iter().map(|(rest, leaf)| (format!("/{step}{rest}"), leaf)));
+    for (segment, child) in children {
+        all.extend(leaves(child).into_iter().map(|(rest, leaf)| (format!("/{segment}{rest}"), leaf)));
     }
     all
 }

@@ -18,7 +18,7 @@ use crate::defaults;
 
 const NOW: i64 = 1_000_000;
 /// Number of distinct peer lists while a change propagates.
-const LISTS: usize = 4;
+const PEER_LISTS: usize = 4;
 const WORKERS: u16 = 60;
 /// Number of members that join at once.
 const NEWCOMERS: u16 = 125;
@@ -51,16 +51,16 @@ pub fn upgrading(shards: u16, replicas: u16) -> Snapshot {
 /// Returns a cluster in which every other member has exited, including half of the primaries.
 pub fn half_dead(shards: u16, replicas: u16) -> Snapshot {
     let mut s = settled(shards, replicas);
-    let gone = |p: &Pod| (p.shard.0 + p.index).is_multiple_of(2);
+    let is_dead = |p: &Pod| (p.shard.0 + p.index).is_multiple_of(2);
     let dead: Vec<(PodUid, NodeId)> = s
         .kubernetes
         .pods
         .values()
-        .filter(|p| gone(p))
+        .filter(|p| is_dead(p))
         .map(|p| (p.uid.clone(), id(p.shard, p.index)))
         .collect();
     let at = Moment(NOW - 3000);
-    for pod in s.kubernetes.pods.values_mut().filter(|p| gone(p)) {
+    for pod in s.kubernetes.pods.values_mut().filter(|p| is_dead(p)) {
         pod.phase = Phase::Finished { at, ran_ms: 500_000 };
     }
     for (uid, _) in &dead {
@@ -99,8 +99,8 @@ pub fn joining(shards: u16, replicas: u16) -> Snapshot {
 /// Marks these nodes as failed in all peer lists and breaks the links to them. Failed primaries are
 /// still listed with their slots, and failed replicas with their primary.
 fn mark_failed(s: &mut Snapshot, ids: &BTreeSet<NodeId>) {
-    for seen in s.valkey.nodes.values_mut() {
-        if let Observed::Reported(node) = seen
+    for observed in s.valkey.nodes.values_mut() {
+        if let Observed::Reported(node) = observed
             && let Role::Replica { of, link } = &mut node.role
             && ids.contains(of)
         {
@@ -117,7 +117,7 @@ fn mark_failed(s: &mut Snapshot, ids: &BTreeSet<NodeId>) {
         };
         lines.insert(id.clone(), dead);
     }
-    share_peer_lists(s, &lines, LISTS);
+    share_peer_lists(s, &lines, PEER_LISTS);
 }
 
 /// Returns the peer entry of a node without slots.
@@ -207,9 +207,9 @@ fn add_member(s: &mut Snapshot, shard: Shard, index: u16, revision: &str) {
     let pod = pod(shard, index, revision);
     s.valkey.nodes.insert(pod.uid.clone(), Observed::Reported(report(s, shard, index)));
     s.kubernetes.pods.insert(pod.name.clone(), pod);
-    let own = id(shard, index);
+    let node_id = id(shard, index);
     if index > 0 {
-        s.history.synced.insert(own, SyncRecord { primary: id(shard, 0), offset: 100 });
+        s.history.synced.insert(node_id, SyncRecord { primary: id(shard, 0), offset: 100 });
         if let Some(Observed::Reported(primary)) = s.valkey.nodes.get_mut(&uid(shard, 0)) {
             primary.online_replicas.insert(ip(shard, index));
         }
@@ -241,14 +241,14 @@ fn report(s: &Snapshot, shard: Shard, index: u16) -> NodeReport {
 /// Builds the complete peer list from the nodes' own reports.
 fn full_peer_list(s: &Snapshot) -> BTreeMap<NodeId, Peer> {
     let reports = s.valkey.nodes.values().filter_map(Observed::reported);
-    let listed = |n: &NodeReport| {
+    let to_entry = |n: &NodeReport| {
         let replica_of = match &n.role {
             Role::Replica { of, .. } => Some(of.clone()),
             Role::Primary { .. } => None,
         };
         (n.id.clone(), Peer { slots: n.slots().clone(), replica_of, ..peer_entry(&n.id) })
     };
-    reports.map(listed).collect()
+    reports.map(to_entry).collect()
 }
 
 fn list_all_nodes(s: &mut Snapshot) {
@@ -259,8 +259,8 @@ fn list_all_nodes(s: &mut Snapshot) {
 /// Allocates `lists` identical peer lists and shares them among the nodes round-robin.
 fn share_peer_lists(s: &mut Snapshot, lines: &BTreeMap<NodeId, Peer>, lists: usize) {
     let lists: Vec<_> = (0..lists).map(|_| Arc::new(lines.clone())).collect();
-    for (i, seen) in s.valkey.nodes.values_mut().enumerate() {
-        if let Observed::Reported(node) = seen {
+    for (i, observed) in s.valkey.nodes.values_mut().enumerate() {
+        if let Observed::Reported(node) = observed {
             node.peers = Peers::shared(Arc::clone(&lists[i % lists.len()]), node.id.clone());
         }
     }

@@ -15,11 +15,11 @@ pub struct GeneratedObject {
 }
 
 /// Sample values for unconstrained strings.
-const WORDS: [&str; 12] =
+const SAMPLE_STRINGS: [&str; 12] =
     ["", "a", "0", "1", "-1", "25%", "1Gi", "yes", "null", "a.b/c", "a b\tc\nd", "\u{fffd}é\u{1f600}"];
 
 /// Field names that occur in Pod and NetworkPolicy specs.
-const FIELDS: [&str; 24] = [
+const FIELD_NAMES: [&str; 24] = [
     "podSelector",
     "namespaceSelector",
     "ipBlock",
@@ -70,8 +70,8 @@ impl Generator<'_> {
         if schema["nullable"] == true && (self.choose)(8) == 1 {
             return Value::Null;
         }
-        if let Some(words) = schema["enum"].as_array() {
-            return self.pick(words);
+        if let Some(variants) = schema["enum"].as_array() {
+            return self.pick(variants);
         }
         if schema["x-kubernetes-int-or-string"] == true {
             // A Kubernetes `IntOrString` holds an `int32`, and validation rules limit the value.
@@ -84,13 +84,13 @@ impl Generator<'_> {
             Some("string") => self.text(),
             Some("array") => {
                 let min = schema["minItems"].as_u64().and_then(|min| usize::try_from(min).ok()).unwrap_or(0);
-                let more = (self.choose)(3);
-                (0..min + more).map(|_| self.value(&schema["items"])).collect()
+                let extra_items = (self.choose)(3);
+                (0..min + extra_items).map(|_| self.value(&schema["items"])).collect()
             }
             Some("object") if schema["additionalProperties"].is_object() => {
                 let entries = (self.choose)(3);
                 let entry = |generator: &mut Self| {
-                    (generator.pick(&WORDS).to_owned(), generator.value(&schema["additionalProperties"]))
+                    (generator.pick(&SAMPLE_STRINGS).to_owned(), generator.value(&schema["additionalProperties"]))
                 };
                 Value::Object((0..entries).map(|_| entry(self)).collect())
             }
@@ -115,24 +115,24 @@ impl Generator<'_> {
         if schema["x-kubernetes-preserve-unknown-fields"] == true {
             for _ in 0..(self.choose)(3) {
                 self.has_arbitrary_content = true;
-                let name = self.pick(&FIELDS).to_owned();
-                fields.insert(name, self.anything(5));
+                let name = self.pick(&FIELD_NAMES).to_owned();
+                fields.insert(name, self.arbitrary_value(5));
             }
         }
         Value::Object(fields)
     }
 
-    fn anything(&mut self, depth: usize) -> Value {
+    fn arbitrary_value(&mut self, depth: usize) -> Value {
         match (self.choose)(if depth == 0 { 5 } else { 8 }) {
             0 => Value::Null,
             1 => json!((self.choose)(2) == 1),
             2 => json!(self.pick(&[1.5, -0.0, 1e300])),
             3 => self.number(&Value::Null),
             4 => self.text(),
-            5 => (0..(self.choose)(3)).map(|_| self.anything(depth - 1)).collect(),
+            5 => (0..(self.choose)(3)).map(|_| self.arbitrary_value(depth - 1)).collect(),
             _ => {
                 let entry = |generator: &mut Self| {
-                    (generator.pick(&FIELDS).to_owned(), generator.anything(depth - 1))
+                    (generator.pick(&FIELD_NAMES).to_owned(), generator.arbitrary_value(depth - 1))
                 };
                 Value::Object((0..(self.choose)(4)).map(|_| entry(self)).collect())
             }
@@ -141,15 +141,15 @@ impl Generator<'_> {
 
     fn number(&mut self, schema: &Value) -> Value {
         let bound = |name: &str| schema[name].as_f64().and_then(|bound| format!("{bound:.0}").parse().ok());
-        let narrow = schema["format"] == "int32";
-        let widest = if narrow { (i32::MIN.into(), i32::MAX.into()) } else { (i64::MIN, i64::MAX) };
-        let (min, max) = (bound("minimum").unwrap_or(widest.0), bound("maximum").unwrap_or(widest.1));
+        let is_int32 = schema["format"] == "int32";
+        let type_range = if is_int32 { (i32::MIN.into(), i32::MAX.into()) } else { (i64::MIN, i64::MAX) };
+        let (min, max) = (bound("minimum").unwrap_or(type_range.0), bound("maximum").unwrap_or(type_range.1));
         let number = self.pick(&[1, 0, 2, 3, -1, 10, 65_536, i64::MIN, i64::MAX]).clamp(min, max);
         // The API server accepts 3.0 as an integer.
         if number == 3 && (self.choose)(2) == 1 { json!(3.0) } else { json!(number) }
     }
 
     fn text(&mut self) -> Value {
-        json!(self.pick(&WORDS))
+        json!(self.pick(&SAMPLE_STRINGS))
     }
 }

@@ -139,19 +139,19 @@ fn node_metrics(text: &str) {
 /// Parses `CLUSTER GETSLOTMIGRATIONS`. An empty line separates migrations; each other line holds
 /// the name and the value of a field.
 fn migrations(text: &str) {
-    let job = |part: &str| Reply::Map(part.lines().map(field).collect());
-    let flat = |part: &str| Reply::List(part.lines().map(word).collect());
-    let parts = || text.split("\n\n");
+    let as_map = |block: &str| Reply::Map(block.lines().map(field).collect());
+    let as_list = |block: &str| Reply::List(block.lines().map(word).collect());
+    let blocks = || text.split("\n\n");
     for (reply, now) in [
-        (Reply::List(parts().map(job).collect()), i64::MAX),
-        (Reply::List(parts().map(flat).collect()), i64::MIN),
+        (Reply::List(blocks().map(as_map).collect()), i64::MAX),
+        (Reply::List(blocks().map(as_list).collect()), i64::MIN),
         (Reply::List(text.lines().map(word).collect()), 0),
     ] {
-        let Some(found) = check_parsed(parse_slot_migrations(&reply, now)) else { continue };
-        assert!(found.len() <= parts().count());
-        for job in found {
-            assert_valid_slots(&job.slots);
-            assert!(job.age_ms >= 0, "{}", job.age_ms);
+        let Some(migrations) = check_parsed(parse_slot_migrations(&reply, now)) else { continue };
+        assert!(migrations.len() <= blocks().count());
+        for as_map in migrations {
+            assert_valid_slots(&as_map.slots);
+            assert!(as_map.age_ms >= 0, "{}", as_map.age_ms);
         }
     }
 }
@@ -161,11 +161,11 @@ fn slot_stats(text: &str) {
     let parse_line = |line: &str| Reply::List(line.split(' ').map(word).collect());
     let all = Reply::List(text.lines().map(parse_line).collect());
     for reply in [all, Reply::List(text.lines().map(word).collect()), word(text)] {
-        let counted = check_parsed(parse_slot_stats(&reply));
-        let Some(found) = check_parsed(parse_owned_slots(&reply)) else { continue };
-        assert!(counted.into_iter().flatten().all(|stats| found.contains(stats.slot)));
-        assert_valid_slots(&found);
-        assert!(usize::from(found.len()) <= text.lines().count());
+        let stats_list = check_parsed(parse_slot_stats(&reply));
+        let Some(owned) = check_parsed(parse_owned_slots(&reply)) else { continue };
+        assert!(stats_list.into_iter().flatten().all(|stats| owned.contains(stats.slot)));
+        assert_valid_slots(&owned);
+        assert!(usize::from(owned.len()) <= text.lines().count());
     }
 }
 
@@ -207,14 +207,14 @@ fn acl(text: &str) {
 fn snapshot(text: &str) {
     let digits: Vec<u8> = text.chars().filter_map(|digit| u8::try_from(digit.to_digit(16)?).ok()).collect();
     let bytes: Vec<u8> = digits.as_chunks().0.iter().map(|[high, low]| high << 4 | low).collect();
-    let read = |buffer: usize, takes_values: bool| {
+    let read = |buffer: usize, reads_values: bool| {
         let (mut copy, mut payload, mut entries) = (Vec::new(), Vec::new(), Vec::new());
         let stream = io::BufReader::with_capacity(buffer, bytes.as_slice());
-        let end = rdb::Reader::new(stream, &mut copy).and_then(|mut reader| {
+        let result = rdb::Reader::new(stream, &mut copy).and_then(|mut reader| {
             while let Some(entry) = reader.next_entry()? {
                 let has_value = matches!(&entry, rdb::Entry::Key(key) if key.foreign_type.is_none());
                 entries.push(entry);
-                if has_value && takes_values {
+                if has_value && reads_values {
                     reader.read_value(&mut payload)?;
                     assert_eq!(
                         rdb::convert_payload(&payload).ok().as_ref(),
@@ -230,7 +230,7 @@ fn snapshot(text: &str) {
             payload.capacity() <= MAX_GROWTH * bytes.len() + 64,
             "the allocation should be bounded by the input size"
         );
-        (entries, end.map(|()| copy.len()).map_err(|error| error.to_string()))
+        (entries, result.map(|()| copy.len()).map_err(|error| error.to_string()))
     };
     let skipped = read(bytes.len().max(1), false);
     assert_eq!(read(7, false), skipped);
@@ -245,25 +245,25 @@ fn snapshot(text: &str) {
 /// and a key.
 fn writes(text: &str) {
     for line in text.lines() {
-        let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-        let name = words.first().map(|name| name.to_ascii_uppercase()).unwrap_or_default();
+        let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+        let name = args.first().map(|name| name.to_ascii_uppercase()).unwrap_or_default();
         for major in [8, 9] {
-            match Write::parse(&name, &words, Version::new(major, 1, 0)).effect {
+            match Write::parse(&name, &args, Version::new(major, 1, 0)).effect {
                 Effect::Command(rewritten) => {
-                    assert!(rewritten.len() <= words.len(), "the rewritten command is too long");
-                    assert_eq!(rewritten.get(1), words.get(1), "rewriting should keep the key");
+                    assert!(rewritten.len() <= args.len(), "the rewritten command is too long");
+                    assert_eq!(rewritten.get(1), args.get(1), "rewriting should keep the key");
                 }
-                Effect::PerKey(all) => {
-                    assert!(all.iter().all(|command| command.get(1).is_some_and(|key| words.contains(key))));
+                Effect::PerKey(commands) => {
+                    assert!(commands.iter().all(|command| command.get(1).is_some_and(|key| args.contains(key))));
                     assert!(
-                        all.iter().map(Vec::len).sum::<usize>() <= 5 * words.len(),
+                        commands.iter().map(Vec::len).sum::<usize>() <= 5 * args.len(),
                         "the rewritten command is too long"
                     );
                 }
                 _ => {}
             }
         }
-        if let [_, pattern, key, ..] = words[..] {
+        if let [_, pattern, key, ..] = args[..] {
             let (pattern, key) = (pattern.get(..256).unwrap_or(pattern), key.get(..256).unwrap_or(key));
             let escaped: Vec<u8> = key.iter().flat_map(|byte| [b'\\', *byte]).collect();
             assert!(matches_pattern(&escaped, key));
@@ -308,16 +308,16 @@ fn spec(text: &str) {
     assert_eq!(resources::pod_revision(&desired), resources::pod_revision(&desired));
     let files =
         resources::build_config_map(&EffectiveSpec::unadjusted(desired.clone())).data.unwrap_or_default();
-    let lines = |key: &str| {
+    let count_lines = |key: &str| {
         files.values().flat_map(|f| f.lines()).filter(|l| l.split(' ').next() == Some(key)).count()
     };
     // A value with a line break could open a port or load other users.
-    assert_eq!((lines("port"), lines("aclfile"), lines("unixsocket")), (1, 1, 1), "{files:?}");
+    assert_eq!((count_lines("port"), count_lines("aclfile"), count_lines("unixsocket")), (1, 1, 1), "{files:?}");
     for (name, user) in &desired.users {
         assert!(!name.starts_with('_') && !name.contains(char::is_whitespace), "{name:?}");
-        let secret =
+        let is_unsafe_rule =
             |rule: &String| rule.contains(char::is_whitespace) || rule.starts_with(['>', '<', '#', '!']);
-        assert!(!user.rules.iter().any(secret), "{:?}", user.rules);
+        assert!(!user.rules.iter().any(is_unsafe_rule), "{:?}", user.rules);
     }
     let _ = (resources::build_network_policy(&desired), resources::build_client_service(&desired));
 }

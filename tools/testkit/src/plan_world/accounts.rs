@@ -35,20 +35,20 @@ pub(super) fn add_user(s: &mut Snapshot, name: &str, words: &[&str]) {
     let user_spec = User { enabled: true, passwords: Passwords::Any, rules: words, databases };
     let line = expected_line(&users::user_acl_rules(&user_spec, &[])).unwrap_or_default();
     s.desired.users.insert(name.into(), user_spec);
-    for seen in s.valkey.nodes.values_mut() {
-        if let Observed::Reported(node) = seen {
+    for observed in s.valkey.nodes.values_mut() {
+        if let Observed::Reported(node) = observed {
             node.users.get_or_insert_default().insert(name.into(), line.clone());
         }
     }
 }
 
 pub(super) fn apply_passwords(s: &mut Snapshot, word: &str) {
-    let known = s.secrets.system_users.get_or_insert_default();
+    let hashes = s.secrets.system_users.get_or_insert_default();
     match word {
-        "former" => known.former = true,
-        "asked" => known.renew = Some("a user asks".into()),
-        "exporters-since" => known.exporter_since = Moment(NOW),
-        generation => *known = super::base::password_hashes(generation),
+        "former" => hashes.former = true,
+        "asked" => hashes.renew = Some("a user asks".into()),
+        "exporters-since" => hashes.exporter_since = Moment(NOW),
+        generation => *hashes = super::base::password_hashes(generation),
     }
 }
 

@@ -70,8 +70,8 @@ fn add_service(s: &mut Snapshot, target: ServiceTarget) {
 }
 
 /// Applies one word of an `address` line.
-pub(super) fn apply_address(s: &mut Snapshot, at: &str, word: &str) -> ParseResult {
-    let target = target(at)?;
+pub(super) fn apply_address(s: &mut Snapshot, address: &str, word: &str) -> ParseResult {
+    let target = target(address)?;
     add_service(s, target);
     match split_pair(word) {
         ("of", member) => assign_address(s, parse_member(member)?, target)?,
@@ -83,15 +83,15 @@ pub(super) fn apply_address(s: &mut Snapshot, at: &str, word: &str) -> ParseResu
             record_probe_failure(s, Probe::Route(service_ip(target), node_id(shard, index)), ms)?;
         }
         ("unresolved", ms) => {
-            let (shard, index) = parse_member(at)?;
+            let (shard, index) = parse_member(address)?;
             record_probe_failure(s, Probe::Name(shard, index), ms)?;
         }
         ("withdrawn", "") => service(s, target)?.route = None,
         ("readiness", "changed") => service(s, target)?.follows_readiness = false,
         ("deleted", ms) => {
             s.history.clients.missing_since.insert(target, ago(ms)?);
-            let last = (service_ip(target), route(s, target)?.clone());
-            s.history.clients.services.insert(target, last);
+            let last_known = (service_ip(target), route(s, target)?.clone());
+            s.history.clients.services.insert(target, last_known);
             s.kubernetes.services.insert(target, ServiceState::Absent);
         }
         _ => return Err(format!("unknown word {word:?}")),
@@ -107,8 +107,8 @@ fn assign_address(s: &mut Snapshot, member: Place, target: ServiceTarget) -> Par
     let node = node(s, member)?;
     node.config
         .extend(address_settings(Some(service_ip(target))).map(|(key, value)| (key.to_owned(), value)));
-    if let (Some(own), ServiceTarget::Member(shard, index)) = (node.endpoint(), target) {
-        let (_, domain) = own.host.split_once('.').ok_or("no domain")?;
+    if let (Some(endpoint), ServiceTarget::Member(shard, index)) = (node.endpoint(), target) {
+        let (_, domain) = endpoint.host.split_once('.').ok_or("no domain")?;
         node.config.insert(HOST_NAME.to_owned(), format!("{}.{domain}", pod_name(shard, index)));
     }
     s.history.clients.announced.remove(&node_id(member.0, member.1));
@@ -117,8 +117,8 @@ fn assign_address(s: &mut Snapshot, member: Place, target: ServiceTarget) -> Par
 }
 
 /// Applies one word of a `clients` line. Times are in milliseconds ago.
-pub(super) fn apply_clients(s: &mut Snapshot, at: &str, word: &str) -> ParseResult {
-    let member = parse_member(at)?;
+pub(super) fn apply_clients(s: &mut Snapshot, address: &str, word: &str) -> ParseResult {
+    let member = parse_member(address)?;
     let node = node(s, member)?;
     if word == "refused" {
         node.users
@@ -127,32 +127,32 @@ pub(super) fn apply_clients(s: &mut Snapshot, at: &str, word: &str) -> ParseResu
         return Ok(());
     }
     let (id, ip, endpoint) = (node.id.clone(), node.announced_ip(), node.endpoint());
-    let past = &mut s.history.clients;
+    let history = &mut s.history.clients;
     match split_pair(word) {
         ("announced", ms) => {
-            past.announced.insert(id, Announced { ip, endpoint, since: Some(ago(ms)?) });
+            history.announced.insert(id, Announced { ip, endpoint, since: Some(ago(ms)?) });
         }
-        ("unsettled", ms) => drop(past.unsettled_since.insert(id, ago(ms)?)),
+        ("unsettled", ms) => drop(history.unsettled_since.insert(id, ago(ms)?)),
         ("rejected" | "arrived", ms) => {
             let mut activity = Activity::new(ago("30000")?);
             let before = ClientSample { is_listed: true, ..ClientSample::default() };
             activity.record(before, ago(ms)?);
             let (rejections, newest) = (word.starts_with("rejected").into(), Some((1, [10, 9, 9, 9].into())));
             activity.record(ClientSample { rejections, newest, ..before }, Moment(NOW));
-            past.activity.insert(id, activity);
+            history.activity.insert(id, activity);
         }
-        ("closed", ms) => drop(past.closed_at.insert(id, ago(ms)?)),
+        ("closed", ms) => drop(history.closed_at.insert(id, ago(ms)?)),
         ("led", ms) => {
-            past.primaries
+            history.primaries
                 .insert(id, PrimaryRecord { until: ago(ms)?, redirects: 0, redirected_at: ago(ms)? });
         }
-        ("redirected", ms) => past.primaries.get_mut(&id).ok_or("put led= first")?.redirected_at = ago(ms)?,
-        ("through", visit) => {
-            let (service, visit) = match visit.split_once(':') {
+        ("redirected", ms) => history.primaries.get_mut(&id).ok_or("put led= first")?.redirected_at = ago(ms)?,
+        ("through", route_use) => {
+            let (service, route_use) = match route_use.split_once(':') {
                 Some((service, ms)) => (service, RouteUse::Ended(ago(ms)?)),
-                None => (visit, RouteUse::Open(Moment(NOW))),
+                None => (route_use, RouteUse::Open(Moment(NOW))),
             };
-            past.visits.entry(id).or_default().insert(target(service)?, visit);
+            history.visits.entry(id).or_default().insert(target(service)?, route_use);
         }
         _ => return Err(format!("unknown word {word:?}")),
     }
@@ -170,11 +170,11 @@ fn ago(ms: &str) -> Result<Moment, String> {
     Ok(Moment(NOW - parse::<i64>(ms)?))
 }
 
-fn target(at: &str) -> Result<ServiceTarget, String> {
-    if at == "primary" {
+fn target(address: &str) -> Result<ServiceTarget, String> {
+    if address == "primary" {
         return Ok(ServiceTarget::Primary);
     }
-    parse_member(at).map(|(shard, index)| ServiceTarget::Member(shard, index))
+    parse_member(address).map(|(shard, index)| ServiceTarget::Member(shard, index))
 }
 
 fn holder((shard, index): Place) -> Holder {

@@ -53,14 +53,14 @@ pub(super) fn apply_line(s: &mut Snapshot, line: &str) -> ParseResult {
         ["names", state] => apply_host_names(s, state),
         ["external", rest @ ..] => rest.iter().try_for_each(|w| apply_external(s, w)),
         ["addresses", rest @ ..] => rest.iter().try_for_each(|w| apply_addresses(s, w)),
-        ["address", at, rest @ ..] => rest.iter().try_for_each(|w| apply_address(s, at, w)),
-        ["clients", at, rest @ ..] => rest.iter().try_for_each(|w| apply_clients(s, at, w)),
-        ["service", at, word] => apply_service(s, at, word),
-        ["suspected", at] => {
-            parse_member(at).map(|at| change_peer_entries(s, at, |line| line.suspected = true))
+        ["address", member, rest @ ..] => rest.iter().try_for_each(|w| apply_address(s, member, w)),
+        ["clients", member, rest @ ..] => rest.iter().try_for_each(|w| apply_clients(s, member, w)),
+        ["service", member, word] => apply_service(s, member, word),
+        ["suspected", member] => {
+            parse_member(member).map(|member| change_peer_entries(s, member, |line| line.suspected = true))
         }
-        ["unanswered", at] => {
-            parse_member(at).map(|at| change_peer_entries(s, at, |line| line.answers = false))
+        ["unanswered", member] => {
+            parse_member(member).map(|member| change_peer_entries(s, member, |line| line.answers = false))
         }
         ["declared-dead", id] => {
             s.requests.declared_dead.insert(NodeId::new(*id));
@@ -106,29 +106,29 @@ pub(super) fn apply_line(s: &mut Snapshot, line: &str) -> ParseResult {
             let uids: Vec<PodUid> = s.valkey.nodes.keys().cloned().collect();
             uids.iter().try_for_each(|uid| rest.iter().try_for_each(|w| apply_node(s, uid, w)))
         }
-        ["pod", at, rest @ ..] => apply_pod_line(s, parse_member(at)?, rest),
-        ["member", at] => {
-            add_replica(s, parse_member(at)?);
+        ["pod", member, rest @ ..] => apply_pod_line(s, parse_member(member)?, rest),
+        ["member", member] => {
+            add_replica(s, parse_member(member)?);
             Ok(())
         }
-        ["node", at, rest @ ..] => {
-            let (shard, index) = parse_member(at)?;
+        ["node", member, rest @ ..] => {
+            let (shard, index) = parse_member(member)?;
             let uid = PodUid::new(format!("u{shard}-{index}"));
             rest.iter().try_for_each(|w| apply_node(s, &uid, w))
         }
         ["peer", a, b, rest @ ..] => apply_peer(s, parse_member(a)?, parse_member(b)?, rest),
         ["podless", id, rest @ ..] => add_podless_node(s, id, rest),
-        ["dead", at, how] => kill_node(s, parse_member(at)?, how),
-        ["unpodded", at] => remove_pod_object(s, parse_member(at)?),
+        ["dead", member, failure] => kill_node(s, parse_member(member)?, failure),
+        ["unpodded", member] => remove_pod_object(s, parse_member(member)?),
         ["known"] => {
             rebuild_peer_lists(s);
             Ok(())
         }
-        ["gone", at] => {
-            let (shard, index) = parse_member(at)?;
+        ["gone", member] => {
+            let (shard, index) = parse_member(member)?;
             let id = node_id(shard, index);
-            s.valkey.nodes.values_mut().for_each(|seen| {
-                if let Observed::Reported(n) = seen {
+            s.valkey.nodes.values_mut().for_each(|observed| {
+                if let Observed::Reported(n) = observed {
                     n.peers.lines_mut().remove(&id);
                 }
             });
@@ -170,9 +170,9 @@ fn apply_status(s: &mut Snapshot, word: &str) -> ParseResult {
         // shape=<shards>/<revision>
         "shape" => s.recorded.shape = Some(value.parse()?),
         "served" => {
-            let all: Result<Vec<u16>, String> =
+            let shards: Result<Vec<u16>, String> =
                 value.split(',').filter(|t| !t.is_empty()).map(parse).collect();
-            s.recorded.shards_with_slots = all?.into_iter().map(Shard).collect();
+            s.recorded.shards_with_slots = shards?.into_iter().map(Shard).collect();
         }
         "slots" => s.recorded.slots = super::transfers::parse_layout(&value.split('/').collect::<Vec<_>>())?,
         "budget" => s.low_timeout_budget = parse(value)?,
@@ -209,8 +209,8 @@ fn apply_worker(s: &mut Snapshot, name: &str, word: &str) -> ParseResult {
     Ok(())
 }
 
-fn apply_pod_line(s: &mut Snapshot, at: (Shard, u16), words: &[&str]) -> ParseResult {
-    let name = pod_name(at.0, at.1);
+fn apply_pod_line(s: &mut Snapshot, member: (Shard, u16), words: &[&str]) -> ParseResult {
+    let name = pod_name(member.0, member.1);
     if words == ["absent"] {
         let pod = s.kubernetes.pods.remove(&name).ok_or("no such Pod")?;
         s.valkey.nodes.remove(&pod.uid);
@@ -218,7 +218,7 @@ fn apply_pod_line(s: &mut Snapshot, at: (Shard, u16), words: &[&str]) -> ParseRe
     }
     if words == ["fresh"] || words == ["pending"] {
         let state = if words == ["fresh"] { State::Fresh } else { State::Pending };
-        add_member(s, at.0, at.1, state);
+        add_member(s, member.0, member.1, state);
         return Ok(());
     }
     words.iter().try_for_each(|w| apply_pod(s, &name, w))
@@ -281,14 +281,14 @@ fn apply_pod(s: &mut Snapshot, name: &PodName, word: &str) -> ParseResult {
     Ok(())
 }
 
-fn apply_peer(s: &mut Snapshot, own: (Shard, u16), peer: (Shard, u16), words: &[&str]) -> ParseResult {
+fn apply_peer(s: &mut Snapshot, observer: (Shard, u16), peer: (Shard, u16), words: &[&str]) -> ParseResult {
     let report = s
         .valkey
         .nodes
         .get(&PodUid::new(format!("u{}-{}", peer.0, peer.1)))
         .and_then(Observed::reported)
         .cloned();
-    let Some(Observed::Reported(n)) = s.valkey.nodes.get_mut(&PodUid::new(format!("u{}-{}", own.0, own.1)))
+    let Some(Observed::Reported(n)) = s.valkey.nodes.get_mut(&PodUid::new(format!("u{}-{}", observer.0, observer.1)))
     else {
         return Err("the first node is unreachable".to_owned());
     };
@@ -329,27 +329,27 @@ fn apply_peer(s: &mut Snapshot, own: (Shard, u16), peer: (Shard, u16), words: &[
 fn remove_pod_object(s: &mut Snapshot, (shard, index): (Shard, u16)) -> ParseResult {
     let uid = PodUid::new(format!("u{shard}-{index}"));
     s.kubernetes.pods.retain(|_, pod| pod.uid != uid);
-    let seen = s.valkey.nodes.remove(&uid).ok_or("the Pod has no node")?;
-    s.valkey.podless_nodes.insert(node_id(shard, index), seen);
+    let observed = s.valkey.nodes.remove(&uid).ok_or("the Pod has no node")?;
+    s.valkey.podless_nodes.insert(node_id(shard, index), observed);
     Ok(())
 }
 
-/// Kills a member's node. `how` is the failure that probing its address returns, and also determines
+/// Kills a member's node. `failure` is the failure that probing its address returns, and also determines
 /// whether its peers still see an open connection.
-fn kill_node(s: &mut Snapshot, at: (Shard, u16), how: &str) -> ParseResult {
-    let id = node_id(at.0, at.1);
-    let uid = PodUid::new(format!("u{}-{}", at.0, at.1));
-    s.valkey.nodes.insert(uid, Observed::Unreachable(parse_probe_failure(how)?));
-    s.valkey.podless_nodes.insert(id.clone(), Observed::Unreachable(parse_probe_failure(how)?));
-    for seen in s.valkey.nodes.values_mut() {
-        let Observed::Reported(n) = seen else { continue };
+fn kill_node(s: &mut Snapshot, member: (Shard, u16), failure: &str) -> ParseResult {
+    let id = node_id(member.0, member.1);
+    let uid = PodUid::new(format!("u{}-{}", member.0, member.1));
+    s.valkey.nodes.insert(uid, Observed::Unreachable(parse_probe_failure(failure)?));
+    s.valkey.podless_nodes.insert(id.clone(), Observed::Unreachable(parse_probe_failure(failure)?));
+    for observed in s.valkey.nodes.values_mut() {
+        let Observed::Reported(n) = observed else { continue };
         if let Some(p) = n.peers.lines_mut().get_mut(&id) {
-            p.connected = how != "Refused";
+            p.connected = failure != "Refused";
         }
         if let Role::Replica { of, link } = &mut n.role
             && *of == id
         {
-            *link = ReplicationLink { up: how != "Refused", ..*link };
+            *link = ReplicationLink { up: failure != "Refused", ..*link };
         }
     }
     Ok(())
@@ -369,21 +369,21 @@ fn add_podless_node(s: &mut Snapshot, id: &str, words: &[&str]) -> ParseResult {
         announced: None,
         endpoint: None,
     };
-    let (mut by, mut seen) = (None, None);
+    let (mut listing_members, mut seen) = (None, None);
     for word in words {
         let (key, value) = split_pair(word);
         match key {
             "ip" => p.ip = Some(parse(value)?),
             "slots" => p.slots = value.replace(',', " ").parse()?,
             "epoch" => p.epoch = parse(value)?,
-            "by" => by = Some(value.split(',').map(parse_member).collect::<Result<Vec<_>, _>>()?),
+            "by" => listing_members = Some(value.split(',').map(parse_member).collect::<Result<Vec<_>, _>>()?),
             "seen" => seen = Some(value.to_owned()),
             _ => return Err(format!("unknown word {key:?}")),
         }
     }
     let id = NodeId::new(id);
     let listed_by = |uid: &PodUid| {
-        by.as_ref().is_none_or(|l| l.iter().any(|(sh, i)| uid.as_str() == format!("u{sh}-{i}")))
+        listing_members.as_ref().is_none_or(|l| l.iter().any(|(sh, i)| uid.as_str() == format!("u{sh}-{i}")))
     };
     let template =
         s.valkey.nodes.values().find_map(Observed::reported).cloned().ok_or("no node is reachable")?;

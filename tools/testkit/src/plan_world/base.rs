@@ -52,17 +52,17 @@ pub(super) fn parse_cluster_line(line: &str) -> Result<Snapshot, String> {
     s.recorded.shards_with_slots =
         if s.recorded.formation_complete { s.desired.shards().collect() } else { BTreeSet::new() };
     if state > State::New {
-        let all: Vec<(Shard, u16)> =
+        let members: Vec<(Shard, u16)> =
             s.desired.shards().flat_map(|sh| (0..=s.desired.replicas).map(move |i| (sh, i))).collect();
-        for (shard, index) in all {
+        for (shard, index) in members {
             add_member(&mut s, shard, index, state);
         }
     }
     if state == State::Healthy {
         rebuild_peer_lists(&mut s);
-        let mut past = ObservationHistory::default();
-        record_snapshot(&mut past, &s);
-        s.history = past;
+        let mut history = ObservationHistory::default();
+        record_snapshot(&mut history, &s);
+        s.history = history;
     }
     Ok(s)
 }
@@ -110,11 +110,11 @@ pub(super) fn acl_list(generations: &[&str], version: Version, replication_enabl
     for user in ["operator", "replication", "exporter"] {
         let digests: Vec<String> = generations.iter().map(|g| format!("{user}-{g}")).collect();
         let digests: Vec<&str> = digests.iter().map(String::as_str).collect();
-        let imports =
+        let can_import_slots =
             user == "replication" && replication_enabled && version >= valkey_config::SLOT_MIGRATION_SINCE;
         let user = format!("_{user}");
         let rules =
-            users::system_rules(&user, user != "_replication" || replication_enabled, imports, &digests);
+            users::system_rules(&user, user != "_replication" || replication_enabled, can_import_slots, &digests);
         acl_users.insert(user, expected_line(&rules).unwrap());
     }
     acl_users
@@ -224,8 +224,8 @@ pub(super) fn rebuild_peer_lists(s: &mut Snapshot) {
         .values()
         .filter_map(|p| Some((p.ip?, s.valkey.nodes.get(&p.uid)?.reported()?.clone())))
         .collect();
-    for seen in s.valkey.nodes.values_mut() {
-        let Observed::Reported(node) = seen else { continue };
+    for observed in s.valkey.nodes.values_mut() {
+        let Observed::Reported(node) = observed else { continue };
         let others = reports.iter().filter(|(_, r)| r.id != node.id);
         node.peers = others.map(|(ip, r)| (r.id.clone(), peer_entry(*ip, r))).collect();
     }

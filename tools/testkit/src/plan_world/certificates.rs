@@ -23,9 +23,9 @@ pub(super) fn apply_tls(s: &mut Snapshot, word: &str) -> ParseResult {
             }
         }
     }
-    let refused = || Err("the Secret certs cannot be used".to_owned());
-    let all = s.secrets.certificates.get_or_insert_with(|| Certificates {
-        wanted: refused(),
+    let invalid_secret = || Err("the Secret certs cannot be used".to_owned());
+    let certificates = s.secrets.certificates.get_or_insert_with(|| Certificates {
+        wanted: invalid_secret(),
         uncovered_names: None,
         uncovered_external_names: None,
         published: None,
@@ -33,31 +33,31 @@ pub(super) fn apply_tls(s: &mut Snapshot, word: &str) -> ParseResult {
         expires: None,
     });
     match split_pair(word) {
-        ("refused", "") => all.wanted = refused(),
-        ("wanted", value) => all.wanted = Ok(parse_certificate_set(value)?),
-        ("nameless", "") => all.uncovered_names = Some("tls.crt is missing the DNS name".to_owned()),
+        ("refused", "") => certificates.wanted = invalid_secret(),
+        ("wanted", value) => certificates.wanted = Ok(parse_certificate_set(value)?),
+        ("nameless", "") => certificates.uncovered_names = Some("tls.crt is missing the DNS name".to_owned()),
         ("inside-only", "") => {
-            all.uncovered_external_names = Some("tls.crt is missing the external name".to_owned());
+            certificates.uncovered_external_names = Some("tls.crt is missing the external name".to_owned());
         }
         ("auth", "optional") => {
             s.desired.template.tls.as_mut().ok_or("TLS is off")?.client_auth = ClientAuth::Optional;
         }
         ("given", value) => {
-            all.published =
+            certificates.published =
                 Some(PublishedCertificates { current: parse_certificate_set(value)?, previous: None });
             let uids: Vec<PodUid> = s.valkey.nodes.keys().cloned().collect();
             uids.iter().try_for_each(|uid| apply_node(s, uid, &format!("tls={value}")))?;
         }
         ("before", value) => {
-            all.published.as_mut().ok_or("put given= first")?.previous = Some(parse_certificate_set(value)?);
+            certificates.published.as_mut().ok_or("put given= first")?.previous = Some(parse_certificate_set(value)?);
         }
-        ("missing", "") => all.missing = true,
+        ("missing", "") => certificates.missing = true,
         // While a plaintext cluster's first certificate is invalid, the planner sees a spec without
         // TLS.
         ("asis", "") => s.desired.template.tls = None,
         ("off", "") => {
             s.desired.template.tls = None;
-            all.wanted = Ok(all.published.as_ref().ok_or("put given= first")?.current.clone());
+            certificates.wanted = Ok(certificates.published.as_ref().ok_or("put given= first")?.current.clone());
         }
         ("auth", "required") => {
             if let Some(tls) = &mut s.desired.template.tls {

@@ -44,9 +44,9 @@ pub(super) fn apply_external(s: &mut Snapshot, word: &str) -> ParseResult {
         ("used", "") => announce_everywhere(s, true)?,
         ("unused", "") => announce_everywhere(s, false)?,
         ("observed", files) => {
-            let open = EffectiveSpec::default();
+            let unprotected = EffectiveSpec::default();
             let secret = (files == "open-file")
-                .then(|| build_password_secret(&open, &Credentials::new("a", "b", "c")));
+                .then(|| build_password_secret(&unprotected, &Credentials::new("a", "b", "c")));
             let running =
                 Running { pods: &s.kubernetes.pods, nodes: &s.valkey.nodes, applied: &s.valkey.applied };
             let is_exposed = external::has_external_services(&s.kubernetes);
@@ -78,7 +78,7 @@ pub(super) fn reports(s: &mut Snapshot) -> impl Iterator<Item = &mut NodeReport>
     s.valkey
         .nodes
         .values_mut()
-        .filter_map(|seen| if let Observed::Reported(node) = seen { Some(node) } else { None })
+        .filter_map(|observed| if let Observed::Reported(node) = observed { Some(node) } else { None })
 }
 
 /// Disables the `default` user, in the spec and on every node.
@@ -122,7 +122,7 @@ fn add_services(s: &mut Snapshot, state: impl Fn(ServiceTarget, ServiceKind) -> 
 /// Makes all nodes announce either their external hostnames and ports, or their internal hostnames.
 fn announce_everywhere(s: &mut Snapshot, is_external: bool) -> ParseResult {
     let external = s.desired.access.external.clone().filter(|_| is_external);
-    let inside = format!("{}.default.svc.cluster.local", labels::nodes_name("c"));
+    let internal_domain = format!("{}.default.svc.cluster.local", labels::nodes_name("c"));
     for pod in s.kubernetes.pods.values() {
         let port = match external.as_ref().map(|external| external.mode) {
             Some(ExternalMode::Sni(port)) => Some(port),
@@ -131,12 +131,12 @@ fn announce_everywhere(s: &mut Snapshot, is_external: bool) -> ParseResult {
             }
             Some(ExternalMode::LoadBalancer) | None => Some(6379),
         };
-        let host = format!("{}.{}", pod.name, external.as_ref().map_or(&inside, |external| &external.domain));
+        let host = format!("{}.{}", pod.name, external.as_ref().map_or(&internal_domain, |external| &external.domain));
         let endpoint = Endpoint { host, port: port.ok_or("no port")? };
         if let Some(Observed::Reported(node)) = s.valkey.nodes.get_mut(&pod.uid) {
-            let known = endpoint.settings().into_iter().filter(|(key, _)| node.config.contains_key(*key));
-            let known: Vec<_> = known.map(|(key, value)| (key.to_owned(), value)).collect();
-            node.config.extend(known);
+            let supported = endpoint.settings().into_iter().filter(|(key, _)| node.config.contains_key(*key));
+            let supported: Vec<_> = supported.map(|(key, value)| (key.to_owned(), value)).collect();
+            node.config.extend(supported);
         }
     }
     rebuild_peer_lists(s);
@@ -144,20 +144,20 @@ fn announce_everywhere(s: &mut Snapshot, is_external: bool) -> ParseResult {
 }
 
 /// Applies one word of a `service` line.
-pub(super) fn apply_service(s: &mut Snapshot, at: &str, word: &str) -> ParseResult {
+pub(super) fn apply_service(s: &mut Snapshot, member_name: &str, word: &str) -> ParseResult {
     let member = |(shard, index)| ServiceTarget::Member(shard, index);
-    let target = if at == "external" { ServiceTarget::AnyMember } else { member(parse_member(at)?) };
+    let target = if member_name == "external" { ServiceTarget::AnyMember } else { member(parse_member(member_name)?) };
     let kind = s.desired.access.external.as_ref().and_then(|external| external.mode.service_kind());
-    let usual = existing_service(target, kind.unwrap_or(ServiceKind::ClusterIp));
+    let base = existing_service(target, kind.unwrap_or(ServiceKind::ClusterIp));
     let state = match split_pair(word) {
         ("absent", "") => ServiceState::Absent,
-        ("foreign", "") => ServiceState::Foreign(format!("Service {at} is managed by Helm")),
-        ("served", "") => ServiceState::Present(usual),
-        ("pending", "") => ServiceState::Present(ExistingService { port: None, ..usual }),
-        ("port", port) => ServiceState::Present(ExistingService { port: Some(parse(port)?), ..usual }),
-        ("outdated", "") => ServiceState::Present(ExistingService { is_current: false, ..usual }),
+        ("foreign", "") => ServiceState::Foreign(format!("Service {member_name} is managed by Helm")),
+        ("served", "") => ServiceState::Present(base),
+        ("pending", "") => ServiceState::Present(ExistingService { port: None, ..base }),
+        ("port", port) => ServiceState::Present(ExistingService { port: Some(parse(port)?), ..base }),
+        ("outdated", "") => ServiceState::Present(ExistingService { is_current: false, ..base }),
         ("terminating", "") => {
-            ServiceState::Present(ExistingService { port: None, terminating: true, ..usual })
+            ServiceState::Present(ExistingService { port: None, terminating: true, ..base })
         }
         _ => return Err(format!("unknown word {word:?}")),
     };

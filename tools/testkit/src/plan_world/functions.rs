@@ -8,14 +8,14 @@ use super::base::node_id;
 use super::words::{parse_member, split_pair};
 
 pub(super) fn apply_functions(s: &mut Snapshot, owner: &str, words: &[&str]) -> Result<(), String> {
-    let named = words.iter().filter(|w| w.contains('=')).map(|w| split_pair(w));
-    let libraries: Libraries = named.map(|(name, state)| (name.to_owned(), state.to_owned())).collect();
+    let pairs = words.iter().filter(|w| w.contains('=')).map(|w| split_pair(w));
+    let libraries: Libraries = pairs.map(|(name, state)| (name.to_owned(), state.to_owned())).collect();
     match owner {
         "agreed" => s.valkey.functions.agreed = libraries,
-        at => {
-            let (shard, index) = parse_member(at)?;
-            let held = NodeLibraries { libraries, deleted: words.contains(&"deleted") };
-            s.valkey.functions.by_node.insert(node_id(shard, index), held);
+        member => {
+            let (shard, index) = parse_member(member)?;
+            let node_libraries = NodeLibraries { libraries, deleted: words.contains(&"deleted") };
+            s.valkey.functions.by_node.insert(node_id(shard, index), node_libraries);
             s.valkey.functions.settled = true;
         }
     }

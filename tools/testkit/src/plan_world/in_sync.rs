@@ -11,29 +11,29 @@ use super::base::node_id;
 use super::words::{ParseResult, parse, parse_member};
 
 pub(super) fn apply_line(s: &mut Snapshot, words: &[&str]) -> ParseResult {
-    let id_at = |at: &str| parse_member(at).map(|(shard, index)| node_id(shard, index));
+    let id_at = |member: &str| parse_member(member).map(|(shard, index)| node_id(shard, index));
     match words {
         ["recorded"] => record(s)?,
-        ["without", at] => {
-            let id = id_at(at)?;
+        ["without", member] => {
+            let id = id_at(member)?;
             s.recorded.in_sync.values_mut().for_each(|set| drop(set.members.remove(&id)));
         }
-        ["successor", at] => {
-            s.recorded.in_sync.get_mut(&parse_member(at)?.0).ok_or("no set is recorded")?.successor =
-                Some(id_at(at)?);
+        ["successor", member] => {
+            s.recorded.in_sync.get_mut(&parse_member(member)?.0).ok_or("no set is recorded")?.successor =
+                Some(id_at(member)?);
         }
-        ["primary", at] => {
-            let set = s.recorded.in_sync.get_mut(&parse_member(at)?.0).ok_or("no set is recorded")?;
-            (set.primary, set.epoch) = (id_at(at)?, set.epoch + 1);
+        ["primary", member] => {
+            let set = s.recorded.in_sync.get_mut(&parse_member(member)?.0).ok_or("no set is recorded")?;
+            (set.primary, set.epoch) = (id_at(member)?, set.epoch + 1);
         }
-        ["outnumbered", at, ms] => {
-            s.history.outnumbered_since.insert(id_at(at)?, s.now.plus_ms(-parse::<i64>(ms)?));
+        ["outnumbered", member, ms] => {
+            s.history.outnumbered_since.insert(id_at(member)?, s.now.plus_ms(-parse::<i64>(ms)?));
             s.history.contested_since.clone_from(&s.history.outnumbered_since);
         }
         // lacks <member> <confirmed bytes> <ms since their primary was seen>
-        ["lacks", at, bytes, ms] => add_missing_writes(s, at, parse(bytes)?, parse(ms)?)?,
-        ["accept-loss", at] => drop(s.requests.accept_loss.insert(id_at(at)?)),
-        ["refill", at] => drop(s.requests.refill.insert(id_at(at)?)),
+        ["lacks", member, bytes, ms] => add_missing_writes(s, member, parse(bytes)?, parse(ms)?)?,
+        ["accept-loss", member] => drop(s.requests.accept_loss.insert(id_at(member)?)),
+        ["refill", member] => drop(s.requests.refill.insert(id_at(member)?)),
         _ => return Err("unknown line".to_owned()),
     }
     Ok(())
@@ -54,8 +54,8 @@ fn record(s: &mut Snapshot) -> ParseResult {
     Ok(())
 }
 
-fn add_missing_writes(s: &mut Snapshot, at: &str, bytes: u64, ms: i64) -> ParseResult {
-    let (shard, index) = parse_member(at)?;
+fn add_missing_writes(s: &mut Snapshot, member: &str, bytes: u64, ms: i64) -> ParseResult {
+    let (shard, index) = parse_member(member)?;
     let position = |offset| StreamPosition { id: "confirmed".to_owned(), offset };
     let node = node_mut(s, &PodUid::new(format!("u{shard}-{index}")))?;
     node.write_history.branch = Some(position(100));

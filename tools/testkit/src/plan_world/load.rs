@@ -31,8 +31,8 @@ pub(super) fn apply_balance(s: &mut Snapshot, word: &str) -> ParseResult {
         }
         _ => return Err(format!("unknown word {word:?}")),
     }
-    for seen in s.valkey.nodes.values_mut() {
-        if let Observed::Reported(node) = seen {
+    for observed in s.valkey.nodes.values_mut() {
+        if let Observed::Reported(node) = observed {
             node.config.entry(SLOT_STATISTICS.to_owned()).or_insert_with(|| "yes".to_owned());
         }
     }
@@ -40,20 +40,20 @@ pub(super) fn apply_balance(s: &mut Snapshot, word: &str) -> ParseResult {
 }
 
 /// Changes the measured load. Slots that the line does not mention keep their values.
-pub(super) fn apply_load(s: &mut Snapshot, what: &str, words: &[&str]) -> ParseResult {
-    if let ("unknown", [ms]) = (what, words) {
+pub(super) fn apply_load(s: &mut Snapshot, kind: &str, words: &[&str]) -> ParseResult {
+    if let ("unknown", [ms]) = (kind, words) {
         s.valkey.load = LoadObservation { since: s.now.plus_ms(-parse::<i64>(ms)?), latest: None };
         return Ok(());
     }
-    if matches!(what, "bytes" | "keys") {
-        apply_sizes(s, what, words)?;
+    if matches!(kind, "bytes" | "keys") {
+        apply_sizes(s, kind, words)?;
     }
     let (by, owners) = (s.desired.balance.ok_or("load requires spec.balance")?.by, owners(s));
     let none = PerSlot::default;
     let empty =
         || Load { by, weights: none(), bytes: none(), keys: none(), owners: Layout::new(), looks: vec![] };
     let load = Arc::make_mut(s.valkey.load.latest.get_or_insert_with(|| Arc::new(empty())));
-    match (what, words) {
+    match (kind, words) {
         ("weights", _) => {
             load.weights = with_slot_values(&load.weights, words)?;
             load.looks = vec![load.weights.by_shard(&owners); SAMPLES_PER_WINDOW];
@@ -64,8 +64,8 @@ pub(super) fn apply_load(s: &mut Snapshot, what: &str, words: &[&str]) -> ParseR
         ("looks", [count]) => load.looks.truncate(parse(count)?),
         ("calm", [count]) => {
             let mean = load.mean(load.owners.len());
-            let looks = load.looks.iter_mut().take(parse(count)?);
-            looks.flat_map(|sample| sample.values_mut()).for_each(|shard_load| *shard_load = mean);
+            let samples = load.looks.iter_mut().take(parse(count)?);
+            samples.flat_map(|sample| sample.values_mut()).for_each(|shard_load| *shard_load = mean);
         }
         _ => return Err("unknown line".to_owned()),
     }
@@ -73,9 +73,9 @@ pub(super) fn apply_load(s: &mut Snapshot, what: &str, words: &[&str]) -> ParseR
 }
 
 /// Changes the measured slot sizes. By default, all slots on a node have the same size.
-pub(super) fn apply_sizes(s: &mut Snapshot, what: &str, words: &[&str]) -> ParseResult {
+pub(super) fn apply_sizes(s: &mut Snapshot, kind: &str, words: &[&str]) -> ParseResult {
     let sizes = Arc::make_mut(&mut s.valkey.sizes.latest);
-    match (what, words) {
+    match (kind, words) {
         ("bytes", _) => sizes.bytes = with_slot_values(&sizes.bytes, words)?,
         ("keys", _) => sizes.keys = with_slot_values(&sizes.keys, words)?,
         ("unknown", [ms]) => {
@@ -95,13 +95,13 @@ fn owners(s: &Snapshot) -> Layout {
 }
 
 /// Applies words of the form `<slots>=<value per slot>`.
-fn with_slot_values(numbers: &PerSlot, words: &[&str]) -> Result<PerSlot, String> {
-    let mut all: Vec<(u16, u64)> = (0..SLOTS).map(|slot| (slot, numbers.of(slot))).collect();
-    for (which, number) in words.iter().map(|word| split_pair(word)) {
-        let number: u64 = parse(number)?;
-        all.extend(slots(which)?.iter().map(|slot| (slot, number)));
+fn with_slot_values(base: &PerSlot, words: &[&str]) -> Result<PerSlot, String> {
+    let mut values: Vec<(u16, u64)> = (0..SLOTS).map(|slot| (slot, base.of(slot))).collect();
+    for (slot_list, value) in words.iter().map(|word| split_pair(word)) {
+        let value: u64 = parse(value)?;
+        values.extend(slots(slot_list)?.iter().map(|slot| (slot, value)));
     }
-    Ok(all.into_iter().collect())
+    Ok(values.into_iter().collect())
 }
 
 fn slots(text: &str) -> Result<Slots, String> {

@@ -18,25 +18,25 @@ use super::words::{ParseResult, parse, parse_member};
 /// `name <pod> <ms ago>`, `sync <bytes> <ms>`, `stalled 0-0 1-0`, `deposed 1-0`, `behind 1-1`,
 /// `failures 1-0 <count> <ms ago>`, `guard 1-0 <state>`, `unacknowledged 1-0`.
 pub(super) fn apply_history(s: &mut Snapshot, words: &[&str]) -> ParseResult {
-    let ago = |text: &str| Ok::<_, String>(Moment(NOW - parse::<i64>(text)?));
+    let ago = |ms_ago: &str| Ok::<_, String>(Moment(NOW - parse::<i64>(ms_ago)?));
     match words {
         ["lost"] => s.history = ObservationHistory::default(),
         ["refused", worker] => s.history.record_refusal(&WorkerName::new(*worker), Moment(NOW)),
-        ["refused", worker, text] => s.history.record_refusal(&WorkerName::new(*worker), ago(text)?),
+        ["refused", worker, ms_ago] => s.history.record_refusal(&WorkerName::new(*worker), ago(ms_ago)?),
         ["home", at, worker] => {
             let (shard, index) = parse_member(at)?;
             s.history.node_workers.insert(node_id(shard, index), WorkerName::new(*worker));
         }
-        ["headless", text] => s.history.primary_missing_since = Some(ago(text)?),
-        ["unowned", text] => s.history.slots_unowned_since = Some(ago(text)?),
+        ["headless", ms_ago] => s.history.primary_missing_since = Some(ago(ms_ago)?),
+        ["unowned", ms_ago] => s.history.slots_unowned_since = Some(ago(ms_ago)?),
         ["flight", id, last, first @ ..] if first.len() < 2 => {
             let (at, since) = (ago(last)?, ago(first.first().unwrap_or(last))?);
             let (new_primary, dead) = (NodeId::new("new-primary"), Some(NodeId::new(*id)));
             s.history.role_changes.push(RoleChange { at, since, shard: Shard(0), new_primary, dead });
         }
-        ["silent", at, text] => {
+        ["silent", at, ms_ago] => {
             let (shard, index) = parse_member(at)?;
-            s.history.unreachable_since.insert(PodUid::new(format!("u{shard}-{index}")), ago(text)?);
+            s.history.unreachable_since.insert(PodUid::new(format!("u{shard}-{index}")), ago(ms_ago)?);
         }
         ["unacknowledged", at] => {
             let (shard, index) = parse_member(at)?;
@@ -59,12 +59,12 @@ pub(super) fn apply_history(s: &mut Snapshot, words: &[&str]) -> ParseResult {
         ["sync", bytes, ms] => {
             s.history.copies.measured = Some(MeasuredSync { bytes: parse(bytes)?, ms: parse(ms)? });
         }
-        ["stalled", source, target] => stall(s, parse_member(source)?, parse_member(target)?),
+        ["stalled", source, target] => record_stall(s, parse_member(source)?, parse_member(target)?),
         ["deposed", at] => drop(s.history.copies.unresponsive_owners.insert(id_at(at)?)),
         ["behind", at] => drop(s.history.copies.behind.insert(id_at(at)?)),
-        ["failures", at, count, text] => {
+        ["failures", at, count, ms_ago] => {
             let attempts =
-                SyncAttempts { failures: parse(count)?, failed_at: ago(text)?, ..SyncAttempts::default() };
+                SyncAttempts { failures: parse(count)?, failed_at: ago(ms_ago)?, ..SyncAttempts::default() };
             s.history.copies.attempts.insert(id_at(at)?, attempts);
         }
         ["guard", at, state] => {
@@ -73,7 +73,7 @@ pub(super) fn apply_history(s: &mut Snapshot, words: &[&str]) -> ParseResult {
                 .guards
                 .insert(PodUid::new(format!("u{shard}-{index}")), parse_guard_state(shard, state)?);
         }
-        ["name", name, text] => drop(s.history.pod_names.insert(PodName::new(*name), ago(text)?)),
+        ["name", name, ms_ago] => drop(s.history.pod_names.insert(PodName::new(*name), ago(ms_ago)?)),
         _ => return Err("unknown line".to_owned()),
     }
     Ok(())
@@ -104,16 +104,16 @@ fn parse_guard_state(shard: Shard, state: &str) -> Result<GuardState, String> {
 /// Records that every node has rejected this setting value.
 pub(super) fn record_rejected_setting(s: &mut Snapshot, (key, value): (&str, &str), error: &str) {
     for node in s.valkey.nodes.values().filter_map(Observed::reported) {
-        let answer = (value.to_owned(), acl::encode_refusal(error));
-        s.valkey.applied.insert((node.id.clone(), key.to_owned()), answer);
+        let rejection = (value.to_owned(), acl::encode_refusal(error));
+        s.valkey.applied.insert((node.id.clone(), key.to_owned()), rejection);
     }
 }
 
 /// Changes this node's entry in every other node's peer list.
 pub(super) fn change_peer_entries(s: &mut Snapshot, (shard, index): (Shard, u16), change: fn(&mut Peer)) {
     let id = node_id(shard, index);
-    for seen in s.valkey.nodes.values_mut() {
-        if let Observed::Reported(n) = seen
+    for observed in s.valkey.nodes.values_mut() {
+        if let Observed::Reported(n) = observed
             && let Some(p) = n.peers.lines_mut().get_mut(&id)
         {
             change(p);
@@ -122,15 +122,15 @@ pub(super) fn change_peer_entries(s: &mut Snapshot, (shard, index): (Shard, u16)
 }
 
 /// Records that the key-by-key migration between these members has been failing for a minute.
-fn stall(s: &mut Snapshot, source: (Shard, u16), target: (Shard, u16)) {
-    let end = |(shard, index)| Target {
+fn record_stall(s: &mut Snapshot, source: (Shard, u16), target: (Shard, u16)) {
+    let to_target = |(shard, index)| Target {
         pod: pod_name(shard, index),
         uid: PodUid::new(format!("u{shard}-{index}")),
         shard,
         node: node_id(shard, index),
         ip: ip(shard, index),
     };
-    let step = NodeStep::MigrateSlotsByKey { on: end(source), to: end(target), slots: Slots::none() }.into();
+    let step = NodeStep::MigrateSlotsByKey { on: to_target(source), to: to_target(target), slots: Slots::none() }.into();
     for at in [NOW - 60_000, NOW] {
         s.history.stalls.record(&step, &Outcome::Failed("a key is too large".to_owned()), Moment(at));
     }

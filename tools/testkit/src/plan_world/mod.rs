@@ -181,15 +181,15 @@ pub fn parse_world(lines: &[&str]) -> Result<Snapshot, String> {
 pub fn change_world(s: &mut Snapshot, lines: &[&str]) -> Result<(), String> {
     lines.iter().try_for_each(|line| apply::apply_line(s, line).map_err(|why| format!("{line:?}: {why}")))?;
     if s.desired.failover.is_safe {
-        withhold_hand_overs(s);
+        revoke_failover_permission(s);
     }
     Ok(())
 }
 
 /// Removes the replication user's failover permission on every node, as `Safe` does.
-fn withhold_hand_overs(s: &mut Snapshot) {
-    for seen in s.valkey.nodes.values_mut() {
-        if let Observed::Reported(node) = seen
+fn revoke_failover_permission(s: &mut Snapshot) {
+    for observed in s.valkey.nodes.values_mut() {
+        if let Observed::Reported(node) = observed
             && node.replication_enabled
             && let Some(rules) = node.users.as_mut().and_then(|users| users.get_mut(REPLICATION_USER))
         {

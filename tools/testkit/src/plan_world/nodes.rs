@@ -42,9 +42,9 @@ pub(super) fn apply_node(s: &mut Snapshot, uid: &PodUid, word: &str) -> ParseRes
         return Err("the node is missing or unreachable".to_owned());
     };
     if key == "says" {
-        let own = std::mem::replace(&mut n.id, NodeId::new(value));
+        let real_id = std::mem::replace(&mut n.id, NodeId::new(value));
         // A probe that expects the real id finds another node at this address.
-        s.valkey.podless_nodes.insert(own, Observed::Unreachable(ProbeFailure::Refused));
+        s.valkey.podless_nodes.insert(real_id, Observed::Unreachable(ProbeFailure::Refused));
         return Ok(());
     }
     match key {
@@ -166,14 +166,14 @@ pub(super) fn apply_link(n: &mut NodeReport, value: &str) -> ParseResult {
 }
 
 /// Sets whether clients, replication and the cluster bus use TLS; with `half` the bus does not.
-pub(super) fn set_tls_mode(n: &mut NodeReport, what: &str) -> ParseResult {
-    let mode = match what {
+pub(super) fn set_tls_mode(n: &mut NodeReport, mode_name: &str) -> ParseResult {
+    let mode = match mode_name {
         "plain" => TlsMode::Plain,
         "tls" | "half" => TlsMode::Tls,
         _ => return Err("expected plain, tls or half".to_owned()),
     };
     n.config.extend(mode.settings().map(|(key, value)| (key.to_owned(), value)));
-    if what == "half" {
+    if mode_name == "half" {
         n.config.insert("tls-cluster".into(), "no".into());
     }
     Ok(())

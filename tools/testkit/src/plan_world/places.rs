@@ -9,8 +9,8 @@ pub(super) fn apply_request(s: &mut Snapshot, wanted: &str, words: &[&str]) -> P
     let mut request = HandOverRequest { wanted: wanted.to_owned(), from: None, done: false };
     for word in words {
         match split_pair(word) {
-            ("from", at) => {
-                request.from = Some(parse_member(at).map(|(shard, index)| pod_name(shard, index))?);
+            ("from", member) => {
+                request.from = Some(parse_member(member).map(|(shard, index)| pod_name(shard, index))?);
             }
             ("done", _) => request.done = true,
             _ => return Err(format!("unknown word {word:?}")),
@@ -27,11 +27,11 @@ pub(super) fn apply_spread(s: &mut Snapshot, word: &str) -> ParseResult {
         scheduling.pinned = value.split(',').map(Zone::new).collect();
         return Ok(());
     }
-    let (place, what) = key.split_once('.').ok_or("node.shard=Required")?;
-    let spread = match place {
+    let (topology, rule) = key.split_once('.').ok_or("node.shard=Required")?;
+    let spread = match topology {
         "node" => &mut scheduling.node,
         "zone" => &mut scheduling.zone,
-        _ => return Err(format!("unknown place {place:?}")),
+        _ => return Err(format!("unknown place {topology:?}")),
     };
     let mode = match value {
         "Disabled" => SpreadMode::Disabled,
@@ -39,11 +39,11 @@ pub(super) fn apply_spread(s: &mut Snapshot, word: &str) -> ParseResult {
         "Required" => SpreadMode::Required,
         _ => return Err(format!("unknown mode {value:?}")),
     };
-    match what {
+    match rule {
         "shard" => spread.shard = mode,
         "primaries" => spread.primaries = mode,
         "pods" => spread.pods = mode,
-        _ => return Err(format!("unknown rule {what:?}")),
+        _ => return Err(format!("unknown rule {rule:?}")),
     }
     Ok(())
 }

@@ -29,9 +29,9 @@ pub(super) fn apply_line(s: &mut Snapshot, words: &[&str]) -> ParseResult {
             let (storage, choice) = (storage("backups"), BackupChoice::Latest);
             restore(s, Work::Restore { storage, choice, may_be_missing: false }, Follow::Off);
         }
-        ["restore", how @ ("import" | "follow" | "force")] => {
+        ["restore", mode @ ("import" | "follow" | "force")] => {
             let server = Server { address: "old:6379".to_owned(), ..Server::default() };
-            let follow = match *how {
+            let follow = match *mode {
                 "follow" => Follow::On,
                 "force" => Follow::ForcedOff,
                 _ => Follow::Off,
@@ -46,11 +46,11 @@ pub(super) fn apply_line(s: &mut Snapshot, words: &[&str]) -> ParseResult {
                 Follow::Off,
             );
         }
-        ["closed", which] => {
-            let (reason, shards) = if *which == "new" {
+        ["closed", shard_list] => {
+            let (reason, shards) = if *shard_list == "new" {
                 (RestoreReason::Create, s.desired.shards().collect())
             } else {
-                let shards = which.split(',').map(|shard| parse(shard).map(Shard));
+                let shards = shard_list.split(',').map(|shard| parse(shard).map(Shard));
                 (RestoreReason::ShardLost, shards.collect::<Result<_, _>>()?)
             };
             s.recorded.restore = Some(RestoreRecord {
@@ -62,10 +62,10 @@ pub(super) fn apply_line(s: &mut Snapshot, words: &[&str]) -> ParseResult {
                 findings: None,
             });
         }
-        ["closed", "layout", entries @ ..] => record_of(s)?.layout = parse_layout(entries)?,
+        ["closed", "layout", entries @ ..] => restore_record(s)?.layout = parse_layout(entries)?,
         ["closed", "failed", ms] => {
             let run = LastRun { ended: s.now.plus_ms(-parse::<i64>(ms)?), failures: 1, ..LastRun::default() };
-            let record = record_of(s)?;
+            let record = restore_record(s)?;
             (record.run, record.error) = (Some(run), Some("it says why".to_owned()));
         }
         ["done", "users"] => execute_planned(s, |step| matches!(step, Step::Node(NodeStep::SetUser { .. })))?,
@@ -122,7 +122,7 @@ fn start_rewind(s: &mut Snapshot) {
     });
 }
 
-fn record_of(s: &mut Snapshot) -> Result<&mut RestoreRecord, String> {
+fn restore_record(s: &mut Snapshot) -> Result<&mut RestoreRecord, String> {
     s.recorded.restore.as_mut().ok_or_else(|| "no shard is closed".to_owned())
 }
 
@@ -202,12 +202,12 @@ fn apply_transfer(s: &mut Snapshot, kind: TransferKind, word: &str) -> ParseResu
         // The Pod was started by a release that does not check the cutover.
         ("unchecked", "") => pod.task.as_mut().ok_or("the Pod has no task")?.following = None,
         ("failed", "") => pod.state = TransferState::Ended(TransferResult::Failed("it says why".to_owned())),
-        ("succeeded", "") => pod.state = TransferState::Ended(success(s, &pod)?),
-        ("needs", parts) => {
-            let parts = parts.split('/').map(|slots| slots.replace(',', " ").parse());
-            let division =
-                EncodedLayout::of(&parts.collect::<Result<Vec<_>, _>>()?).ok_or("too many ranges")?;
-            pod.state = TransferState::Ended(TransferResult::NeedsLayout(division));
+        ("succeeded", "") => pod.state = TransferState::Ended(success_result(s, &pod)?),
+        ("needs", shard_slots) => {
+            let shard_slots = shard_slots.split('/').map(|slots| slots.replace(',', " ").parse());
+            let encoded_layout =
+                EncodedLayout::of(&shard_slots.collect::<Result<Vec<_>, _>>()?).ok_or("too many ranges")?;
+            pod.state = TransferState::Ended(TransferResult::NeedsLayout(encoded_layout));
         }
         _ => return Err(format!("unknown word {word:?}")),
     }
@@ -216,7 +216,7 @@ fn apply_transfer(s: &mut Snapshot, kind: TransferKind, word: &str) -> ParseResu
 }
 
 /// Returns a successful result for a transfer Pod, based on the current owners of its slots.
-fn success(s: &Snapshot, pod: &TransferPod) -> Result<TransferResult, String> {
+fn success_result(s: &Snapshot, pod: &TransferPod) -> Result<TransferResult, String> {
     let task = pod.task.as_ref().ok_or("the Pod has no task")?;
     if let Work::Verify { name, .. } = &task.work {
         return Ok(TransferResult::Verified(Verified {
@@ -280,9 +280,9 @@ pub fn execute(s: &mut Snapshot, step: &Step) -> bool {
             s.kubernetes.pods.get_mut(&pod.name).unwrap().gate = Some(*ready);
         }
         Step::Node(NodeStep::SetUser { on, user, rules }) => {
-            let simple: Vec<String> =
+            let without_selectors: Vec<String> =
                 rules.iter().filter(|rule| *rule != "clearselectors").cloned().collect();
-            let acl_line = acl::expected_line(&simple).unwrap_or_else(|| simple[1..].join(" "));
+            let acl_line = acl::expected_line(&without_selectors).unwrap_or_else(|| without_selectors[1..].join(" "));
             let key = (on.node.clone(), acl::applied_key(user));
             s.valkey.applied.insert(key, (acl::rules_text(rules), acl_line.clone()));
             node_of(s, on).users.get_or_insert_default().insert(user.clone(), acl_line);

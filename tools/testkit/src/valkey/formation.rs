@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 /// Timeout for a reply or handshake. Generous enough for a heavily loaded machine.
 const TIMEOUT: Duration = Duration::from_mins(1);
 /// The polling interval while waiting for a handshake.
-const POLL: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Assigns slots and roles, and introduces all nodes to each other. Does not wait for their views to
 /// converge.
@@ -19,16 +19,16 @@ pub fn start_formation(nodes: &[SocketAddr], ranges: &[(u16, u16)]) {
     for (primary, (first, last)) in primaries.iter().zip(ranges) {
         run(*primary, &format!("CLUSTER ADDSLOTSRANGE {first} {last}"));
     }
-    for (number, node) in nodes.iter().enumerate() {
-        run(*node, &format!("CLUSTER SET-CONFIG-EPOCH {}", number + 1));
+    for (index, node) in nodes.iter().enumerate() {
+        run(*node, &format!("CLUSTER SET-CONFIG-EPOCH {}", index + 1));
     }
-    for (number, node) in nodes.iter().enumerate() {
-        for other in &nodes[..number] {
+    for (index, node) in nodes.iter().enumerate() {
+        for other in &nodes[..index] {
             run(*node, &format!("CLUSTER MEET {} {}", other.ip(), other.port()));
         }
     }
-    for (number, replica) in replicas.iter().enumerate() {
-        replicate(*replica, primaries[number * primaries.len() / replicas.len()]);
+    for (index, replica) in replicas.iter().enumerate() {
+        replicate(*replica, primaries[index * primaries.len() / replicas.len()]);
     }
 }
 
@@ -42,7 +42,7 @@ fn replicate(replica: SocketAddr, primary: SocketAddr) {
             return;
         }
         assert!(reply.contains("Unknown node") && began.elapsed() < TIMEOUT, "{replica}: {command}: {reply}");
-        std::thread::sleep(POLL);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 

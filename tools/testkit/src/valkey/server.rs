@@ -11,14 +11,14 @@ use super::config::{CONFIG_FILE, Config};
 
 /// Timeout for a server's first reply, which takes 10 ms on an idle machine.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
-/// Timeout for one `PING`.
-const PING: Duration = Duration::from_millis(500);
+/// Timeout for one `PING_TIMEOUT`.
+const PING_TIMEOUT: Duration = Duration::from_millis(500);
 /// The polling interval while a server is starting.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The name of the log file in a server's directory.
-const LOG: &str = "log";
+const LOG_FILE: &str = "log";
 /// The number of log lines to include in a failure message.
-const LOG_TAIL: usize = 30;
+const LOG_TAIL_LINES: usize = 30;
 
 /// A real Valkey server. Dropping it kills the process and removes its directory. After a panic, the
 /// directory is kept so that the log can be inspected.
@@ -59,7 +59,7 @@ impl Server {
         fs::create_dir_all(&dir).unwrap();
         prepare(&dir);
         let ip = addr.ip().to_string();
-        let log = File::create(dir.join(LOG)).unwrap();
+        let log = File::create(dir.join(LOG_FILE)).unwrap();
         command.args(["--bind", &ip, "--bind-source-addr", &ip]).current_dir(&dir);
         command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
         let child = command.spawn().unwrap_or_else(|e| panic!("{command:?}: {e}"));
@@ -116,9 +116,9 @@ impl Server {
 
     /// Returns the last lines of its log.
     pub fn log_tail(&self) -> String {
-        let log = fs::read_to_string(self.dir.join(LOG)).unwrap_or_default();
+        let log = fs::read_to_string(self.dir.join(LOG_FILE)).unwrap_or_default();
         let lines: Vec<&str> = log.lines().collect();
-        lines[lines.len().saturating_sub(LOG_TAIL)..].join("\n")
+        lines[lines.len().saturating_sub(LOG_TAIL_LINES)..].join("\n")
     }
 
     fn wait_for_reply(&mut self) {
@@ -142,10 +142,10 @@ impl Drop for Server {
     }
 }
 
-/// Whether a server replies to `PING`. A `NOAUTH` error counts as a reply.
+/// Whether a server replies to `PING_TIMEOUT`. A `NOAUTH` error counts as a reply.
 fn replies_to_ping(addr: SocketAddr) -> io::Result<bool> {
-    let mut stream = TcpStream::connect_timeout(&addr, PING)?;
-    stream.set_read_timeout(Some(PING))?;
+    let mut stream = TcpStream::connect_timeout(&addr, PING_TIMEOUT)?;
+    stream.set_read_timeout(Some(PING_TIMEOUT))?;
     stream.write_all(b"PING\r\n")?;
     let mut reply = [0; 5];
     stream.read_exact(&mut reply)?;

@@ -4,14 +4,14 @@ use std::net::{IpAddr, Ipv4Addr, TcpListener};
 use std::sync::atomic::{AtomicU16, Ordering};
 
 /// The second and third octets of the first subnet, 127.100.0.0/24.
-const FIRST: u16 = u16::from_be_bytes([100, 0]);
+const FIRST_SUBNET: u16 = u16::from_be_bytes([100, 0]);
 /// The number of subnets to try before giving up.
-const ATTEMPTS: usize = 1000;
+const MAX_ATTEMPTS: usize = 1000;
 /// The last octet and port that a test binds to reserve a subnet. The kernel releases the socket no
 /// matter how the process exits.
-const CLAIM: (u8, u16) = (254, 6378);
+const CLAIM_SOCKET: (u8, u16) = (254, 6378);
 /// The number of addresses per subnet to check for servers left behind by a killed test.
-const CHECKED: u8 = 10;
+const CHECKED_ADDRESSES: u8 = 10;
 
 /// A subnet of 253 loopback addresses, which is reserved until this is dropped.
 #[derive(Debug)]
@@ -25,29 +25,29 @@ impl Subnet {
     /// Claims a subnet for servers with this client port.
     pub fn claim(port: u16) -> Self {
         // Never reuse a subnet within a process, because an earlier test's client may still reconnect.
-        static NEXT: AtomicU16 = AtomicU16::new(FIRST);
-        let mut numbers = std::iter::repeat_with(|| NEXT.fetch_add(1, Ordering::Relaxed)).take(ATTEMPTS);
+        static NEXT: AtomicU16 = AtomicU16::new(FIRST_SUBNET);
+        let mut numbers = std::iter::repeat_with(|| NEXT.fetch_add(1, Ordering::Relaxed)).take(MAX_ATTEMPTS);
         let free = numbers.find_map(|number| Self::try_claim(number, port));
         free.unwrap_or_else(|| panic!("port {port} is in use on every loopback subnet; stop its server"))
     }
 
     fn try_claim(number: u16, port: u16) -> Option<Self> {
-        let claim = TcpListener::bind((ip_in(number, CLAIM.0), CLAIM.1)).ok()?;
-        let is_free = (1..=CHECKED).all(|last| TcpListener::bind((ip_in(number, last), port)).is_ok());
+        let claim = TcpListener::bind((ip_in(number, CLAIM_SOCKET.0), CLAIM_SOCKET.1)).ok()?;
+        let is_free = (1..=CHECKED_ADDRESSES).all(|last_octet| TcpListener::bind((ip_in(number, last_octet), port)).is_ok());
         is_free.then_some(Self { number, used: 0, _claim: claim })
     }
 
     /// Returns the next unused address.
     pub fn next_ip(&mut self) -> IpAddr {
         self.used += 1;
-        assert!(self.used < CLAIM.0, "a test can start at most 253 servers in a subnet");
+        assert!(self.used < CLAIM_SOCKET.0, "a test can start at most 253 servers in a subnet");
         ip_in(self.number, self.used)
     }
 }
 
-fn ip_in(subnet: u16, last: u8) -> IpAddr {
+fn ip_in(subnet: u16, last_octet: u8) -> IpAddr {
     let [second, third] = subnet.to_be_bytes();
-    Ipv4Addr::new(127, second, third, last).into()
+    Ipv4Addr::new(127, second, third, last_octet).into()
 }
 
 #[cfg(test)]
@@ -65,7 +65,7 @@ mod tests {
     #[test]
     fn skips_subnet_with_leftover_server() {
         let mut subnet = Subnet::claim(PORT);
-        let (number, _left) = (subnet.number, TcpListener::bind((subnet.next_ip(), PORT)).unwrap());
+        let (number, _leftover) = (subnet.number, TcpListener::bind((subnet.next_ip(), PORT)).unwrap());
         drop(subnet);
         assert!(Subnet::try_claim(number, PORT).is_none());
     }
