@@ -23,7 +23,7 @@ fn command() -> Command {
     command
 }
 
-/// Returns a local port that is free at the moment.
+/// Returns a currently unused local port.
 fn free_port() -> u16 {
     TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }

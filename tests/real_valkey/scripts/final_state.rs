@@ -11,15 +11,15 @@ use valkey_cluster_operator::model::{NodeId, NodeReport, Role};
 use valkey_cluster_operator::observe::{kubernetes as read, pod_identity};
 use valkey_cluster_operator::resources::labels;
 
-/// One member.
+/// A member's Pod and node state.
 struct Member {
     shard: u16,
     worker: String,
     ready: bool,
     role_label: bool,
-    /// Whether its labels identify it correctly.
+    /// Whether the Pod's identity labels are intact.
     has_identity_labels: bool,
-    /// `None` if its process does not reply.
+    /// `None` if the Valkey process does not reply.
     node: Option<Node>,
 }
 

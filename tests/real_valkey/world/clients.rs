@@ -22,7 +22,7 @@ const WAIT_MS: &str = "200";
 /// The state that the clients share with the test.
 #[derive(Default)]
 pub(crate) struct SharedState {
-    /// Whether the clients write.
+    /// Whether the clients have started writing.
     pub writing: bool,
     /// The addresses of all running nodes.
     pub seeds: Vec<SocketAddr>,

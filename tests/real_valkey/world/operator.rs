@@ -24,7 +24,7 @@ use crate::world::operator_faults::{FaultyConnector, PendingFaults, Process};
 /// A record of the latest reconciliation.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Pass {
-    /// When it began.
+    /// Start time of the reconciliation.
     began: Option<Instant>,
     /// When the operator became idle, with no steps to run and nothing to wait for.
     idle_since: Option<Instant>,

@@ -47,7 +47,7 @@ pub(crate) struct Machine {
     /// Unreachable for the operators only.
     pub hidden: bool,
     pub(super) shutdown: Option<Instant>,
-    /// Whether it boots as soon as it has shut down.
+    /// Whether the worker boots as soon as it has shut down.
     boots_after_shutdown: bool,
     /// The state last published to the Node object: (`Ready` status, cordoned, out of service).
     published: Option<(&'static str, bool, bool)>,
@@ -55,7 +55,7 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    /// Whether the scheduler binds Pods to it.
+    /// Whether the scheduler binds Pods to this worker.
     fn accepts_pods(&self) -> bool {
         let is_ready = self.shutdown.is_none()
             && self.unreachable_since.is_none_or(|since| since.elapsed() < HEARTBEAT_TIMEOUT);

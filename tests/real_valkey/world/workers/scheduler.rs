@@ -11,7 +11,7 @@ use kube::ResourceExt;
 pub(crate) struct Candidate {
     pub name: String,
     pub zone: Option<String>,
-    /// The number of Pods that it can hold.
+    /// The number of Pods that the worker can hold.
     pub capacity: usize,
 }
 

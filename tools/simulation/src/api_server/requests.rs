@@ -150,7 +150,7 @@ impl ApiServer {
         Response::new(BodyExt::boxed_unsync(StreamBody::new(lines)))
     }
 
-    /// Returns the first event for `target` after version `after_version`, and advances that version.
+    /// Returns the first event for `target` newer than `after_version`, and advances that version.
     fn next_event(&self, target: &Target, after_version: &mut u64) -> Option<String> {
         let objects = self.objects();
         let start = objects.history.partition_point(|change| change.version <= *after_version);

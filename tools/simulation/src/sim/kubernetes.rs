@@ -26,27 +26,27 @@ pub struct PodObject {
     /// The Pod as the operator observes it.
     pub pod: Pod,
     pub(crate) image: String,
-    /// The worker that its affinity prefers.
+    /// The worker that the Pod's affinity prefers.
     pub(crate) preferred_worker: Option<WorkerName>,
-    /// Its scheduling requirements.
+    /// The Pod's scheduling requirements.
     pub(crate) constraints: PlacementConstraints,
-    /// Whether it has required anti-affinity to the Pods of its shard that carry the anti-affinity
+    /// Whether the Pod has required anti-affinity to the Pods of its shard that carry the anti-affinity
     /// label.
     pub(crate) strict_workers: bool,
-    /// Whether its topology spread constraint requires its shard's labelled Pods to be spread evenly
+    /// Whether the Pod's topology spread constraint requires its shard's labelled Pods to be spread evenly
     /// across zones.
     pub(crate) strict_zones: bool,
     /// When the kubelet starts the server.
     pub(crate) starts_at: Option<i64>,
     /// When a terminating Pod's server exits.
     pub(crate) stops_at: Option<i64>,
-    /// Whether its preStop hook has finished.
+    /// Whether the preStop hook has finished.
     pub(crate) is_pre_stop_done: bool,
     /// When the object is removed from the API server.
     pub(crate) gone_at: Option<i64>,
     pub(crate) started_at: Option<i64>,
     pub(crate) process: Option<NodeId>,
-    /// When its eviction was first requested.
+    /// When the Pod's eviction was first requested.
     pub(crate) eviction_requested_at: Option<i64>,
 }
 
@@ -80,13 +80,13 @@ pub(crate) struct Shutdown {
 /// The outcome of a Pod resize request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ResizeOutcome {
-    /// The kubelet applies it.
+    /// The kubelet applies the resize.
     Applied,
-    /// The kubelet defers it until there is capacity.
+    /// The kubelet defers the resize until there is capacity.
     Deferred,
-    /// The kubelet rejects it.
+    /// The kubelet rejects the resize.
     Infeasible,
-    /// The API server rejects it.
+    /// The API server rejects the resize.
     Rejected,
 }
 

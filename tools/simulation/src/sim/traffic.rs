@@ -92,7 +92,7 @@ impl World {
 
 impl Node {
     /// Adds keys for `ms` milliseconds, until the node is full or its slots hold their share of the
-    /// cluster's `total_bytes` bytes.
+    /// cluster's `total_bytes`.
     fn fill(&mut self, load: Load, total_bytes: u64, ms: i64) {
         let max_bytes = self.capacity();
         let share = mul_div(total_bytes, load.data_share(&self.slots), load.data_share(&Slots::all()));

@@ -113,7 +113,7 @@ pub struct World {
     /// The version for images whose tag is not a full version.
     pub(crate) version: Version,
     pub(crate) checks: CheckState,
-    /// The log.
+    /// The log and summary of the run.
     pub trace: Trace,
     /// The number of faults and changes so far.
     pub tally: Tally,

@@ -334,7 +334,7 @@ fn remove_pod_object(s: &mut Snapshot, (shard, index): (Shard, u16)) -> ParseRes
     Ok(())
 }
 
-/// Kills a member's node. `failure` is the failure that probing its address returns, and also determines
+/// Kills a member's node. `failure` is the error that probing its address returns, and also determines
 /// whether its peers still see an open connection.
 fn kill_node(s: &mut Snapshot, member: (Shard, u16), failure: &str) -> ParseResult {
     let id = node_id(member.0, member.1);

@@ -11,7 +11,7 @@ use super::config::{CONFIG_FILE, Config};
 
 /// Timeout for a server's first reply, which takes 10 ms on an idle machine.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
-/// Timeout for one `PING_TIMEOUT`.
+/// Timeout for one `PING`.
 const PING_TIMEOUT: Duration = Duration::from_millis(500);
 /// The polling interval while a server is starting.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -24,7 +24,7 @@ const LOG_TAIL_LINES: usize = 30;
 /// directory is kept so that the log can be inspected.
 #[derive(Debug)]
 pub struct Server {
-    /// The address that it binds.
+    /// The address that the server binds.
     pub ip: IpAddr,
     port: u16,
     dir: PathBuf,
@@ -114,7 +114,7 @@ impl Server {
         (self.child, self.exit_status) = (self.command.spawn().unwrap(), None);
     }
 
-    /// Returns the last lines of its log.
+    /// Returns the last lines of the server's log.
     pub fn log_tail(&self) -> String {
         let log = fs::read_to_string(self.dir.join(LOG_FILE)).unwrap_or_default();
         let lines: Vec<&str> = log.lines().collect();
@@ -142,7 +142,7 @@ impl Drop for Server {
     }
 }
 
-/// Whether a server replies to `PING_TIMEOUT`. A `NOAUTH` error counts as a reply.
+/// Whether a server replies to `PING`. A `NOAUTH` error counts as a reply.
 fn replies_to_ping(addr: SocketAddr) -> io::Result<bool> {
     let mut stream = TcpStream::connect_timeout(&addr, PING_TIMEOUT)?;
     stream.set_read_timeout(Some(PING_TIMEOUT))?;

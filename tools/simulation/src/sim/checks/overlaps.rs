@@ -94,8 +94,8 @@ impl World {
         self.check_disruption(shard);
     }
 
-    /// Whether the Pod was created ahead of its turn, is not terminating, and does not have replication
-    /// enabled yet.
+    /// Whether the Pod was created before its shard's replacement is due, is not terminating, and does not
+    /// have replication enabled yet.
     fn is_prestarted(&self, o: &PodObject) -> bool {
         let is_waiting = match o.pod.phase {
             Phase::Pending => true,

@@ -1,4 +1,5 @@
-//! Simulates operator processes that exit cleanly: they reset tripped fences, close their connections and release the Lease.
+//! Simulates operator processes that exit cleanly: they reset tripped fences, close their connections and
+//! release the Lease.
 //!
 //! A fence is split-brain protection: once tripped, a primary rejects writes unless it reaches replicas.
 
@@ -48,6 +49,7 @@ impl World {
         }
     }
 
+    /// Resets the tripped fences, as an operator process does just before it exits.
     fn last_pass(&mut self, index: usize, operator: &mut Operator) {
         self.current_operator = index;
         let mut snapshot = Arc::unwrap_or_clone(self.observe(operator).0);

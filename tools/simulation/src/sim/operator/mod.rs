@@ -37,7 +37,7 @@ const MAX_STALE_AGE: usize = 20;
 /// The interval between expensive checks, such as planning twice, in passes.
 pub(crate) const EXPENSIVE_CHECK_INTERVAL: u64 = 8;
 
-/// A finished pass.
+/// The plan and results of a finished reconcile pass.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Pass {
     pub plan: Plan,

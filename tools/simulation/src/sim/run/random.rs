@@ -109,7 +109,7 @@ pub fn random_script(seed: u64) -> Script {
     Script { start, events, survivable_only, cleanup }
 }
 
-/// Returns the events for a run with a load: memory-related faults, plus the `base_events` events in half of
+/// Returns the events for a run with a load: memory-related faults, plus `base_events` in half of
 /// the runs. All events are delayed until the nodes are full.
 fn loaded_run_events(
     rng: &mut StdRng,

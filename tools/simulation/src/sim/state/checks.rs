@@ -107,9 +107,9 @@ pub(crate) struct Rounds {
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) enum StaleCopyState {
     Known,
-    /// It became the primary at this tick.
+    /// The stale copy became the primary at this tick.
     PrimarySince(i64),
-    /// It is the primary, and the operator has accepted the loss.
+    /// The stale copy is the primary, and the operator has accepted the loss.
     Accepted,
 }
 
@@ -153,7 +153,7 @@ pub(crate) struct StepContext {
 pub(crate) struct InFlightFailover {
     pub operator: usize,
     pub shard: Shard,
-    /// The tick until which its election may be running.
+    /// The tick until which the failover's election may be running.
     pub until: i64,
 }
 

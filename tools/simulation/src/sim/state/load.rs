@@ -8,7 +8,7 @@ use valkey_cluster_operator::model::{SLOTS, SlotRange, Slots};
 /// Bytes in a mebibyte.
 pub(crate) const MIB: u64 = 1 << 20;
 
-/// A skew enlarges this many slots, starting at slot 0.
+/// The number of slots, starting at slot 0, that hold the extra data of `skew_percent`.
 const LARGE_SLOTS: u16 = 100;
 
 /// Parameters for a run with memory-limited nodes, a large data set and busy clients.

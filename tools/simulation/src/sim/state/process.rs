@@ -17,7 +17,7 @@ pub(crate) struct Process {
     pub worker: Option<WorkerName>,
     /// Whether the process is still waiting to acquire the Lease.
     pub is_standby: bool,
-    /// The tick at which it last reached the API server.
+    /// The tick at which the process last reached the API server.
     pub api_contact_at: i64,
     /// The frozen watch caches, while the process's worker is partitioned.
     pub frozen_caches: Option<WatchCaches>,
@@ -25,7 +25,7 @@ pub(crate) struct Process {
     pub frozen_until: i64,
     /// Whether the operator is scaled to zero.
     pub is_stopped: bool,
-    /// The earliest tick at which it tries to acquire the Lease.
+    /// The earliest tick at which the process tries to acquire the Lease.
     pub lease_retry_at: i64,
     /// The fences that the latest plan requested.
     pub fence_orders: BTreeMap<PodUid, FenceOrder>,
@@ -35,7 +35,7 @@ pub(crate) struct Process {
     pub known_lost: BTreeSet<PodUid>,
     /// The fences armed on this process's connections.
     pub fences: BTreeMap<NodeId, ArmedFence>,
-    /// The Pods to which its monitors are connected.
+    /// The Pods to which the process's monitors are connected.
     pub links: BTreeSet<PodUid>,
     /// The latest monitor reading for each Pod.
     pub contacts: BTreeMap<PodUid, LastContact>,

@@ -36,6 +36,7 @@ impl SystemSecret {
         }
     }
 
+    /// Rotates the passwords if a rotation is pending and no previous password is still stored.
     pub(crate) fn renew(&mut self) {
         if self.requested != self.fulfilled && self.former.is_none() {
             (self.former, self.current, self.fulfilled) =

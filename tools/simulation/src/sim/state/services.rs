@@ -30,11 +30,11 @@ pub(crate) struct StandaloneClient {
     pub synced_at: i64,
     /// The node that the client is connected to.
     pub node: Option<NodeId>,
-    /// How many of its commands each node has rejected.
+    /// How many of the client's commands each node has rejected.
     pub rejections: BTreeMap<NodeId, u64>,
 }
 
-/// One Service.
+/// A per-node Service or the primary Service.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Service {
     pub ip: IpAddr,

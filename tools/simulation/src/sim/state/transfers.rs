@@ -66,7 +66,7 @@ pub(crate) struct JournalProcess {
     pub recorder: Recorder,
     /// The byte range read since the last segment, keyed by replication ID.
     pub chunks: BTreeMap<String, Chunk>,
-    /// The replication ids of the primaries that it is connected to.
+    /// The replication IDs of the primaries that the Pod is connected to.
     pub linked: BTreeSet<String>,
 }
 
@@ -105,7 +105,7 @@ pub(crate) struct TransferWorld {
     /// The number of clusters deleted so far. Simulated clusters all have the same UID, so this tells
     /// them apart.
     pub deleted_clusters: u32,
-    /// The journal.
+    /// The state of the current cluster's journal.
     pub journal: Journal,
     /// The value of the annotation that requests a backup.
     pub request: Option<String>,

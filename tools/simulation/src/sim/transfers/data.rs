@@ -20,7 +20,7 @@ use crate::sim::valkey::Node;
 use crate::sim::world::World;
 
 impl Node {
-    /// Whether its clients get `NOPERM` for every key, because the operator has closed its shard.
+    /// Whether the node's clients get `NOPERM` for every key, because the operator has closed its shard.
     pub(crate) fn is_closed(&self) -> bool {
         let allows_all_keys = |line: &String| line.split(' ').any(|rule| rule == "~*");
         let default = self.users.get("default");

@@ -1,5 +1,5 @@
-//! Simulates backups, restores, imports, refills and the journal. Each is a Pod that gets a task from the operator, runs
-//! for a while, and ends with a result.
+//! Simulates backups, restores, imports, refills and the journal. Each is a Pod that gets a task from the
+//! operator, runs for a while, and ends with a result.
 
 mod confirmations;
 mod data;

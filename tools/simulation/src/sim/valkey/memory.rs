@@ -159,7 +159,7 @@ impl Node {
         )
     }
 
-    /// Whether it evicts keys when it is full.
+    /// Whether the node evicts keys when it is full.
     pub(crate) fn evicts(&self) -> bool {
         !self.is_set("maxmemory-policy", "noeviction")
     }

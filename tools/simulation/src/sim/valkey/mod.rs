@@ -67,7 +67,7 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// Whether it claims any of these slots with a higher epoch.
+    /// Whether the peer claims any of these slots with a higher epoch.
     pub(crate) fn outranks(&self, slots: &Slots, epoch: u64) -> bool {
         self.epoch > epoch && self.slots.overlaps(slots) && self.slots.minus(&self.unclaimed).overlaps(slots)
     }
@@ -125,7 +125,7 @@ pub struct Replication {
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) struct Acknowledgement {
     pub ip: IpAddr,
-    /// The tick at which it arrived.
+    /// The tick at which the acknowledgement arrived.
     pub at: i64,
     pub offset: u64,
 }
@@ -143,16 +143,16 @@ pub struct Node {
     pub(crate) started: i64,
     /// The Valkey version.
     pub version: Version,
-    /// The id of its primary; `None` on a primary.
+    /// The ID of the node's primary; `None` on a primary.
     pub replica_of: Option<NodeId>,
-    /// The slots that it owns.
+    /// The slots that the node owns.
     pub slots: Slots,
     /// Half-migrated slots: whether they are outgoing, and the node at the other end.
     pub(crate) open_slots: BTreeMap<u16, (bool, NodeId)>,
     pub(crate) epoch: u64,
     pub(crate) current_epoch: u64,
     pub(crate) last_vote: u64,
-    /// The other nodes in its `CLUSTER NODES`.
+    /// The peers in the node's `CLUSTER NODES`.
     pub peers: BTreeMap<NodeId, Entry>,
     /// Forgotten node IDs, each with the tick until which gossip cannot re-add it.
     pub(crate) banned: BTreeMap<NodeId, i64>,
@@ -163,31 +163,31 @@ pub struct Node {
     pub(crate) replication_enabled: bool,
     /// The output of `ACL LIST`.
     pub users: AclList,
-    /// The password for the connection to its primary.
+    /// The password for the node's replication link.
     pub(crate) primary_password: String,
     /// The clients' counters, keyed by slot.
     pub(crate) data: BTreeMap<u16, u64>,
     /// Number of writes to keys that were dropped. The replication offset includes them.
     pub(crate) dropped: u64,
-    /// The replication history of its data. Nodes with the same history can continue without a full
+    /// Identifies the data's replication history. Nodes with the same history can continue without a full
     /// sync.
     pub(crate) lineage: u64,
-    /// The link to its primary.
+    /// The replication link to the node's primary.
     pub repl: Replication,
     pub(crate) stream: Stream,
     /// The replication position and history for the clients' counter writes.
     pub(crate) write_history: WriteHistory,
     /// The number of planned failovers that replicas have requested from this node.
     pub(crate) hand_overs: u64,
-    /// Its replicas, each with its last acknowledgement.
+    /// The last acknowledgement from each of the node's replicas.
     pub(crate) acknowledged: BTreeMap<NodeId, Acknowledgement>,
     /// The tick until which `maxclients` is exhausted.
     pub(crate) no_connections_until: i64,
-    /// When an operator last renewed its fence.
+    /// When an operator last renewed the node's fence.
     pub(crate) fence_renewed_at: Option<i64>,
     /// When the node was last promoted, if that was by an automatic election.
     pub(crate) elected_at: Option<i64>,
-    /// When it last resumed after a stall.
+    /// When the node last resumed after a stall.
     pub(crate) resumed_at: Option<i64>,
     /// When the node's data became so stale that it needs a full sync.
     pub(crate) stale_since: Option<i64>,
@@ -211,7 +211,7 @@ impl Node {
         self.config.get("cluster-replica-no-failover").is_some_and(|v| v == "yes")
     }
 
-    /// Whether the operator has marked it as stale, so that no primary accepts it.
+    /// Whether the operator has marked the node as stale, so that no primary accepts it.
     pub(crate) fn is_marked_stale(&self) -> bool {
         self.is_set(PRIMARY_USER, STALE_USER)
     }
@@ -222,7 +222,7 @@ impl Node {
         self.config.get("tls-cluster").is_some_and(|v| v == "yes")
     }
 
-    /// Whether it is a primary with slots.
+    /// Whether the node is a primary with slots.
     pub fn owns_slots(&self) -> bool {
         self.replica_of.is_none() && !self.slots.is_empty()
     }
@@ -374,6 +374,7 @@ impl Node {
         self.repl = Replication { down_since: now, synced, ..Replication::default() };
     }
 
+    /// Marks a slot as migrating (`true`) to or importing from a peer. `None` marks it stable.
     pub(crate) fn set_open(&mut self, slot: u16, state: Option<&(bool, NodeId)>) {
         match state {
             Some(state) => drop(self.open_slots.insert(slot, state.clone())),
@@ -381,6 +382,7 @@ impl Node {
         }
     }
 
+    /// Forgets a peer and bans its ID for a minute.
     pub(crate) fn drop_entry(&mut self, id: &NodeId, now: i64) {
         self.peers.remove(id);
         self.open_slots.retain(|_, (_, other)| other != id);

@@ -141,6 +141,7 @@ impl Valkey {
         }
     }
 
+    /// Pings all peers, so that they learn the node's slots and epoch immediately.
     fn announce(&mut self, id: &NodeId, now: i64, rng: &mut StdRng) {
         let peer_ids: Vec<NodeId> = self.nodes[id].peers.keys().cloned().collect();
         for peer_id in peer_ids {

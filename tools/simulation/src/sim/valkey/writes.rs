@@ -61,7 +61,7 @@ impl Node {
             && !self.lacks_replicas(now)
     }
 
-    /// Appends a write to its replication stream.
+    /// Appends a write to the node's replication stream.
     pub(crate) fn record_write(&mut self) {
         self.write_history.end.offset += WRITE_BYTES;
         self.write_history.changes += 1;
@@ -74,7 +74,7 @@ impl Node {
         history.end.id = format!("{}@{epoch}", self.id);
     }
 
-    /// Whether its replication stream contains this position.
+    /// Whether the node's replication stream contains this position.
     pub(crate) fn has_written_up_to(&self, position: &StreamPosition) -> bool {
         let history = &self.write_history;
         let mut ends = [&history.end].into_iter().chain(&history.branch);

@@ -33,7 +33,7 @@ enum StepError {
 }
 
 impl World {
-    /// Executes a step. `snapshot` is the snapshot that it was planned from.
+    /// Executes a step that was planned from `snapshot`.
     pub(crate) fn execute(&mut self, step: &Step, snapshot: &Snapshot, applied: &mut Applied) -> Outcome {
         if self.operator_faults.steps_to_reject > 0 {
             self.operator_faults.steps_to_reject -= 1;
