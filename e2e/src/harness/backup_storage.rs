@@ -14,7 +14,7 @@ use crate::harness::context::TestContext;
 use crate::harness::host_server::{HostServer, empty_folder};
 use crate::harness::results::Skipped;
 
-/// Secrets that must never appear in a log, Pod or status.
+/// Secret values that must never appear in a log, Pod or status.
 pub(crate) const SECRETS: [&str; 2] = [SECRET_KEY, ENCRYPTION_KEY];
 /// Credentials for the S3 server.
 pub(crate) const KEY_ID: &str = "scenario";

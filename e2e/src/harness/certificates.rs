@@ -97,7 +97,7 @@ impl Pki {
         &self.first
     }
 
-    /// Returns the second CA.
+    /// Returns the CA that a CA rotation switches to.
     pub(crate) fn second(&self) -> &Ca {
         &self.second
     }
@@ -173,7 +173,7 @@ impl Pki {
         Ok(())
     }
 
-    /// Writes these entries into the Secret.
+    /// Writes `entries` to the Secret as its `stringData`.
     ///
     /// # Errors
     /// If the API server rejects the request.

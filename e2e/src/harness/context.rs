@@ -202,7 +202,7 @@ impl TestContext {
         Ok(())
     }
 
-    /// Returns the repetition count for the current suite.
+    /// Returns the count for the current suite: `ci` in the CI suite, `full` in the full suite.
     pub fn times(&self, ci: usize, full: usize) -> usize {
         match self.suite {
             Suite::Ci => ci,
@@ -262,7 +262,7 @@ impl TestContext {
         self.apply(&namespace, "demo", spec).await
     }
 
-    /// Applies a spec under this name, with TLS if the whole run uses it.
+    /// Creates or updates the cluster `name`, with TLS if the whole run uses it.
     ///
     /// # Errors
     /// If the API server rejects the request.

@@ -75,7 +75,7 @@ pub trait RunningChecker {
     fn stop(self: Box<Self>) -> LocalBoxFuture<'static, Result<WriteReport>>;
 }
 
-/// Access from inside the sandbox's network.
+/// Reaches the nodes directly, from inside the sandbox's network.
 impl Environment for Sandbox {
     fn kubectl_command(&self) -> Command {
         Self::kubectl_command(self)
@@ -112,7 +112,7 @@ impl Environment for Sandbox {
     }
 }
 
-/// Access through a kubeconfig only.
+/// Reaches the nodes with nothing but a kubeconfig.
 impl Environment for ExternalCluster {
     fn kubectl_command(&self) -> Command {
         Self::kubectl_command(self)

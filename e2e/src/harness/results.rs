@@ -5,11 +5,11 @@ use std::fmt;
 /// The results of a suite.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Count {
-    /// How many passed.
+    /// The number of passed tests.
     pub passed: usize,
-    /// How many failed.
+    /// The number of failed tests.
     pub failed: usize,
-    /// How many were not run.
+    /// The number of skipped tests.
     pub skipped: usize,
     /// The reasons for skipping, where known.
     pub why: Vec<String>,

@@ -36,7 +36,7 @@ struct CachedConnections {
     prober: Prober,
 }
 
-/// A cluster that a scenario has created or found.
+/// A handle to a `ValkeyCluster` under test.
 #[derive(Clone)]
 pub struct Cluster {
     kubernetes: ClusterAccess,

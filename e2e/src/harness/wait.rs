@@ -10,7 +10,7 @@ pub(crate) const TICK: Duration = Duration::from_millis(50);
 /// The maximum polling interval, reached during long waits.
 const MAX_TICK: Duration = Duration::from_millis(500);
 
-/// Timeout for replies whose latency is not under test. The machine may be busy, and writes may be
+/// Timeout for server replies whose latency is not under test. The machine may be busy, and writes may be
 /// paused.
 pub(crate) const REPLY: Duration = Duration::from_secs(30);
 

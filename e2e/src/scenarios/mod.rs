@@ -255,9 +255,9 @@ impl Outcome {
 pub struct TestResult {
     /// The scenario's name.
     pub scenario: &'static str,
-    /// Whether it passed, failed or was skipped.
+    /// Whether the scenario passed, failed or was skipped.
     pub outcome: Outcome,
-    /// How long it took.
+    /// How long the scenario ran, excluding the cleanup.
     pub took: Duration,
     /// How long the cleanup took.
     pub cleaned: Duration,

@@ -9,7 +9,7 @@ use crate::harness::context::TestContext;
 pub struct Scenario {
     /// The scenario's `module_path!()`, from which its name is derived.
     pub(super) module: &'static str,
-    /// A one-line description of what it verifies.
+    /// A one-line description of what the scenario verifies.
     pub about: &'static str,
     pub(super) run: fn(&TestContext) -> LocalBoxFuture<'_, Result<()>>,
 }

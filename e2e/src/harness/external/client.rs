@@ -23,7 +23,7 @@ const PLACEHOLDER_IP: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 200, 0, 1));
 /// gateway's lookup.
 pub(crate) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The client. Clones share the known endpoints and the verification failures.
+/// The external client. Clones share the known endpoints and the verification failures.
 #[derive(Clone)]
 pub(crate) struct ExternalClient {
     network: Outside,

@@ -17,7 +17,7 @@ const HEADER_BYTES: usize = 12;
 /// Addresses by host name. A leading `*.` is a wildcard that matches one label.
 pub(crate) type Records = BTreeMap<String, Vec<Ipv4Addr>>;
 
-/// The records, shared by all clones.
+/// A DNS zone. All clones share its records.
 #[derive(Clone, Default)]
 pub(crate) struct Zone(Arc<Mutex<State>>);
 

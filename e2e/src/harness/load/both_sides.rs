@@ -29,7 +29,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The `WAIT` timeout, in milliseconds.
 const WAIT_TIMEOUT_MS: &str = "200";
 
-/// The running clients, which stop on drop.
+/// The checker's running clients, which stop on drop.
 pub(crate) struct BothSides {
     clients: JoinSet<Client>,
     stop: CancellationToken,

@@ -51,7 +51,7 @@ pub(crate) enum Values {
     Hashes,
 }
 
-/// When to stop filling.
+/// The fill level at which [`BulkData::fill`] stops adding keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Level {
     /// When the values total this many bytes.

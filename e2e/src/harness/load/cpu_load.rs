@@ -25,7 +25,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Number of iterations used for calibration, which takes a few tenths of a second.
 const CALIBRATION_STEPS: u64 = 20_000_000;
 
-/// The fraction of the error that each adjustment corrects.
+/// The fraction of the difference between target and measured CPU usage that each adjustment corrects.
 const GAIN: f64 = 0.7;
 
 /// CPU load that continues until this is dropped.

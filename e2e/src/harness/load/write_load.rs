@@ -122,7 +122,7 @@ impl Load {
         self.checker.flowing().await
     }
 
-    /// Updates the sampler's node list to the current Pods.
+    /// Updates the redundancy sampler's node list to the current Pods.
     ///
     /// # Errors
     /// If they cannot be listed.

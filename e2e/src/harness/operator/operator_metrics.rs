@@ -62,7 +62,7 @@ pub(crate) async fn wait_until_observed(context: &TestContext, cluster: &Cluster
     .await
 }
 
-/// Number of failed steps and passes, by Pod and series.
+/// Number of failed steps and reconciliations, by operator Pod and metric series.
 pub(crate) struct Failures(BTreeMap<String, u64>);
 
 impl Failures {

@@ -21,6 +21,7 @@ use crate::harness::load::write_load::Load;
 use crate::harness::server::Server;
 use crate::harness::valkey_cluster::Cluster;
 
+/// Timeout for each wait.
 pub(super) const LIMIT: Duration = Duration::from_mins(3);
 /// The shortest window that the spec allows.
 pub(super) const WINDOW: Duration = Duration::from_secs(10);

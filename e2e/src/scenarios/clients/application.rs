@@ -49,7 +49,7 @@ pub(super) struct Impact {
     pub(super) busy: Duration,
     /// How long the idle client took to write to every key after the change.
     pub(super) idle: Duration,
-    /// The longest time between two messages.
+    /// The subscriber's longest gap between two messages.
     pub(super) subscriber: Duration,
     /// How often the library returned each error.
     pub(super) errors: BTreeMap<String, u64>,
@@ -95,9 +95,9 @@ struct Pipes {
 
 /// A running program, killed on drop.
 pub(super) struct Application {
-    /// Whether it uses the settings that the manual recommends instead of the defaults.
+    /// Whether the program uses the settings that the manual recommends instead of the defaults.
     pub(super) is_tuned: bool,
-    /// The unique channel that its subscriber listens on.
+    /// The unique channel that the program's subscriber listens on.
     channel: String,
     pipes: Arc<Pipes>,
     _tasks: JoinSet<()>,
@@ -144,7 +144,7 @@ impl Application {
         Ok(application)
     }
 
-    /// Whether its subscriber is connected to a node on this worker.
+    /// Whether the program's subscriber is connected to a node on `worker`.
     pub(super) async fn is_subscribed_on(&self, cluster: &Cluster, worker: &str) -> Result<bool> {
         for (pod, _) in cluster.workers().await?.iter().filter(|(_, on)| *on == worker) {
             let reply =

@@ -47,7 +47,7 @@ const IDLE_CONNECTIONS: usize = 150;
 /// A library with its built program.
 struct Participant {
     library: &'static Library,
-    /// The changes for which it uses the settings that the manual recommends.
+    /// The changes for which the library uses the settings that the manual recommends.
     needs_tuning_for: &'static [Change],
     program: PathBuf,
     application: Option<Application>,

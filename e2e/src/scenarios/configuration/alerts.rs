@@ -37,6 +37,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
+/// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(2);
 /// All alert durations are divided by this factor, so minutes become seconds.
 const ALERT_SPEEDUP: u32 = 60;

@@ -28,6 +28,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
+/// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(3);
 const METRICS_PORT: u16 = 9121;
 /// The operator's environment variable that sets the default `allowedClients`.

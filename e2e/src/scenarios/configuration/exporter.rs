@@ -31,6 +31,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
+/// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(2);
 const REFUSED: &str = "NOPERM";
 /// The commands that the exporter sends, each with a substring of the expected reply. The last two must

@@ -26,6 +26,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 /// The maximum delay between Kubernetes detecting a problem and the status reporting it.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(2);
 /// The waiting reasons of a container that is still starting.
 const STARTING_REASONS: [&str; 2] = ["ContainerCreating", "PodInitializing"];

@@ -28,6 +28,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
+/// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(2);
 /// Timeout for a changed setting to reach every server.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(3);

@@ -54,7 +54,7 @@ async fn run(context: &TestContext) -> Result<()> {
     result
 }
 
-/// Types the commands of the manual as a reader would.
+/// Runs the manual's commands as a reader would.
 struct ManualRunner<'a> {
     context: &'a TestContext,
     sandbox: &'a Sandbox,

@@ -26,6 +26,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
+/// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(2);
 /// The label of the clients that the spec allows.
 const ALLOWED_LABEL: (&str, &str) = ("team", "shop");

@@ -13,6 +13,7 @@ use crate::harness::context::TestContext;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 
+/// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(2);
 /// Timeout for a new network policy to take effect.
 pub(super) const POLICY_TIMEOUT: Duration = Duration::from_secs(20);

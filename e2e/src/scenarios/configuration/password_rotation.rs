@@ -31,6 +31,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
+/// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(2);
 /// Timeout for every node to accept only the new password.
 const ROTATION_TIMEOUT: Duration = Duration::from_secs(3);

@@ -28,6 +28,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
+/// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(2);
 /// Timeout for a spec or Secret change to reach every node.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(2);

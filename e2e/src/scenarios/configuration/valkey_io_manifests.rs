@@ -17,6 +17,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
+/// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(2);
 
 /// A manifest with the fields that the valkey-io operator's samples use.

@@ -28,7 +28,8 @@ const ONE_SEAT: &str = "scenario-one-seat";
 const HEAVY_LEVEL: &str = "scenario-others";
 /// The API server's counter of rejected requests.
 const REJECTED_METRIC: &str = "apiserver_flowcontrol_rejected_requests_total";
-/// Longer than the Lease duration, so the Lease would expire if renewals had no priority.
+/// Timeout for each wait. It is longer than the Lease duration, so the Lease would expire if renewals had no
+/// priority.
 const LIMIT: Duration = Duration::from_mins(2);
 
 async fn run(context: &TestContext) -> Result<()> {

@@ -38,7 +38,7 @@ async fn run(context: &TestContext) -> Result<()> {
     check_missing_secret(context).await.context("the default user without its Secret")
 }
 
-/// Waits until the status has this reason, with these words in its message.
+/// Waits until the status has `reason`, and its message contains `message`.
 async fn wait_for_reason(cluster: &Cluster, reason: &str, message: &str) -> Result<()> {
     let is_reported = |cr: &valkey_cluster_operator::api::ValkeyCluster| {
         cr.status.as_ref().is_some_and(|status| status.reason == reason && status.message.contains(message))
@@ -50,7 +50,7 @@ async fn wait_until_healthy(cluster: &Cluster) -> Result<()> {
     wait_for_reason(cluster, "ClusterHealthy", "").await
 }
 
-/// Waits for a warning with this reason.
+/// Waits for a Warning event with `reason`.
 async fn wait_for_warning(context: &TestContext, cluster: &Cluster, reason: &str) -> Result<()> {
     let selector = format!("--field-selector=type=Warning,reason={reason}");
     eventually(reason, DETECTION_TIMEOUT, async || {

@@ -27,7 +27,7 @@ const MAX_READY_DELAY: Duration = Duration::from_secs(1);
 /// Why the sandbox is needed.
 const SANDBOX_REASON: &str = "kills processes on workers";
 
-/// One way to lose a member.
+/// Which member is lost, and how.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Loss {
     ReplicaDeleted,

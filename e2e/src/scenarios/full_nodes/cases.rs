@@ -41,7 +41,7 @@ type Run = for<'a> fn(&'a Trial<'a>) -> LocalBoxFuture<'a, Result<()>>;
 /// A case defined by a function.
 pub(super) struct FnCase {
     name: &'static str,
-    /// The smallest suite that runs it.
+    /// The smallest suite that runs the case.
     suite: Suite,
     run: Run,
 }

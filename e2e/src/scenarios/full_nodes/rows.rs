@@ -6,7 +6,7 @@ use self::Change::{Drain, FirstReplica, KilledPrimary, PartitionedWorker, Restar
 use self::Usage::{Cache, Store};
 use crate::harness::load::bulk_data::Values::{self, Hashes, Strings};
 
-/// What happens to the cluster.
+/// The planned change or fault under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Change {
     Restart,
@@ -34,7 +34,7 @@ pub(super) enum Usage {
     Store,
 }
 
-/// One combination.
+/// One combination of test parameters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Row {
     pub(super) change: Change,
@@ -110,7 +110,7 @@ const fn row(
 }
 
 impl Row {
-    /// Returns the words of the row's name, one per parameter.
+    /// Returns the parts of the row's name, one per parameter.
     fn name_parts(&self) -> [String; 5] {
         let change = match self.change {
             Restart => "restart",

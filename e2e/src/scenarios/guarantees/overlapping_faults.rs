@@ -30,7 +30,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const SHAPES: [(u16, u16); 3] = [(1, 1), (1, 2), (3, 1)];
 /// The environment variable that sets how long to keep starting new rounds.
 const MINUTES_ENV_VAR: &str = "MINUTES";
-/// Enough for about ten rounds.
+/// The default duration in minutes, which is enough for about ten rounds.
 const DEFAULT_MINUTES: u64 = 10;
 /// Delays between the two faults, in milliseconds. They range from no time to react to more than the 20
 /// s that a primary takes to drop an unresponsive replica.

@@ -41,7 +41,7 @@ struct ConfirmedSet {
     values: BTreeSet<String>,
 }
 
-/// The result of one check.
+/// The result of verifying a cluster's writes.
 pub(super) struct Verdict {
     /// A human-readable summary of the write counts.
     pub(super) counts: String,

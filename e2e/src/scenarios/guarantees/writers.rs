@@ -62,7 +62,7 @@ impl Writers {
         lock(&self.history).confirmed.values().any(|sent| *sent > since)
     }
 
-    /// Returns what the clients have seen so far.
+    /// Returns the writes that the clients have recorded so far.
     pub(super) fn history(&self) -> History {
         lock(&self.history).clone()
     }

@@ -27,6 +27,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
+/// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(2);
 /// Timeout for `cargo crdgen`, which may have to compile or wait for another build.
 const CRDGEN_TIMEOUT: Duration = Duration::from_mins(10);

@@ -26,6 +26,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
+/// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(1);
 /// The UID range that OpenShift would assign to the namespace, as start and length.
 const UID_RANGE: (i64, i64) = (1_000_650_000, 10_000);

@@ -34,6 +34,7 @@ const NEVER_AUDITED: [&str; 2] = ["update valkey.io/valkeyclusters/finalizers", 
 /// Permissions that are needed only in rare cases, which no scenario causes reliably.
 const RARELY_USED: [(&str, &str); 1] =
     [("list /events", "when a Pod has not started after 10 s and its status gives no reason")];
+/// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(2);
 
 async fn run(context: &TestContext) -> Result<()> {
@@ -137,7 +138,7 @@ pub(crate) struct AuditedRequests {
     pub(crate) requests: usize,
 }
 
-/// A cluster-scoped resource.
+/// The resource name of workers. It is cluster-scoped, so its requests have no namespace.
 const NODES_RESOURCE: &str = "nodes";
 const ALL_NAMESPACES: &str = "(all namespaces)";
 /// The JSON pointer to the sending Pod's UID in an audit event.

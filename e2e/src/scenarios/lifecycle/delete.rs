@@ -39,6 +39,7 @@ const SHORT_GRACE: i64 = 25;
 /// Extra time for the garbage collector. Without the operator, Pods can take their whole grace period
 /// to exit.
 const GC_MARGIN: Duration = Duration::from_secs(15);
+/// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(2);
 
 async fn run(context: &TestContext) -> Result<()> {

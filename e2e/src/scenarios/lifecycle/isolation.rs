@@ -28,6 +28,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
+/// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(2);
 /// The maximum write gap while every replica of two clusters is replaced eight times.
 const GAP: Duration = Duration::from_millis(500);

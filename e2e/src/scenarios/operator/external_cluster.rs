@@ -22,6 +22,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
+/// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(2);
 /// Timeout for the missing image to be reported. The kubelet does so within seconds.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(30);

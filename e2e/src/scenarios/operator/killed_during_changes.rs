@@ -25,6 +25,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const KILL_WINDOW: Duration = Duration::from_secs(8);
 /// Number of kills during one change.
 const KILLS: usize = 3;
+/// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(4);
 /// Two tags for the same version, so that every Pod is replaced and nothing else changes.
 const IMAGE: &str = "docker.io/valkey/valkey:9.1.2";

@@ -21,6 +21,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const KILL_WINDOW: Duration = Duration::from_secs(9);
 /// Number of kills during one creation.
 const KILLS: usize = 3;
+/// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(2);
 
 async fn run(context: &TestContext) -> Result<()> {

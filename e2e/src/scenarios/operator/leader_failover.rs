@@ -23,6 +23,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 /// The maximum time to finish creating the cluster. The Lease must expire first, because the old leader
 /// could not release it.
 const MAX_TAKEOVER_TIME: Duration = Duration::from_secs(20);
+/// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(2);
 
 async fn run(context: &TestContext) -> Result<()> {

@@ -20,6 +20,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
+/// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(2);
 /// A grace period in seconds. Unless the operator releases it, a terminating Pod waits until 15 s
 /// before the period ends.

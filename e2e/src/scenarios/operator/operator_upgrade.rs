@@ -37,6 +37,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
+/// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(2);
 /// Timeout for a node's reply.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);

@@ -54,7 +54,7 @@ pub(super) async fn check_forecasts(context: &TestContext, plugin: &Plugin, clus
     check_purge_forecast(plugin, &cluster, spec).await
 }
 
-/// What a change does to a cluster.
+/// The Pod replacements and slot migration that a change causes.
 #[derive(Debug, PartialEq, Eq)]
 struct Cost {
     /// The number of Pods deleted.

@@ -29,6 +29,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 const OLD_IMAGE: &str = "docker.io/valkey/valkey:8.0";
 const NEW_IMAGE: &str = "docker.io/valkey/valkey:8.1";
+/// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(2);
 
 async fn run(context: &TestContext) -> Result<()> {

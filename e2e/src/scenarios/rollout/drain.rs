@@ -22,6 +22,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
+/// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(3);
 /// Timeout for the primaries to spread evenly over the remaining workers after a drain.
 const REBALANCE_TIMEOUT: Duration = Duration::from_secs(30);

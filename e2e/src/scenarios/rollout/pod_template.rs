@@ -25,6 +25,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
+/// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(4);
 /// Two memory limits, and the percentage of the limit that becomes `maxmemory`.
 const SMALL_LIMIT: &str = "1Gi";

@@ -25,6 +25,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
+/// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(5);
 const OLD_IMAGE: &str = "docker.io/valkey/valkey:9.1.2";
 /// Another tag for the same version, so that every Pod is replaced.

@@ -28,6 +28,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
+/// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(5);
 /// How long failing replacements are counted.
 const WATCH_DURATION: Duration = Duration::from_secs(15);

@@ -22,6 +22,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
+/// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(3);
 
 async fn run(context: &TestContext) -> Result<()> {

@@ -27,7 +27,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 /// Another tag for the same version, so that Pods are replaced and slot migration stays atomic.
 const OTHER_IMAGE: &str = "docker.io/valkey/valkey:9.1";
-/// Enough to distinguish an emptied cluster from one that was not emptied.
+/// Enough keys to distinguish an emptied cluster from one that was not emptied.
 const KEY_COUNT: usize = 3000;
 /// The number of changes that drop the keys.
 const EXPECTED_PURGES: i32 = 3;

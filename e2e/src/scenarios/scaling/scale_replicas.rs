@@ -16,6 +16,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
+/// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(2);
 /// The maximum write gap. No failover is involved, so writes should never pause.
 const GAP: Duration = Duration::from_millis(500);

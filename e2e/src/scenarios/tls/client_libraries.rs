@@ -24,6 +24,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
+/// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(4);
 /// Timeout for an application to resume writing after a change.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);

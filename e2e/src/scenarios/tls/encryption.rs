@@ -31,6 +31,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 
 /// Timeout for the rotation to start after the Secret changes.
 const DETECTION_TIMEOUT: Duration = Duration::from_secs(2);
+/// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(5);
 const IMAGE: &str = "docker.io/valkey/valkey:9.1.2";
 const IMAGE_ALIAS: &str = "docker.io/valkey/valkey:9.1";

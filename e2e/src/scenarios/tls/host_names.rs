@@ -37,6 +37,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
+/// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(2);
 /// Timeout for connecting and for each reply.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -206,11 +207,11 @@ struct HostnameClient {
     access: Access,
     /// The Service's hostname, used as the seed.
     service: String,
-    /// Slot → host name of its owner.
+    /// The host name of each slot's owner.
     owners: BTreeMap<u16, String>,
     open: BTreeMap<String, Connection>,
     stopped: watch::Receiver<()>,
-    /// Acknowledged writes.
+    /// The number of acknowledged writes.
     written: u64,
     /// Certificate verification errors.
     verification_errors: Vec<String>,

@@ -33,6 +33,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
+/// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(5);
 /// The maximum write gap at the switch, for a client that immediately tries the other transport. Nodes
 /// learn each other's new ports within about 1.5 s.

@@ -149,7 +149,7 @@ fn step(number: usize, expiry: Moment) -> (Vec<String>, String) {
     (words.collect(), format!("{{{}}}", number % TAGS))
 }
 
-/// Writes one step after another, each in a transaction, until the changes are over.
+/// Writes one step after another, each in a transaction, while `keep_writing` is true.
 async fn write_history(cluster: &Cluster, keep_writing: &Cell<bool>) -> Result<Vec<Period>> {
     let mut periods = Vec::new();
     while keep_writing.get() {

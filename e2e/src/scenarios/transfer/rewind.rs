@@ -130,12 +130,13 @@ pub(crate) async fn wait_for_rewind(cluster: &Cluster, number: i64) -> Result<Mo
     rewind.undo_to.as_deref().and_then(Moment::from_rfc_3339).context("the status has no valid undo time")
 }
 
-/// Requests a rewind without the plugin.
+/// Requests a rewind by setting the annotation directly, without the plugin.
 pub(crate) async fn annotate(cluster: &Cluster, number: i64, to: Moment) -> Result<()> {
     let request = RewindRequest { uid: cluster.get().await?.metadata.uid.unwrap_or_default(), number, to };
     patch(cluster, json!({ "metadata": { "annotations": { REWIND: request.to_string() } } })).await
 }
 
+/// One run of the flush, rewind and undo sequence.
 struct RewindTest<'a> {
     context: &'a TestContext,
     cluster: &'a Cluster,

@@ -82,7 +82,7 @@ async fn run_with_context_seed(context: &TestContext) -> Result<()> {
 /// The parameters of a run.
 #[derive(Clone, Copy, Debug)]
 pub struct ChaosOptions {
-    /// Selects the faults.
+    /// The random seed of the fault schedule.
     pub seed: u64,
     /// No new round starts after this many minutes.
     pub minutes: u64,

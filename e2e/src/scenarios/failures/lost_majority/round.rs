@@ -53,7 +53,7 @@ impl fmt::Display for Shape {
     }
 }
 
-/// How a worker is lost.
+/// The parameters of one worker outage.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Round {
     pub(crate) loss: WorkerLoss,

@@ -41,6 +41,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 const RELEASE: &str = "valkey-cluster-operator";
 /// A JSON pointer to a schema field that the first release's CRD lacks.
 const LATER_FIELD: &str = "/properties/status/properties/functions";
+/// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(2);
 /// Timeout for reading a file from the Git history.
 const GIT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -70,7 +71,7 @@ async fn run(context: &TestContext) -> Result<()> {
     result
 }
 
-/// Makes Helm forget the release. Its objects stay.
+/// Deletes Helm's release Secrets. The release's objects stay.
 fn forget_release(sandbox: &Sandbox) -> Result<()> {
     sandbox.kubectl(["delete", "secrets", "-n", NAMESPACE, "-l", "owner=helm"]).map(drop)
 }

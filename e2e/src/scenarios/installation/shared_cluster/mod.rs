@@ -31,8 +31,9 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: |context| run(context).boxed_local(),
 };
 
+/// Timeout for each wait.
 const LIMIT: Duration = Duration::from_mins(1);
-/// The user, who exists only in a `RoleBinding`.
+/// The name of the restricted user, who exists only in a `RoleBinding`.
 const AUTHOR: &str = "author";
 /// The name of the policy and of its binding, for an operator in the namespace `shared`.
 const POLICY: &str = "valkey-shared-cluster.shared";

@@ -49,6 +49,7 @@ struct ActiveFault {
     remedy: Remedy,
 }
 
+/// How an active fault is repaired.
 enum Remedy {
     Machine(FaultGuard),
     /// The API server hangs. Nothing else can be repaired until it replies.

@@ -22,7 +22,7 @@ const BACKUP_START_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_FREEZE_DELAY_MS: u64 = 1500;
 
 impl FaultInjector<'_> {
-    /// Starts one piece of work, or returns why it is skipped.
+    /// Starts one planned change or disruption, or returns the reason for skipping it.
     pub(super) async fn planned(&self, work: Work, state: &mut RoundState) -> Result<Option<String>> {
         match work {
             Work::Drain(index, time) => {
