@@ -18,7 +18,7 @@ use crate::valkey::fence::{Permit, Renewal};
 pub(super) fn update_fences(ctx: &Ctx, snapshot: &Snapshot, plan: &Plan, memory: &mut ClusterMemory) {
     let Some(access) = memory.access() else { return };
     let permit = permit(ctx, snapshot);
-    let mut orders = BTreeMap::new();
+    let mut renewals = BTreeMap::new();
     for pod in snapshot.kubernetes.pods.values() {
         let renewal = match (plan.fences.get(&pod.uid), pod.ip) {
             (Some(FenceOrder::Arm(fence)), Some(ip)) => {
@@ -30,10 +30,10 @@ pub(super) fn update_fences(ctx: &Ctx, snapshot: &Snapshot, plan: &Plan, memory:
             // A fence without an entry is disarmed.
             (None, _) => continue,
         };
-        orders.insert(pod.uid.clone(), renewal);
+        renewals.insert(pod.uid.clone(), renewal);
     }
     let _runtime = ctx.runtimes.fences.enter();
-    memory.connections.fences.update(orders);
+    memory.connections.fences.update(renewals);
 }
 
 /// Returns the permit to renew fences. It expires if the Lease is not renewed, or if another worker
@@ -46,10 +46,10 @@ fn permit(ctx: &Ctx, snapshot: &Snapshot) -> Permit {
     let leadership = ctx.leadership.clone();
     let has_lost_host =
         ctx.monitors.interrupt_on_new_host_loss(&snapshot.desired.key, &snapshot.history.unacknowledged);
-    let hold = Duration::from_millis(RENEW_WITHOUT_LEASE_MS.unsigned_abs());
+    let max_staleness = Duration::from_millis(RENEW_WITHOUT_LEASE_MS.unsigned_abs());
     if !may_renew_fences(snapshot) {
         let planned_at = Instant::now();
-        return Arc::new(move || planned_at.elapsed() <= hold && !has_lost_host());
+        return Arc::new(move || planned_at.elapsed() <= max_staleness && !has_lost_host());
     }
-    Arc::new(move || leadership.holds_lease() && leadership.api_silence() <= hold && !has_lost_host())
+    Arc::new(move || leadership.holds_lease() && leadership.api_silence() <= max_staleness && !has_lost_host())
 }

@@ -21,25 +21,25 @@ impl Executor<'_> {
     pub(super) async fn apply_node_service(
         &self,
         target: ServiceTarget,
-        shape: (ServiceKind, Option<&Route>),
-        known: KnownAddress,
+        kind_and_route: (ServiceKind, Option<&Route>),
+        known_address: KnownAddress,
     ) -> kube::Result<Outcome> {
-        let s = self.snapshot;
-        let publish = services::publishes_unready(&s.desired.key.name, &s.kubernetes, target, shape.1);
-        let mut service = services::build_node_service(&s.desired, target, shape, publish);
-        if let Some(existing) = s.kubernetes.service(target) {
+        let snapshot = self.snapshot;
+        let publish_unready = services::publishes_unready(&snapshot.desired.key.name, &snapshot.kubernetes, target, kind_and_route.1);
+        let mut service = services::build_node_service(&snapshot.desired, target, kind_and_route, publish_unready);
+        if let Some(existing) = snapshot.kubernetes.service(target) {
             service.metadata.resource_version.clone_from(&existing.version);
             service.metadata.uid.clone_from(&existing.uid);
         }
-        if !known.is_empty() {
-            match self.apply(&services::with_known_address(service.clone(), known), &[]).await {
-                Err(kube::Error::Api(refusal)) if refusal.is_invalid() && known.is_awaited => {
+        if !known_address.is_empty() {
+            match self.apply(&services::with_known_address(service.clone(), known_address), &[]).await {
+                Err(kube::Error::Api(status)) if status.is_invalid() && known_address.is_awaited => {
                     return Ok(Outcome::Stale(format!(
                         "its previous address is not available: {}",
-                        refusal.message
+                        status.message
                     )));
                 }
-                Err(kube::Error::Api(refusal)) if refusal.is_invalid() => {}
+                Err(kube::Error::Api(status)) if status.is_invalid() => {}
                 applied => return applied,
             }
         }
@@ -109,7 +109,7 @@ impl Executor<'_> {
 /// Treats the write as stale if the cache was behind.
 fn conflict_as_stale(written: kube::Result<Outcome>) -> kube::Result<Outcome> {
     match written {
-        Err(kube::Error::Api(refusal)) if refusal.is_conflict() || refusal.is_not_found() => {
+        Err(kube::Error::Api(status)) if status.is_conflict() || status.is_not_found() => {
             Ok(Outcome::Stale("the Service has just changed".to_owned()))
         }
         other => other,

@@ -36,7 +36,7 @@ impl Executor<'_> {
             return Ok(Outcome::Stale("the system user passwords are not known yet".to_owned()));
         };
         let all_changes: Vec<_> = changes.iter().collect();
-        let Some(live) = self.read_if_unchanged(&all_changes).await? else { return Ok(outdated()) };
+        let Some(live) = self.read_if_unchanged(&all_changes).await? else { return Ok(stale_outcome()) };
         // Check with a dry run that the CRD has the field: an unrecorded fence could never be relaxed.
         if live.sets.is_empty() && !self.patch_in_sync(&live, &all_changes, &patch_params().dry_run()).await?
         {
@@ -50,13 +50,13 @@ impl Executor<'_> {
             .map(|(change, _)| change)
             .collect();
         if !prepared.is_empty() && !self.write_if_unchanged(live, &prepared).await? {
-            return Ok(outdated());
+            return Ok(stale_outcome());
         }
-        let mut relaxing = Vec::new();
+        let mut relax_futures = Vec::new();
         for (_, change) in prepared {
-            relaxing.push(nodes.relax_for(change).boxed());
+            relax_futures.push(nodes.relax_for(change).boxed());
         }
-        outcomes.extend(join_limited(relaxing, PARALLEL).await);
+        outcomes.extend(join_limited(relax_futures, PARALLEL).await);
         Ok(outcomes.into_iter().find(|outcome| *outcome != Outcome::Done).unwrap_or(Outcome::Done))
     }
 
@@ -122,17 +122,17 @@ impl Executor<'_> {
 }
 
 async fn prepare_all(nodes: &ValkeyExecutor, changes: &SetChanges) -> Vec<Outcome> {
-    let mut preparing = Vec::new();
+    let mut prepare_futures = Vec::new();
     for change in changes.values() {
-        preparing.push(nodes.prepare_for(change).boxed());
+        prepare_futures.push(nodes.prepare_for(change).boxed());
     }
-    join_limited(preparing, PARALLEL).await
+    join_limited(prepare_futures, PARALLEL).await
 }
 
 fn in_sync_sets(cluster: &ValkeyCluster) -> InSyncSets {
     cluster.status.as_ref().map(|status| recorded_in_sync(&status.in_sync)).unwrap_or_default()
 }
 
-fn outdated() -> Outcome {
+fn stale_outcome() -> Outcome {
     Outcome::Stale("the in-sync replicas in the status have since changed".to_owned())
 }

@@ -90,17 +90,17 @@ impl Executor<'_> {
             ApiStep::SetRole { pod: PodRef { name, uid, .. }, role } => {
                 self.set_label(name, uid, labels::ROLE, role.map(RoleLabel::as_str)).await
             }
-            ApiStep::SetAntiAffinityLabel { pod: PodRef { name, uid, .. }, counts } => {
-                self.set_label(name, uid, labels::ANTI_AFFINITY, counts.then_some("true")).await
+            ApiStep::SetAntiAffinityLabel { pod: PodRef { name, uid, .. }, counts: is_counted } => {
+                self.set_label(name, uid, labels::ANTI_AFFINITY, is_counted.then_some("true")).await
             }
             ApiStep::SetMetadata { pod, .. } => self.apply_spec_metadata(&pod.name, &pod.uid).await,
-            ApiStep::NotifyKubelet { pod: PodRef { name, uid, .. }, of } => {
-                self.set_annotation(name, uid, labels::CERTIFICATES, of.as_str()).await
+            ApiStep::NotifyKubelet { pod: PodRef { name, uid, .. }, of: certificates_version } => {
+                self.set_annotation(name, uid, labels::CERTIFICATES, certificates_version.as_str()).await
             }
-            ApiStep::SaveOriginalSetting { pod: PodRef { name, uid, .. }, before } => {
-                self.save_original_settings(name, uid, before).await
+            ApiStep::SaveOriginalSetting { pod: PodRef { name, uid, .. }, before: original_values } => {
+                self.save_original_settings(name, uid, original_values).await
             }
-            ApiStep::PurgeKeys { on, shape } => self.purge_keys(on, shape).await,
+            ApiStep::PurgeKeys { on, shape: layout } => self.purge_keys(on, layout).await,
             ApiStep::StartTransfer(task) => self.start_transfer(task).await,
             ApiStep::StopTransfer { kind, uid, at_once } => self.stop_transfer(*kind, uid, *at_once).await,
             ApiStep::CutOver { uid, follow } => {
@@ -192,19 +192,19 @@ impl Executor<'_> {
     /// then in the status.
     async fn mark_formed(&self) -> kube::Result<Outcome> {
         let key = &self.snapshot.desired.key;
-        let cluster = self.api::<PartialObjectMeta<ValkeyCluster>>();
-        let live = cluster.get_opt(&key.name).await?;
+        let cluster_api = self.api::<PartialObjectMeta<ValkeyCluster>>();
+        let live = cluster_api.get_opt(&key.name).await?;
         let Some(live) = live.filter(|live| live.uid().as_deref() == Some(key.uid.as_str())) else {
             return Ok(Outcome::Stale("the ValkeyCluster has since been deleted".to_owned()));
         };
-        let mark = json!({ "metadata": { "annotations": { labels::FORMED: "true" } } });
+        let formed_patch = json!({ "metadata": { "annotations": { labels::FORMED: "true" } } });
         self.api::<Secret>()
-            .patch_metadata(&labels::secret_name(&key.name), &patch_params(), &Patch::Merge(&mark))
+            .patch_metadata(&labels::secret_name(&key.name), &patch_params(), &Patch::Merge(&formed_patch))
             .await?;
         // Conditional on the version just read, so that a recreated `ValkeyCluster` is not marked as
         // formed.
         let body = json!({ "metadata": { "resourceVersion": live.resource_version() }, "status": { "formed": true } });
-        match cluster.patch_status(&key.name, &patch_params(), &Patch::Merge(&body)).await {
+        match cluster_api.patch_status(&key.name, &patch_params(), &Patch::Merge(&body)).await {
             Ok(written) => {
                 let published = &mut lock(&self.memory).published;
                 published.formed = true;

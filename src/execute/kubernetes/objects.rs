@@ -22,8 +22,8 @@ impl Executor<'_> {
     ///
     /// Server-side apply keeps other managers' fields, which can make the result invalid, for example
     /// through a duplicate port name. In that case a merge patch overwrites them, and removes any
-    /// `excluded` spec field that the operator does not set.
-    pub(super) async fn apply<K>(&self, object: &K, excluded: &[&str]) -> kube::Result<Outcome>
+    /// `exclusive_fields` spec field that the operator does not set.
+    pub(super) async fn apply<K>(&self, object: &K, exclusive_fields: &[&str]) -> kube::Result<Outcome>
     where
         K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>
             + Clone
@@ -34,19 +34,19 @@ impl Executor<'_> {
         let (api, name) = (self.api::<K>(), object.name_any());
         let params = PatchParams::apply(labels::OPERATOR).force();
         match api.patch_metadata(&name, &params, &Patch::Apply(object)).await {
-            Err(kube::Error::Api(refusal)) if refusal.is_invalid() => {
+            Err(kube::Error::Api(status)) if status.is_invalid() => {
                 let mut spec = json!(object).get("spec").cloned().unwrap_or_default();
                 if let Some(fields) = spec.as_object_mut() {
-                    for field in excluded {
+                    for field in exclusive_fields {
                         fields.entry(*field).or_insert(Value::Null);
                     }
                 }
-                let merge = PatchParams {
+                let merge_params = PatchParams {
                     field_manager: Some(labels::OPERATOR.to_owned()),
                     ..PatchParams::default()
                 };
-                if api.patch_metadata(&name, &merge, &Patch::Merge(json!({ "spec": spec }))).await.is_err() {
-                    return Err(kube::Error::Api(refusal));
+                if api.patch_metadata(&name, &merge_params, &Patch::Merge(json!({ "spec": spec }))).await.is_err() {
+                    return Err(kube::Error::Api(status));
                 }
                 api.patch_metadata(&name, &params, &Patch::Apply(object)).await
             }

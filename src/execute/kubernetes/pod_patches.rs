@@ -87,7 +87,7 @@ impl Executor<'_> {
         let previous_values = live
             .annotations()
             .get(labels::ADDED_METADATA)
-            .map(|note| metadata::decode_added(note))
+            .map(|annotation| metadata::decode_added(annotation))
             .unwrap_or_default();
         let mut body = metadata::metadata_patch(
             &previous_values,

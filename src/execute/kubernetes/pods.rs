@@ -54,9 +54,9 @@ impl Executor<'_> {
         if let Some(live) = &live
             && owning_cluster(live).is_some_and(|owner| owner.uid == self.snapshot.desired.key.uid)
         {
-            let altered = altered_labels(live);
-            if !altered.is_empty() {
-                self.merge_pod_metadata(name, json!({ "uid": live.uid(), "labels": altered })).await?;
+            let labels_to_restore = altered_labels(live);
+            if !labels_to_restore.is_empty() {
+                self.merge_pod_metadata(name, json!({ "uid": live.uid(), "labels": labels_to_restore })).await?;
             }
             return Ok(Outcome::Stale(format!("{name} already exists")));
         }

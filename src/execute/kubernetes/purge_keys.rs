@@ -26,7 +26,7 @@ const MAX_ATTEMPTS: usize = 5;
 pub(crate) fn is_purge_requested(
     live: &ValkeyCluster,
     planned_spec: &Desired,
-    shape: &DataLayout,
+    layout: &DataLayout,
 ) -> Result<Option<()>, String> {
     if live.uid().as_deref() != Some(planned_spec.key.uid.as_str()) {
         return Err("the ValkeyCluster has since been deleted".to_owned());
@@ -39,22 +39,22 @@ pub(crate) fn is_purge_requested(
     if is_fallback || requested.generation != planned_spec.generation {
         return Err("it was planned for an earlier spec".to_owned());
     }
-    let layout = DataLayout { shards: requested.shards, revision: resources::pod_revision(planned_spec) };
-    if layout != *shape {
-        return Err(format!("the spec now requests {layout}, not {shape}"));
+    let requested_layout = DataLayout { shards: requested.shards, revision: resources::pod_revision(planned_spec) };
+    if requested_layout != *layout {
+        return Err(format!("the spec now requests {requested_layout}, not {layout}"));
     }
-    let done = live.status.as_ref().and_then(|s| s.shape.as_deref()) == Some(shape.to_string().as_str());
-    Ok((!done).then_some(()))
+    let is_already_purged = live.status.as_ref().and_then(|s| s.shape.as_deref()) == Some(layout.to_string().as_str());
+    Ok((!is_already_purged).then_some(()))
 }
 
 impl Executor<'_> {
-    pub(crate) async fn purge_keys(&self, targets: &[Target], shape: &DataLayout) -> kube::Result<Outcome> {
+    pub(crate) async fn purge_keys(&self, targets: &[Target], layout: &DataLayout) -> kube::Result<Outcome> {
         let key = &self.snapshot.desired.key;
         let api: Api<ValkeyCluster> = Api::namespaced(self.ctx.clients.api.clone(), &key.namespace);
         let Some(live) = api.get_opt(&key.name).await? else {
             return Ok(Outcome::Stale("the ValkeyCluster has since been deleted".to_owned()));
         };
-        match is_purge_requested(&live, &self.snapshot.desired, shape) {
+        match is_purge_requested(&live, &self.snapshot.desired, layout) {
             Ok(Some(())) => {}
             Ok(None) => return Ok(Outcome::Stale("the keys are already deleted".to_owned())),
             Err(why) => return Ok(Outcome::Stale(why)),
@@ -63,7 +63,7 @@ impl Executor<'_> {
             return Ok(Outcome::Stale("the system user passwords are not known yet".to_owned()));
         };
         match nodes.drop_keys(targets).await {
-            Outcome::Done => self.record_purge(&api, live.resource_version(), shape).await,
+            Outcome::Done => self.record_purge(&api, live.resource_version(), layout).await,
             other => Ok(other),
         }
     }
@@ -72,14 +72,14 @@ impl Executor<'_> {
         &self,
         api: &Api<ValkeyCluster>,
         mut version: Option<String>,
-        shape: &DataLayout,
+        layout: &DataLayout,
     ) -> kube::Result<Outcome> {
         let key = &self.snapshot.desired.key;
-        let merge =
+        let params =
             PatchParams { field_manager: Some(labels::OPERATOR.to_owned()), ..PatchParams::default() };
         for _ in 0..MAX_ATTEMPTS {
-            let body = json!({ "metadata": { "resourceVersion": version }, "status": { "shape": shape.to_string() } });
-            match api.patch_status(&key.name, &merge, &Patch::Merge(&body)).await {
+            let body = json!({ "metadata": { "resourceVersion": version }, "status": { "shape": layout.to_string() } });
+            match api.patch_status(&key.name, &params, &Patch::Merge(&body)).await {
                 Ok(_) => return Ok(Outcome::Done),
                 Err(kube::Error::Api(s)) if s.is_conflict() => {
                     let live = api.get_metadata_opt(&key.name).await?;
@@ -114,13 +114,13 @@ mod tests {
     #[test]
     fn purges_once_and_only_while_requested() {
         let planned_spec = api::desired(&live(|_| ())).unwrap();
-        let shape = DataLayout { shards: 4, revision: resources::pod_revision(&planned_spec) };
-        let check = |cr: &ValkeyCluster| is_purge_requested(cr, &planned_spec, &shape);
+        let layout = DataLayout { shards: 4, revision: resources::pod_revision(&planned_spec) };
+        let check = |cr: &ValkeyCluster| is_purge_requested(cr, &planned_spec, &layout);
         assert_eq!(check(&live(|_| ())), Ok(Some(())));
-        let done = live(|cr| {
-            cr.status = Some(ValkeyClusterStatus { shape: Some(shape.to_string()), ..Default::default() });
+        let purged = live(|cr| {
+            cr.status = Some(ValkeyClusterStatus { shape: Some(layout.to_string()), ..Default::default() });
         });
-        assert_eq!(check(&done), Ok(None));
+        assert_eq!(check(&purged), Ok(None));
         assert!(check(&live(|cr| cr.spec.purge_keys_on_rebalance = false)).is_err());
         assert!(check(&live(|cr| cr.spec.paused = true)).is_err());
         assert!(check(&live(|cr| cr.spec.shards = 5)).is_err());
@@ -134,8 +134,8 @@ mod tests {
     fn does_not_purge_for_fallback_template() {
         let cluster = live(|_| ());
         let fallback = Desired { source: SpecSource::PreviousTemplate, ..api::desired(&cluster).unwrap() };
-        let shape = DataLayout { shards: 4, revision: resources::pod_revision(&fallback) };
-        assert!(is_purge_requested(&cluster, &fallback, &shape).is_err());
+        let layout = DataLayout { shards: 4, revision: resources::pod_revision(&fallback) };
+        assert!(is_purge_requested(&cluster, &fallback, &layout).is_err());
     }
 
     #[test]
@@ -151,9 +151,9 @@ mod tests {
         assert!(requested.template.tls.is_some());
         let mut planned_spec = requested.clone();
         planned_spec.template.tls = None;
-        let shape = |desired: &Desired| DataLayout { shards: 4, revision: resources::pod_revision(desired) };
-        assert_eq!(is_purge_requested(&tls_cluster, &planned_spec, &shape(&planned_spec)), Ok(Some(())));
-        assert_eq!(is_purge_requested(&tls_cluster, &requested, &shape(&requested)), Ok(Some(())));
-        assert!(is_purge_requested(&tls_cluster, &requested, &shape(&planned_spec)).is_err());
+        let layout_of = |desired: &Desired| DataLayout { shards: 4, revision: resources::pod_revision(desired) };
+        assert_eq!(is_purge_requested(&tls_cluster, &planned_spec, &layout_of(&planned_spec)), Ok(Some(())));
+        assert_eq!(is_purge_requested(&tls_cluster, &requested, &layout_of(&requested)), Ok(Some(())));
+        assert!(is_purge_requested(&tls_cluster, &requested, &layout_of(&planned_spec)).is_err());
     }
 }

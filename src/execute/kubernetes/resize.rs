@@ -17,7 +17,7 @@ use crate::resources::rollout::resize::progress;
 
 /// HTTP status codes that mean a resize has failed permanently: a webhook, a quota or RBAC denies it,
 /// the subresource does not exist, or the change is invalid.
-const REJECTIONS: [u16; 5] = [400, 403, 404, 405, 422];
+const REJECTION_CODES: [u16; 5] = [400, 403, 404, 405, 422];
 
 impl Executor<'_> {
     /// Records the attempt and then requests the resize. A rejection is recorded too, and starts the rolling update.
@@ -27,8 +27,8 @@ impl Executor<'_> {
         };
         let mut attempt =
             ResizeAttempt { to: self.desired_resources(), since: self.ctx.clock.now(), rejection: None };
-        let record = json!({ labels::RESOURCES: json!(previous).to_string(), labels::RESIZE: json!(attempt).to_string() });
-        let Some(live) = self.annotate_version(&live, record).await? else { return Ok(stale_outcome(pod)) };
+        let resize_annotations = json!({ labels::RESOURCES: json!(previous).to_string(), labels::RESIZE: json!(attempt).to_string() });
+        let Some(live) = self.annotate_if_unchanged(&live, resize_annotations).await? else { return Ok(stale_outcome(pod)) };
 
         let request = json!({
             "metadata": { "resourceVersion": live.resource_version() },
@@ -44,7 +44,7 @@ impl Executor<'_> {
             }
             Ok(_) => "an admission webhook changed the requested resources".to_owned(),
             Err(kube::Error::Api(status)) if status.is_conflict() => return Ok(stale_outcome(pod)),
-            Err(kube::Error::Api(status)) if REJECTIONS.contains(&status.code) => {
+            Err(kube::Error::Api(status)) if REJECTION_CODES.contains(&status.code) => {
                 format!(
                     "the API server rejected the resize: {}",
                     status.message.lines().next().unwrap_or_default()
@@ -60,12 +60,12 @@ impl Executor<'_> {
         let Some((live, Resize::Applied)) = self.read_resize(pod, &desired).await? else {
             return Ok(stale_outcome(pod));
         };
-        let record = json!({
+        let resize_annotations = json!({
             labels::REVISION: self.snapshot.revision_of(pod.shard).as_str(),
             labels::RESOURCES: json!(desired).to_string(),
             labels::RESIZE: null,
         });
-        Ok(self.annotate_version(&live, record).await?.map_or_else(|| stale_outcome(pod), |_| Outcome::Done))
+        Ok(self.annotate_if_unchanged(&live, resize_annotations).await?.map_or_else(|| stale_outcome(pod), |_| Outcome::Done))
     }
 
     fn desired_resources(&self) -> Resources {
@@ -85,7 +85,7 @@ impl Executor<'_> {
     }
 
     /// Returns the annotated Pod, or `None` if it has changed since it was read.
-    async fn annotate_version(&self, pod: &Pod, annotations: Value) -> kube::Result<Option<Pod>> {
+    async fn annotate_if_unchanged(&self, pod: &Pod, annotations: Value) -> kube::Result<Option<Pod>> {
         let body =
             json!({ "metadata": { "resourceVersion": pod.resource_version(), "annotations": annotations } });
         match self.api::<Pod>().patch(&pod.name_any(), &patch_params(), &Patch::Merge(body)).await {

@@ -56,17 +56,17 @@ impl Executor<'_> {
     /// nodes read at startup.
     pub(crate) async fn rotate_passwords(&self) -> kube::Result<Outcome> {
         let (live, current_credentials) = match self.read_system_secret().await? {
-            Ok(found) => found,
+            Ok(secret_and_credentials) => secret_and_credentials,
             Err(why) => return Ok(Outcome::Stale(why)),
         };
-        let requested = self.snapshot.desired.rotation.as_ref();
-        let rotated = live.annotations().get(labels::ROTATED);
-        let rotate_all = requested.is_some() && requested != rotated && current_credentials.former.is_none();
+        let requested_rotation = self.snapshot.desired.rotation.as_ref();
+        let last_rotation = live.annotations().get(labels::ROTATED);
+        let rotate_all = requested_rotation.is_some() && requested_rotation != last_rotation && current_credentials.former.is_none();
         let rotate_exporter =
             rotate_all || current_credentials.missing.contains(resources::system_users::EXPORTER_USER);
         let mut secret = self.build_replacement(&live);
-        if rotate_all && let Some(requested) = requested {
-            secret.annotations_mut().insert(labels::ROTATED.to_owned(), requested.clone());
+        if rotate_all && let Some(requested_rotation) = requested_rotation {
+            secret.annotations_mut().insert(labels::ROTATED.to_owned(), requested_rotation.clone());
         }
         if rotate_exporter {
             let now = self.snapshot.now.0.to_string();

@@ -15,10 +15,10 @@ use crate::resources::pod::transfer::build_transfer_pod;
 impl Executor<'_> {
     pub(super) async fn start_transfer(&self, task: &Task) -> kube::Result<Outcome> {
         let (desired, kind) = (&self.snapshot.desired, task.work.kind());
-        let is_new =
+        let is_initial_restore =
             self.snapshot.recorded.restore.as_ref().is_some_and(|r| r.reason == RestoreReason::Create);
         let settings = match (kind, &desired.restore, &desired.backup) {
-            (TransferKind::Restore, Some(restore), _) if is_new => &restore.pod,
+            (TransferKind::Restore, Some(restore), _) if is_initial_restore => &restore.pod,
             (_, _, Some(backup)) => &backup.pod,
             (_, Some(restore), None) if matches!(task.work, Work::Verify { .. }) => &restore.pod,
             _ => return Ok(Outcome::Stale("the spec does not ask for it".to_owned())),
@@ -26,7 +26,7 @@ impl Executor<'_> {
         if kind == TransferKind::Restore && !self.has_closed_shards().await? {
             return Ok(Outcome::Stale("the shards are open".to_owned()));
         }
-        if matches!(task.work, Work::CheckRewind { .. }) && self.live_records().await?.rewind.is_none() {
+        if matches!(task.work, Work::CheckRewind { .. }) && self.read_recorded_state().await?.rewind.is_none() {
             return Ok(Outcome::Failed(
                 "the installed CRD has no status.rewind; apply this release's CRD".to_owned(),
             ));
@@ -50,11 +50,11 @@ impl Executor<'_> {
     /// Whether the status still records a restore, meaning that its shards are closed to clients.
     /// Bypasses the cache, because a restore starts by deleting all keys in those shards.
     async fn has_closed_shards(&self) -> kube::Result<bool> {
-        let live = self.live_records().await?;
+        let live = self.read_recorded_state().await?;
         Ok(live.restore.is_some() && (live.rewind.is_none() || live.rewind == self.snapshot.recorded.rewind))
     }
 
-    async fn live_records(&self) -> kube::Result<RecordedState> {
+    async fn read_recorded_state(&self) -> kube::Result<RecordedState> {
         let key = &self.snapshot.desired.key;
         let live = self
             .api::<ValkeyCluster>()

@@ -66,9 +66,9 @@ async fn disable_users(node: &dyn Connection) -> Result<(), ValkeyError> {
 /// Disconnects list consumers before other clients. A Celery worker records a popped job on a second
 /// connection, and drops the job if that fails.
 async fn stop_consumers(node: &dyn Connection) -> Result<(), ValkeyError> {
-    let list = node.call(&["CLIENT", "LIST", "TYPE", "normal"]).await?;
+    let client_list = node.call(&["CLIENT", "LIST", "TYPE", "normal"]).await?;
     let mut ids = Vec::new();
-    for line in list.lossy_text()?.lines() {
+    for line in client_list.lossy_text()?.lines() {
         if client_field(line, "cmd=").is_some_and(|command| BLOCKING_POP_COMMANDS.contains(&command)) {
             ids.extend(client_field(line, "id=").map(str::to_owned));
         }

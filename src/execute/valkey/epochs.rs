@@ -27,18 +27,18 @@ impl ValkeyExecutor {
     /// passes may block on the API server until the network partition heals.
     pub(super) async fn raise_epochs(&self, on: &[Target], threshold: u64) -> Done {
         for _ in 0..ROUNDS {
-            let mut is_done = true;
+            let mut all_above_threshold = true;
             for (target, result) in self.query_nodes(on).await {
                 let (node, facts) = result?;
                 if facts.own.slots.is_empty() {
                     return Err(stale_error(target, "it owns no slots"));
                 }
                 if facts.own.epoch <= threshold {
-                    is_done = false;
+                    all_above_threshold = false;
                     commands::bump_epoch(node.as_ref()).await.map_err(|e| refusal_error(target, &e))?;
                 }
             }
-            if is_done {
+            if all_above_threshold {
                 return Ok(());
             }
             sleep(ROUND_DELAY).await;

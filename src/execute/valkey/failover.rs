@@ -56,7 +56,7 @@ fn reply_timeout(attempt: u32) -> Duration {
 impl ValkeyExecutor {
     pub(crate) async fn force_failover(
         &self,
-        recipient: &Target,
+        candidate: &Target,
         witnesses: &[Target],
         primary_ip: Option<IpAddr>,
         request: FailoverRequest<'_>,
@@ -74,7 +74,7 @@ impl ValkeyExecutor {
                 sleep(RETRY_DELAY).await;
             }
             let evidence =
-                self.read_evidence(recipient, witnesses, primary_ip, request, reply_timeout(attempt)).await?;
+                self.read_evidence(candidate, witnesses, primary_ip, request, reply_timeout(attempt)).await?;
             match check_forced_failover(&evidence, request) {
                 Ok(None) => return Ok(()),
                 Ok(Some(())) => confirmations += 1,
@@ -84,25 +84,25 @@ impl ValkeyExecutor {
                 }
             }
             if confirmations >= required_confirmations {
-                let node = self.node(recipient.ip).await.map_err(|e| refusal_error(recipient, &e))?;
+                let node = self.node(candidate.ip).await.map_err(|e| refusal_error(candidate, &e))?;
                 commands::cluster_failover(node.as_ref(), kind)
                     .await
-                    .map_err(|e| refusal_error(recipient, &e))?;
+                    .map_err(|e| refusal_error(candidate, &e))?;
                 // A replica only receives function libraries from its primary, and this node never
                 // synced. It can load them now that it is a primary.
                 if matches!(request.by, FailoverBasis::WithoutData(_)) {
-                    self.load_all_functions(recipient, node.as_ref(), &evidence.candidate).await;
+                    self.load_all_functions(candidate, node.as_ref(), &evidence.candidate).await;
                 }
                 return Ok(());
             }
         }
-        Err(stale_error(recipient, &last_rejection))
+        Err(stale_error(candidate, &last_rejection))
     }
 
     /// Concurrently reads all the state that a forced failover depends on.
     async fn read_evidence(
         &self,
-        recipient: &Target,
+        candidate_target: &Target,
         witnesses: &[Target],
         primary_ip: Option<IpAddr>,
         request: FailoverRequest<'_>,
@@ -113,7 +113,7 @@ impl ValkeyExecutor {
             reads.push(async { timeout(reply_timeout, self.read_witness(target)).await.ok()?.ok() }.boxed());
         }
         let (candidate, others, address_owner) = tokio::join!(
-            self.read_witness(recipient),
+            self.read_witness(candidate_target),
             parallel::join_limited(reads, PARALLEL),
             self.probe_address(primary_ip, request)
         );
@@ -151,11 +151,11 @@ impl ValkeyExecutor {
         let limits =
             CommandTimeouts { connect: INITIAL_TIMEOUT, reply: INITIAL_TIMEOUT, ..self.access.limits };
         let access = ConnectOptions { limits, ..self.access.clone() };
-        let answer = match self.connector.connect(addr, &access).await {
+        let id_reply = match self.connector.connect(addr, &access).await {
             Ok(node) => commands::my_id(node.as_ref()).await,
             Err(error) => Err(error),
         };
-        match answer {
+        match id_reply {
             Ok(id) if id == *request.dead => AddressOwner::SamePrimary,
             Ok(_) | Err(ValkeyError::Auth(_)) => AddressOwner::OtherProcess,
             Err(ValkeyError::Refused | ValkeyError::Unreachable | ValkeyError::Timeout) => AddressOwner::Free,

@@ -82,13 +82,13 @@ pub fn check_forced_failover(
     if link.offset < request.offset {
         return Err("its data has been replaced since it was last seen in sync".to_owned());
     }
-    let claimed = listed_node(&facts.candidate, dead).map(|line| line.slots.clone()).unwrap_or_default();
-    if let Some(owner) = facts.witnesses().find(|node| node.own.slots.overlaps(&claimed)) {
+    let dead_primary_slots = listed_node(&facts.candidate, dead).map(|peer| peer.slots.clone()).unwrap_or_default();
+    if let Some(owner) = facts.witnesses().find(|node| node.own.slots.overlaps(&dead_primary_slots)) {
         return Err(format!("{} owns slots that it lists for {dead}", owner.own.id));
     }
     match request.by {
         FailoverBasis::MajoritySuspects => check_suspected(facts, dead),
-        FailoverBasis::HostUnreachable => check_unanswered(facts, dead),
+        FailoverBasis::HostUnreachable => check_unresponsive(facts, dead),
         FailoverBasis::ConnectionRefused
         | FailoverBasis::WithoutVotes(DeathEvidence::Refused)
         | FailoverBasis::WithoutData(DeathEvidence::Refused) => check_connections_lost(facts, link, dead),
@@ -141,29 +141,29 @@ fn check_unreachable_for_all(facts: &FailoverFacts, dead: &NodeId) -> Result<(),
 fn check_suspected(facts: &FailoverFacts, dead: &NodeId) -> Result<(), String> {
     check_majority(facts, &format!("suspect {dead}"), |node| {
         listed_node(node, dead)
-            .is_some_and(|line| line.has_flag(Flag::Suspected) || line.has_flag(Flag::Failed))
+            .is_some_and(|peer| peer.has_flag(Flag::Suspected) || peer.has_flag(Flag::Failed))
     })
 }
 
 /// Checks that the primary is unresponsive to all its replicas and to a majority of slot owners. Also
 /// checks that it has not started a slot migration, because migrated keys may exist only on the
 /// primary.
-fn check_unanswered(facts: &FailoverFacts, dead: &NodeId) -> Result<(), String> {
+fn check_unresponsive(facts: &FailoverFacts, dead: &NodeId) -> Result<(), String> {
     for node in facts.all_nodes() {
         if node.own.open_slots.iter().any(|open| node.is_replica_of(dead) || open.other == *dead) {
             return Err(format!("slots are migrating to or from {dead}"));
         }
     }
     for node in facts.all_nodes() {
-        if node.is_replica_of(dead) && !is_waiting_for(node, dead) {
+        if node.is_replica_of(dead) && !is_awaiting_pong(node, dead) {
             return Err(format!("{dead} still responds to its replica {}", node.own.id));
         }
     }
-    check_majority(facts, &format!("are waiting for {dead}"), |node| is_waiting_for(node, dead))
+    check_majority(facts, &format!("are waiting for {dead}"), |node| is_awaiting_pong(node, dead))
 }
 
 /// Whether the node lists the primary, but gets no timely replies from it.
-fn is_waiting_for(node: &NodeFacts, dead: &NodeId) -> bool {
+fn is_awaiting_pong(node: &NodeFacts, dead: &NodeId) -> bool {
     listed_node(node, dead).is_some_and(|primary| !node.reaches(primary))
 }
 
@@ -174,31 +174,31 @@ fn check_majority(
     description: &str,
     predicate: impl Fn(&NodeFacts) -> bool,
 ) -> Result<(), String> {
-    let listed = facts
+    let slot_owners = facts
         .candidate
         .others
         .iter()
-        .filter(|line| !line.has_flag(Flag::Handshake) && !line.slots.is_empty());
-    let quorum = listed.count() / 2 + 1;
-    let count = facts.witnesses().filter(|node| !node.own.slots.is_empty() && predicate(node)).count();
-    if count >= quorum {
+        .filter(|peer| !peer.has_flag(Flag::Handshake) && !peer.slots.is_empty());
+    let quorum = slot_owners.count() / 2 + 1;
+    let agreeing = facts.witnesses().filter(|node| !node.own.slots.is_empty() && predicate(node)).count();
+    if agreeing >= quorum {
         return Ok(());
     }
-    Err(format!("{count} slot owners {description}, but {quorum} are required"))
+    Err(format!("{agreeing} slot owners {description}, but {quorum} are required"))
 }
 
 fn listed_node<'f>(facts: &'f NodeFacts, id: &NodeId) -> Option<&'f NodeLine> {
-    facts.others.iter().find(|line| line.id == *id)
+    facts.others.iter().find(|peer| peer.id == *id)
 }
 
 /// Whether the node has forgotten the primary, is disconnected from it, or suspects it.
 fn has_lost_contact(node: &NodeFacts, dead: &NodeId) -> bool {
-    let Some(line) = listed_node(node, dead) else { return true };
-    !line.connected
-        || line.has_flag(Flag::Suspected)
-        || line.has_flag(Flag::Failed)
-        || line.has_flag(Flag::NoAddress)
-        || line.ip.is_none()
+    let Some(peer) = listed_node(node, dead) else { return true };
+    !peer.connected
+        || peer.has_flag(Flag::Suspected)
+        || peer.has_flag(Flag::Failed)
+        || peer.has_flag(Flag::NoAddress)
+        || peer.ip.is_none()
 }
 
 /// Checks that a node may forget a primary whose data is lost: it must not hold any of that data.
@@ -223,7 +223,7 @@ pub fn check_reassign_lost_slots(facts: &NodeFacts, slots: &Slots) -> Result<Slo
     let owner = facts
         .others
         .iter()
-        .find(|line| !line.has_flag(Flag::Handshake) && !line.slots.and(&missing).is_empty());
+        .find(|peer| !peer.has_flag(Flag::Handshake) && !peer.slots.and(&missing).is_empty());
     match owner {
         Some(owner) => Err(format!("it lists slots {} for node {}", owner.slots.and(&missing), owner.id)),
         None => Ok(missing),

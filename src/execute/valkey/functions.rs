@@ -24,12 +24,12 @@ impl ValkeyExecutor {
         target_node: &dyn Connection,
         facts: &guard::NodeFacts,
         owner: &Target,
-        from: &dyn Connection,
+        owner_node: &dyn Connection,
     ) -> Done {
         if !facts.own.slots.is_empty() {
             return Ok(());
         }
-        let desired = functions::list_libraries(from).await.map_err(|e| read_error(owner, &e))?;
+        let desired = functions::list_libraries(owner_node).await.map_err(|e| read_error(owner, &e))?;
         sync_libraries(to, target_node, &desired).await
     }
 
@@ -107,11 +107,11 @@ fn possible_owners(facts: &guard::NodeFacts) -> Vec<IpAddr> {
 
 /// Converts an error from listing libraries. A permission error only makes the step stale, because a
 /// node configured by an older operator denies the command until the `users` rule has run.
-fn read_error(target: &Target, why: &ValkeyError) -> StepError {
-    if matches!(why, ValkeyError::Denied(_)) {
-        stale_error(target, &why.to_string())
+fn read_error(target: &Target, error: &ValkeyError) -> StepError {
+    if matches!(error, ValkeyError::Denied(_)) {
+        stale_error(target, &error.to_string())
     } else {
-        refusal_error(target, why)
+        refusal_error(target, error)
     }
 }
 

@@ -44,8 +44,8 @@ impl NodeFacts {
         let pipeline = [vec!["CLUSTER", "NODES"], vec!["INFO", "server", "keyspace"]];
         let replies = node.call_many(&pipeline).await;
         let [Ok(nodes), Ok(info)] = replies.as_slice() else {
-            let why = replies.into_iter().find_map(Result::err);
-            return Err(why.unwrap_or_else(|| ValkeyError::Protocol("a reply is missing".to_owned())));
+            let error = replies.into_iter().find_map(Result::err);
+            return Err(error.unwrap_or_else(|| ValkeyError::Protocol("a reply is missing".to_owned())));
         };
         let info = Info::parse(&info.lossy_text()?)?;
         let now_ms = info.number::<i64>("server_time_usec")? / 1000;
@@ -145,16 +145,16 @@ pub fn check_assign_slots(facts: &NodeFacts, slots: &Slots) -> Result<Option<Slo
 
 /// Checks that the node can be given an initial epoch, which requires that it has no peers.
 pub fn check_set_epoch(facts: &NodeFacts, epoch: u64) -> Result<Option<u64>, String> {
-    let own = facts.own.epoch;
-    if own == epoch {
+    let own_epoch = facts.own.epoch;
+    if own_epoch == epoch {
         return Ok(None);
     }
-    if own != 0 {
-        return Err(format!("it already has epoch {own}"));
+    if own_epoch != 0 {
+        return Err(format!("it already has epoch {own_epoch}"));
     }
-    let known = facts.others.len();
-    if known > 0 {
-        return Err(format!("it already knows {known} other nodes"));
+    let peer_count = facts.others.len();
+    if peer_count > 0 {
+        return Err(format!("it already knows {peer_count} other nodes"));
     }
     Ok(Some(epoch))
 }
@@ -246,8 +246,8 @@ pub fn check_replicate(facts: &NodeFacts, primary: &NodeId) -> Result<Option<()>
     }
     match &facts.own.primary {
         None if facts.keys > 0 => Err(format!("it is a primary and holds {} keys", facts.keys)),
-        Some(old) if facts.keys > 0 && facts.find_peer(old).is_some_and(|node| !node.slots.is_empty()) => {
-            Err(format!("its current primary {old} still owns slots"))
+        Some(current_primary) if facts.keys > 0 && facts.find_peer(current_primary).is_some_and(|node| !node.slots.is_empty()) => {
+            Err(format!("its current primary {current_primary} still owns slots"))
         }
         None | Some(_) => Ok(Some(())),
     }
@@ -366,9 +366,9 @@ pub fn check_hand_over(replica: &NodeFacts, primary: &NodeFacts) -> Result<(), S
     if !reaches_primary {
         return Err("it has lost contact with its primary on the cluster bus".to_owned());
     }
-    let (reached, lost): (Vec<_>, Vec<_>) =
+    let (reachable, unreachable_owners): (Vec<_>, Vec<_>) =
         replica.known_peers().filter(|node| !node.slots.is_empty()).partition(|node| replica.reaches(node));
-    if reached.len() <= lost.len() {
+    if reachable.len() <= unreachable_owners.len() {
         return Err("it cannot reach a majority of slot owners on the cluster bus".to_owned());
     }
     let listed = primary.find_peer(&replica.own.id).filter(|r| r.primary.as_ref() == Some(&primary.own.id));

@@ -59,22 +59,22 @@ impl ValkeyExecutor {
                 .await
                 .map_err(|e| refusal_error(from, &e))?;
         }
-        let mut started = wait_for_writes(replica.as_ref(), on, primary.as_ref(), from).await;
-        if started.is_ok() {
-            started = commands::cluster_failover(replica.as_ref(), Failover::Planned)
+        let mut result = wait_for_writes(replica.as_ref(), on, primary.as_ref(), from).await;
+        if result.is_ok() {
+            result = commands::cluster_failover(replica.as_ref(), Failover::Planned)
                 .await
                 .map_err(|e| refusal_error(on, &e));
         }
         if pauses_writes {
             let replica_count = info.replication().map_or(1, |before| before.online_replicas().len());
-            let has_taken_over = started.is_ok() && wait_for_replicas(replica.as_ref(), replica_count).await;
+            let has_taken_over = result.is_ok() && wait_for_replicas(replica.as_ref(), replica_count).await;
             // If the node is still the primary, its fork may still be running, so let the fork guard
             // lift the pause.
             if has_taken_over || suspended_fork_guard.is_none() {
                 pause::lift_pause(primary.as_ref()).await.map_err(|e| refusal_error(from, &e))?;
             }
         }
-        started
+        result
     }
 }
 
@@ -127,9 +127,9 @@ pub(super) async fn wait_for_writes(
     }
 }
 
-async fn read_replication(node: &dyn Connection, at: &Target) -> Result<Replication, StepError> {
-    let info = commands::info(node, &["replication"]).await.map_err(|e| unreachable_error(at, &e))?;
-    info.replication().map_err(|e| unreachable_error(at, &e))
+async fn read_replication(node: &dyn Connection, target: &Target) -> Result<Replication, StepError> {
+    let info = commands::info(node, &["replication"]).await.map_err(|e| unreachable_error(target, &e))?;
+    info.replication().map_err(|e| unreachable_error(target, &e))
 }
 
 #[cfg(test)]
@@ -151,7 +151,7 @@ mod tests {
     /// Starts a fake server with one peer. `replication` supplies each `INFO replication` reply, and
     /// `CLUSTER FAILOVER` sets `got_failover`.
     async fn server(
-        at: SocketAddr,
+        addr: SocketAddr,
         nodes: [&str; 2],
         replication: impl Fn() -> String + Send + Sync + 'static,
         got_failover: Arc<AtomicBool>,
@@ -168,12 +168,12 @@ mod tests {
             }
             _ => None,
         };
-        MockServer::start_at(at, script).await
+        MockServer::start_at(addr, script).await
     }
 
-    /// Runs a planned failover to a replica that catches up once its offset has been polled `reads`
+    /// Runs a planned failover to a replica that catches up once its offset has been polled `polls_to_catch_up`
     /// times. Returns the outcome and whether `CLUSTER FAILOVER` was sent.
-    async fn run_failover(reads: usize) -> (Outcome, bool) {
+    async fn run_failover(polls_to_catch_up: usize) -> (Outcome, bool) {
         let (a, b) = (id('a'), id('b'));
         let primary = format!("{a} 127.0.0.1:1@2 master - 0 0 1 connected 0-16383");
         let replica = format!("{b} 127.0.0.1:1@2 slave {a} 0 0 1 connected");
@@ -181,7 +181,7 @@ mod tests {
         let (got_failover, primary_got_failover) =
             (Arc::new(AtomicBool::new(false)), Arc::new(AtomicBool::new(false)));
         let primary_info = || "role:master\r\nmaster_repl_offset:120\r\n".to_owned();
-        let first = server(
+        let primary_server = server(
             "127.0.0.1:0".parse().unwrap(),
             [&mark_myself(&primary), &replica],
             primary_info,
@@ -190,24 +190,24 @@ mod tests {
         .await;
         let poll_count = AtomicUsize::new(0);
         let replica_info = move || {
-            let offset = if poll_count.fetch_add(1, Relaxed) + 1 < reads { 90 } else { 120 };
+            let offset = if poll_count.fetch_add(1, Relaxed) + 1 < polls_to_catch_up { 90 } else { 120 };
             format!(
                 "role:slave\r\nmaster_host:127.0.0.1\r\nmaster_link_status:up\r\n\
                  master_last_io_seconds_ago:0\r\nslave_repl_offset:{offset}\r\n"
             )
         };
-        let replica_addr = SocketAddr::new([127, 0, 0, 2].into(), first.addr.port());
-        let second =
+        let replica_addr = SocketAddr::new([127, 0, 0, 2].into(), primary_server.addr.port());
+        let replica_server =
             server(replica_addr, [&mark_myself(&replica), &primary], replica_info, Arc::clone(&got_failover))
                 .await;
-        let target = |node: &NodeId, at: SocketAddr| Target {
+        let target = |node: &NodeId, addr: SocketAddr| Target {
             pod: PodName::new("p"),
             uid: PodUid::new("u"),
             shard: Shard(0),
             node: node.clone(),
-            ip: at.ip(),
+            ip: addr.ip(),
         };
-        let ports = Ports { client: first.addr.port(), bus: 1 };
+        let ports = Ports { client: primary_server.addr.port(), bus: 1 };
         let executor = ValkeyExecutor::new(ExecutorOptions {
             connector: Arc::new(FredConnector),
             access: access(),
@@ -218,7 +218,7 @@ mod tests {
             interrupt: Arc::new(|| false),
             large_key_limit: Duration::MAX,
         });
-        let step = NodeStep::HandOver { on: target(&b, second.addr), from: target(&a, first.addr) };
+        let step = NodeStep::HandOver { on: target(&b, replica_server.addr), from: target(&a, primary_server.addr) };
         let outcome = executor.run(&step).await;
         assert!(!primary_got_failover.load(Relaxed));
         (outcome, got_failover.load(Relaxed))

@@ -21,8 +21,8 @@ impl ValkeyExecutor {
         let (node, own_facts) = self.facts(on).await?;
         let replies = self.query_nodes(peers).await;
         // Only trust addresses whose node identity was just verified.
-        let identified = replies.iter().filter(|(_, reply)| reply.is_ok()).map(|(peer, _)| peer.ip);
-        let member_ips: BTreeSet<IpAddr> = identified.chain([on.ip]).collect();
+        let verified_ips = replies.iter().filter(|(_, reply)| reply.is_ok()).map(|(peer, _)| peer.ip);
+        let member_ips: BTreeSet<IpAddr> = verified_ips.chain([on.ip]).collect();
         let mut addresses = Vec::new();
         let mut errors = Vec::new();
         for (peer, reply) in replies {
@@ -42,9 +42,9 @@ impl ValkeyExecutor {
             result.and_then(|reply| reply.ok()).map_err(|e| refusal_error(on, &e))?;
         }
         if addresses.is_empty()
-            && let Some(first) = errors.into_iter().next()
+            && let Some(first_error) = errors.into_iter().next()
         {
-            return Err(first);
+            return Err(first_error);
         }
         Ok(())
     }

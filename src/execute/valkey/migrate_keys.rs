@@ -33,7 +33,7 @@ use crate::valkey::connection::Connection;
 use crate::valkey::protocol::error::ValkeyError;
 
 /// How long one call keeps opening additional slots.
-const OPEN_LIMIT: Duration = Duration::from_millis(400);
+const OPEN_TIME_LIMIT: Duration = Duration::from_millis(400);
 
 /// How long one call keeps working on its open slots. The rest stay open until the next pass.
 const WORK_LIMIT: Duration = Duration::from_millis(600);
@@ -73,8 +73,8 @@ struct TimeBudget {
 }
 
 impl TimeBudget {
-    fn is_within(&self, limit: Duration) -> bool {
-        self.start_time.elapsed() < limit && !(self.interrupt)()
+    fn is_within(&self, time_limit: Duration) -> bool {
+        self.start_time.elapsed() < time_limit && !(self.interrupt)()
     }
 
     /// Completes when the call must no longer wait for replies.
@@ -168,7 +168,7 @@ impl ValkeyExecutor {
         }
         let max_blocking_time = path.shortest_node_timeout().await?.min(self.large_key_limit);
         let mut blocked_reason = None;
-        while !closed.is_empty() && budget.is_within(OPEN_LIMIT) {
+        while !closed.is_empty() && budget.is_within(OPEN_TIME_LIMIT) {
             let group = path.take_group(&mut closed).await?;
             let movable = path.movable_slots(&group, max_blocking_time).await?;
             blocked_reason = blocked_reason.or(movable.blocked_reason);
@@ -238,26 +238,26 @@ impl ValkeyExecutor {
         budget: &TimeBudget,
     ) -> Done {
         let MigrationPath { on: MigrationEndpoint { member, node, .. }, to, .. } = path;
-        let (mut has_sent, mut large) = (false, None);
+        let (mut has_sent, mut large_key_candidate) = (false, None);
         for chunk in batches::into_chunks(slots) {
             let keys: Vec<&Key> = chunk.iter().flatten().collect();
             let sizes = commands::memory_usage(node.as_ref(), database, &keys).await;
-            let (sizes, measured) = (sizes.map_err(|e| refusal_error(member, &e))?, Instant::now());
-            large = keys.first().map(|key| (*key).clone()).zip(sizes.first().copied());
+            let (sizes, measured_at) = (sizes.map_err(|e| refusal_error(member, &e))?, Instant::now());
+            large_key_candidate = keys.first().map(|key| (*key).clone()).zip(sizes.first().copied());
             for burst in batches::into_bursts(chunk, &sizes) {
-                let moved =
+                let result =
                     self.migrate_keys(node.as_ref(), database, &burst, BURST_TIMEOUT, to.member).await;
-                moved.map_err(|e| refusal_error(member, &e))?;
+                result.map_err(|e| refusal_error(member, &e))?;
                 has_sent = true;
                 if !budget.is_within(WORK_LIMIT) {
                     return Ok(());
                 }
-                if measured.elapsed() >= SIZES_MAX_AGE {
+                if measured_at.elapsed() >= SIZES_MAX_AGE {
                     break;
                 }
             }
         }
-        let Some((key, bytes)) = large.filter(|_| !has_sent) else { return Ok(()) };
+        let Some((key, bytes)) = large_key_candidate.filter(|_| !has_sent) else { return Ok(()) };
         let _uninterrupted = budget.large_key.lock().await;
         self.send_large_key(path, database, &key, bytes).await
     }
@@ -283,12 +283,12 @@ impl ValkeyExecutor {
         // would evict that client. The next pass restores the limit.
         let unlimited = [(CLIENT_MEMORY.to_owned(), "0".to_owned())].into();
         commands::config_set(to.node.as_ref(), &unlimited).await.map_err(|e| refusal_error(to.member, &e))?;
-        let limit = shortest_timeout.max(BURST_TIMEOUT);
-        let limits = CommandTimeouts { long_reply: limit + Duration::from_secs(1), ..self.access.limits };
+        let time_limit = shortest_timeout.max(BURST_TIMEOUT);
+        let limits = CommandTimeouts { long_reply: time_limit + Duration::from_secs(1), ..self.access.limits };
         let connection = self.dedicated_connection(on.member, limits).await?;
-        let moved =
-            self.migrate_keys(connection.as_ref(), database, &[vec![key.to_vec()]], limit, to.member).await;
-        moved.map_err(|e| refusal_error(on.member, &e))
+        let result =
+            self.migrate_keys(connection.as_ref(), database, &[vec![key.to_vec()]], time_limit, to.member).await;
+        result.map_err(|e| refusal_error(on.member, &e))
     }
 
     /// Opens a dedicated connection with its own timeouts.
@@ -308,20 +308,20 @@ impl ValkeyExecutor {
         node: &dyn Connection,
         database: u32,
         slots: &[Vec<Key>],
-        limit: Duration,
+        time_limit: Duration,
         to: &Target,
     ) -> Result<(), ValkeyError> {
         let (host, port) = (to.ip.to_string(), self.ports.client.to_string());
         let user = self.access.user();
         let password = self.access.password.as_deref().unwrap_or_default();
-        let moved =
-            commands::migrate_keys(node, (&host, &port), (user, password), limit, (database, slots)).await;
-        match (&moved, &self.access.former) {
+        let result =
+            commands::migrate_keys(node, (&host, &port), (user, password), time_limit, (database, slots)).await;
+        match (&result, &self.access.former) {
             // The target does not have the new password yet; no key was moved.
             (Err(ValkeyError::Server(text)), Some(former)) if text.contains("WRONGPASS") => {
-                commands::migrate_keys(node, (&host, &port), (user, former), limit, (database, slots)).await
+                commands::migrate_keys(node, (&host, &port), (user, former), time_limit, (database, slots)).await
             }
-            _ => moved,
+            _ => result,
         }
     }
 }
@@ -349,8 +349,8 @@ impl MigrationPath<'_> {
 
     /// Removes and returns the first group of these slots.
     async fn take_group(&self, slots: &mut Vec<u16>) -> Result<Vec<u16>, StepError> {
-        let next = slots.get(..self.lanes).unwrap_or(slots);
-        let counts = commands::count_keys_in_slots(self.on.node.as_ref(), next).await;
+        let candidates = slots.get(..self.lanes).unwrap_or(slots);
+        let counts = commands::count_keys_in_slots(self.on.node.as_ref(), candidates).await;
         let counts = counts.map_err(|e| refusal_error(self.on.member, &e))?;
         let size = batches::group_size(&counts, self.key_bytes).min(slots.len());
         Ok(slots.drain(..size).collect())
@@ -360,19 +360,19 @@ impl MigrationPath<'_> {
     /// slot, so an empty slot stays empty.
     async fn remaining_keys(&self, open: &[u16]) -> Result<RemainingKeys, StepError> {
         let keys_per_slot = batches::keys_to_list(open.len());
-        let mut next = Some(0);
-        while let Some(database) = next {
+        let mut next_database = Some(0);
+        while let Some(database) = next_database {
             let listed = commands::keys_in_slots(self.on.node.as_ref(), database, open, keys_per_slot).await;
             let listed = listed.map_err(|e| refusal_error(self.on.member, &e))?;
             if !listed.is_primary {
                 return Err(stale_error(self.on.member, "it has become a replica"));
             }
-            next = listed.databases.range(database + 1..).next().copied();
+            next_database = listed.databases.range(database + 1..).next().copied();
             let (empty, non_empty): (Vec<_>, Vec<_>) =
                 open.iter().copied().zip(listed.keys).partition(|(_, keys)| keys.is_empty());
             if !non_empty.is_empty() {
                 // Slots that are empty here may have keys in the databases that follow.
-                let empty = empty.into_iter().filter(|_| next.is_none()).map(|(slot, _)| slot).collect();
+                let empty = empty.into_iter().filter(|_| next_database.is_none()).map(|(slot, _)| slot).collect();
                 return Ok(RemainingKeys {
                     empty,
                     database,
@@ -388,8 +388,8 @@ impl MigrationPath<'_> {
 async fn node_timeout(node: &dyn Connection) -> Result<Duration, ValkeyError> {
     let config = commands::config_get(node, &[NODE_TIMEOUT]).await?;
     let ms = config.get(NODE_TIMEOUT).and_then(|text| text.parse().ok());
-    let missing = || ValkeyError::Protocol(format!("CONFIG GET {NODE_TIMEOUT} is {config:?}"));
-    ms.map(Duration::from_millis).ok_or_else(missing)
+    let invalid_reply = || ValkeyError::Protocol(format!("CONFIG GET {NODE_TIMEOUT} is {config:?}"));
+    ms.map(Duration::from_millis).ok_or_else(invalid_reply)
 }
 
 /// Returns how long a key of this many bytes blocks both nodes.

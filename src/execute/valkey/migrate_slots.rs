@@ -31,7 +31,7 @@ impl ValkeyExecutor {
             // Writes made during an atomic migration wrongly land in the last database of its snapshot.
             // So do the target's later writes, on its replicas and in the journal (measured with Valkey
             // 9.1.2).
-            if info.used_databases().into_iter().any(|number| number > 0) {
+            if info.used_databases().into_iter().any(|database| database > 0) {
                 return self.migrate_by_key(on, to, &remaining).await;
             }
         }

@@ -142,7 +142,7 @@ impl ValkeyExecutor {
 
     /// Executes one step.
     pub async fn run(&self, step: &NodeStep) -> Outcome {
-        let done = match step {
+        let result = match step {
             NodeStep::Configure { on, settings, only_empty } => {
                 self.configure(on, settings, *only_empty).await
             }
@@ -150,8 +150,8 @@ impl ValkeyExecutor {
             NodeStep::SetUser { on, user, rules } => self.set_user(on, user, rules).await,
             NodeStep::RemoveUser { on, user } => self.remove_user(on, user).await,
             NodeStep::UpdateReplicationPassword { on } => self.update_replication_password(on).await,
-            NodeStep::Library { on, name, was, from } => {
-                self.change_library(on, name, was.as_ref(), from.as_ref()).await
+            NodeStep::Library { on, name, was: old_digest, from } => {
+                self.change_library(on, name, old_digest.as_ref(), from.as_ref()).await
             }
             NodeStep::EnableReplication { on } => self.enable_replication(on).await,
             NodeStep::AssignSlots { on, slots } => self.assign(on, slots).await,
@@ -165,7 +165,7 @@ impl ValkeyExecutor {
             NodeStep::GuardFork { on, limits, sync } => {
                 self.guard_fork(on, Order { limits: *limits, sync: sync.clone() }).await
             }
-            NodeStep::MarkStale { on, primary, deposed } => self.mark_stale(on, primary, *deposed).await,
+            NodeStep::MarkStale { on, primary, deposed: was_demoted } => self.mark_stale(on, primary, *was_demoted).await,
             NodeStep::AcceptStale { on } => self.accept_stale(on).await,
             NodeStep::Shutdown { id, at } => self.shut_down(id, *at).await,
             NodeStep::Retire { on } => self.retire(on).await,
@@ -181,7 +181,7 @@ impl ValkeyExecutor {
             }
             NodeStep::HandOver { on, from } => self.hand_over(on, from).await,
             NodeStep::AdmitClients { on } => self.admit_clients(on).await,
-            NodeStep::CloseClients { on, which } => self.close_clients(on, *which).await,
+            NodeStep::CloseClients { on, which: selection } => self.close_clients(on, *selection).await,
             NodeStep::AllowTermination { on, only_if } => self.allow_termination(on, *only_if).await,
             NodeStep::Forget { id, on } => self.forget(id, on).await,
             NodeStep::ForceFailover { on, dead, at, by, offset, witnesses } => {
@@ -193,7 +193,7 @@ impl ValkeyExecutor {
                 self.reassign_lost_slots(on, slots).await
             }
         };
-        done.map_or_else(Outcome::from, |()| Outcome::Done)
+        result.map_or_else(Outcome::from, |()| Outcome::Done)
     }
 
     /// Deletes all keys on these primaries. Verifies every node's identity before changing any of them.
@@ -219,8 +219,8 @@ impl ValkeyExecutor {
             };
             flushes.push(flush.boxed());
         }
-        let done = parallel::join_limited(flushes, PARALLEL).await;
-        done.into_iter().find_map(Result::err).map_or(Outcome::Done, Outcome::from)
+        let results = parallel::join_limited(flushes, PARALLEL).await;
+        results.into_iter().find_map(Result::err).map_or(Outcome::Done, Outcome::from)
     }
 
     async fn assign(&self, on: &Target, slots: &Slots) -> Done {
@@ -298,11 +298,11 @@ impl ValkeyExecutor {
 
     /// Returns this pass's connection to an address. Connects lazily, and reconnects after a failure.
     pub(super) async fn node(&self, ip: IpAddr) -> Result<Arc<dyn Connection>, ValkeyError> {
-        let slot = {
+        let shared = {
             let mut connections = lock(&self.connections);
             Arc::clone(connections.entry(ip).or_default())
         };
-        let mut cached = slot.lock().await;
+        let mut cached = shared.lock().await;
         if let Some(node) = cached.as_ref().filter(|n| n.closed().now_or_never().is_none()) {
             return Ok(Arc::clone(node));
         }

@@ -59,9 +59,9 @@ impl ValkeyExecutor {
     }
 
     /// Sends the order to this primary's fork guard, starting the guard if necessary.
-    pub(super) async fn guard_fork(&self, target: &Target, order: Order) -> Done {
-        let mut accepted = self.guards.renew(&target.uid, order.clone()).await;
-        if accepted == Err(Refusal::Ended) {
+    pub(super) async fn guard_fork(&self, target: &Target, request: Order) -> Done {
+        let mut result = self.guards.renew(&target.uid, request.clone()).await;
+        if result == Err(Refusal::Ended) {
             let limits = CommandTimeouts {
                 reply: FORK_GUARD_TIMEOUT,
                 long_reply: FORK_GUARD_TIMEOUT,
@@ -76,9 +76,9 @@ impl ValkeyExecutor {
                 &commands::my_id(node.as_ref()).await.map_err(|e| unreachable_error(target, &e))?,
             )?;
             let primary = Primary { node, connector: Arc::clone(&self.connector), addr, access };
-            accepted = self.guards.start(target, primary, order).await;
+            result = self.guards.start(target, primary, request).await;
         }
-        accepted.map_err(|refusal| match refusal {
+        result.map_err(|refusal| match refusal {
             Refusal::Failed(why) => {
                 StepError::Failed(format!("cannot start a fork on {}: {why}", target.pod))
             }
@@ -121,9 +121,9 @@ impl ValkeyExecutor {
     }
 
     /// Shuts down the node with this ID, unless it may legitimately own slots.
-    pub(super) async fn shut_down(&self, id: &NodeId, at: IpAddr) -> Done {
+    pub(super) async fn shut_down(&self, id: &NodeId, ip: IpAddr) -> Done {
         let query_failed = |e: ValkeyError| StepError::Stale(format!("node {id} could not be queried: {e}"));
-        let node = self.node(at).await.map_err(query_failed)?;
+        let node = self.node(ip).await.map_err(query_failed)?;
         let facts = self.read_facts(node.as_ref()).await.map_err(query_failed)?;
         guard::check_shutdown(&facts, id).map_err(StepError::Stale)?;
         let user = self.access.user();
@@ -134,8 +134,8 @@ impl ValkeyExecutor {
 }
 
 /// Returns the settings that set or clear a replica's stale mark.
-fn stale_settings(user: &str, retired: &str) -> BTreeMap<String, String> {
-    [(PRIMARY_USER, user), (RETIRED, retired)].map(|(key, value)| (key.to_owned(), value.to_owned())).into()
+fn stale_settings(user: &str, no_failover: &str) -> BTreeMap<String, String> {
+    [(PRIMARY_USER, user), (RETIRED, no_failover)].map(|(key, value)| (key.to_owned(), value.to_owned())).into()
 }
 
 /// Whether the replication user is enabled, and may import slots if this version supports that.

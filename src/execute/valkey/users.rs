@@ -15,8 +15,8 @@ impl ValkeyExecutor {
     /// recorded too, to avoid endless retries.
     pub(super) async fn set_user(&self, target: &Target, user: &str, rules: &[String]) -> Done {
         let node = self.connect_verified(target).await?;
-        let words: Vec<&str> = rules.iter().map(String::as_str).collect();
-        match commands::acl_setuser(node.as_ref(), user, &words).await {
+        let rule_args: Vec<&str> = rules.iter().map(String::as_str).collect();
+        match commands::acl_setuser(node.as_ref(), user, &rule_args).await {
             Ok(()) => {}
             Err(ValkeyError::Server(why)) => {
                 self.record_applied_user(target, user, rules, not_taken(&why));
@@ -24,9 +24,9 @@ impl ValkeyExecutor {
             }
             Err(other) => return Err(refusal_error(target, &other)),
         }
-        let mut reported_config =
+        let mut acl_users =
             commands::acl_list(node.as_ref()).await.map_err(|e| refusal_error(target, &e))?;
-        let Some(line) = reported_config.remove(user) else {
+        let Some(line) = acl_users.remove(user) else {
             return Err(StepError::Failed(format!("{}: the user {user} was not created", target.pod)));
         };
         if user == REPLICATION_USER && rules.iter().any(|r| r == "on") && !acl::is_on(&line) {
@@ -51,8 +51,8 @@ impl ValkeyExecutor {
         commands::config_set(node.as_ref(), &settings).await.map_err(|e| refusal_error(target, &e))
     }
 
-    fn record_applied_user(&self, target: &Target, user: &str, rules: &[String], reported_config: String) {
+    fn record_applied_user(&self, target: &Target, user: &str, rules: &[String], reported_rules: String) {
         let mut applied = lock(&self.applied);
-        applied.insert((target.node.clone(), applied_key(user)), (rules_text(rules), reported_config));
+        applied.insert((target.node.clone(), applied_key(user)), (rules_text(rules), reported_rules));
     }
 }

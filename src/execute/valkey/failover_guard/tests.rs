@@ -5,8 +5,8 @@ use crate::execute::valkey::guard::testing::{facts, id, slots};
 use crate::model::ReplicationLink;
 use crate::valkey::protocol::{Direction, OpenSlot};
 
-const UP: ReplicationLink = ReplicationLink { up: true, syncing: false, offset: 50, idle_seconds: 0 };
-const DOWN: ReplicationLink = ReplicationLink { up: false, syncing: false, offset: 50, idle_seconds: 0 };
+const LINK_UP: ReplicationLink = ReplicationLink { up: true, syncing: false, offset: 50, idle_seconds: 0 };
+const LINK_DOWN: ReplicationLink = ReplicationLink { up: false, syncing: false, offset: 50, idle_seconds: 0 };
 
 const CANDIDATE: &[&str] = &["b2 slave:a", "a1 master 0-9 !", "d4 master 10-19", "e5 master 20-29"];
 
@@ -15,7 +15,7 @@ const CANDIDATE: &[&str] = &["b2 slave:a", "a1 master 0-9 !", "d4 master 10-19",
 fn failover_facts(others: &[(&[&str], Option<ReplicationLink>)]) -> FailoverFacts {
     FailoverFacts {
         candidate: facts(9, CANDIDATE),
-        link: Some(DOWN),
+        link: Some(LINK_DOWN),
         queried: others.len(),
         others: others.iter().map(|(view, link)| (facts(9, view), *link)).collect(),
         address_owner: AddressOwner::Free,
@@ -26,31 +26,31 @@ fn request(dead: &NodeId, by: FailoverBasis) -> FailoverRequest<'_> {
     FailoverRequest { dead, by, offset: 50 }
 }
 
-const ALIVE: &[&str] = &["d4 master 10-19", "a1 master 0-9", "b2 slave:a"];
-const LOST: &[&str] = &["d4 master 10-19", "a1 master 0-9 !", "b2 slave:a"];
-const SUSPECTS: &[&str] = &["d4 master 10-19", "a1 master,fail? 0-9", "b2 slave:a"];
+const SEES_PRIMARY_ALIVE: &[&str] = &["d4 master 10-19", "a1 master 0-9", "b2 slave:a"];
+const SEES_LINK_DOWN: &[&str] = &["d4 master 10-19", "a1 master 0-9 !", "b2 slave:a"];
+const SUSPECTS_PRIMARY: &[&str] = &["d4 master 10-19", "a1 master,fail? 0-9", "b2 slave:a"];
 const SIBLING: &[&str] = &["c3 slave:a", "a1 master 0-9 !"];
 
 #[test]
 fn refused_connection_needs_second_witness() {
     let dead = id('a');
     let check =
-        |s: &FailoverFacts| check_forced_failover(s, request(&dead, FailoverBasis::ConnectionRefused));
-    assert_eq!(check(&failover_facts(&[(LOST, None)])), Ok(Some(())));
-    assert!(check(&failover_facts(&[(ALIVE, None)])).unwrap_err().starts_with("no other node has lost"));
-    assert_eq!(check(&failover_facts(&[(ALIVE, None), (SUSPECTS, None)])), Ok(Some(())));
-    assert_eq!(check(&failover_facts(&[(ALIVE, None), (SIBLING, Some(DOWN))])), Ok(Some(())));
+        |evidence: &FailoverFacts| check_forced_failover(evidence, request(&dead, FailoverBasis::ConnectionRefused));
+    assert_eq!(check(&failover_facts(&[(SEES_LINK_DOWN, None)])), Ok(Some(())));
+    assert!(check(&failover_facts(&[(SEES_PRIMARY_ALIVE, None)])).unwrap_err().starts_with("no other node has lost"));
+    assert_eq!(check(&failover_facts(&[(SEES_PRIMARY_ALIVE, None), (SUSPECTS_PRIMARY, None)])), Ok(Some(())));
+    assert_eq!(check(&failover_facts(&[(SEES_PRIMARY_ALIVE, None), (SIBLING, Some(LINK_DOWN))])), Ok(Some(())));
 }
 
 #[test]
 fn timed_out_witnesses_do_not_count() {
     let dead = id('a');
     let check =
-        |s: &FailoverFacts| check_forced_failover(s, request(&dead, FailoverBasis::ConnectionRefused));
-    let pair = FailoverFacts { queried: 0, ..failover_facts(&[]) };
-    assert_eq!(check(&pair), Ok(Some(())), "a two-node cluster should need no witness");
-    let slow = FailoverFacts { queried: 2, ..failover_facts(&[]) };
-    assert!(check(&slow).unwrap_err().starts_with("no other node responded"));
+        |evidence: &FailoverFacts| check_forced_failover(evidence, request(&dead, FailoverBasis::ConnectionRefused));
+    let two_nodes = FailoverFacts { queried: 0, ..failover_facts(&[]) };
+    assert_eq!(check(&two_nodes), Ok(Some(())), "a two-node cluster should need no witness");
+    let timed_out = FailoverFacts { queried: 2, ..failover_facts(&[]) };
+    assert!(check(&timed_out).unwrap_err().starts_with("no other node responded"));
 }
 
 #[test]
@@ -60,13 +60,13 @@ fn connected_peer_overrides_user_declaration() {
         FailoverBasis::WithoutVotes(DeathEvidence::DeclaredByUser),
         FailoverBasis::WithoutData(DeathEvidence::DeclaredByUser),
     ] {
-        let check = |s: &FailoverFacts| check_forced_failover(s, request(&dead, by));
+        let check = |evidence: &FailoverFacts| check_forced_failover(evidence, request(&dead, by));
         assert_eq!(
-            check(&FailoverFacts { candidate: facts(0, CANDIDATE), ..failover_facts(&[(SUSPECTS, None)]) }),
+            check(&FailoverFacts { candidate: facts(0, CANDIDATE), ..failover_facts(&[(SUSPECTS_PRIMARY, None)]) }),
             Ok(Some(()))
         );
         assert!(
-            check(&failover_facts(&[(SUSPECTS, None), (ALIVE, None)]))
+            check(&failover_facts(&[(SUSPECTS_PRIMARY, None), (SEES_PRIMARY_ALIVE, None)]))
                 .unwrap_err()
                 .contains("is still connected")
         );
@@ -76,8 +76,8 @@ fn connected_peer_overrides_user_declaration() {
 #[test]
 fn keeps_responsive_or_connected_primary() {
     let dead = id('a');
-    let rejection = |s: &FailoverFacts, by| check_forced_failover(s, request(&dead, by)).unwrap_err();
-    let valid = failover_facts(&[(LOST, None), (SIBLING, Some(DOWN))]);
+    let rejection = |evidence: &FailoverFacts, by| check_forced_failover(evidence, request(&dead, by)).unwrap_err();
+    let valid = failover_facts(&[(SEES_LINK_DOWN, None), (SIBLING, Some(LINK_DOWN))]);
     for by in [
         FailoverBasis::ConnectionRefused,
         FailoverBasis::WithoutVotes(DeathEvidence::Refused),
@@ -88,14 +88,14 @@ fn keeps_responsive_or_connected_primary() {
         let unclear = FailoverFacts { address_owner: AddressOwner::Unclear, ..valid.clone() };
         assert!(rejection(&unclear, by).starts_with("an unknown process responds"));
     }
-    let own = FailoverFacts { link: Some(UP), ..valid.clone() };
-    assert!(rejection(&own, FailoverBasis::ConnectionRefused).starts_with("a replica is still connected"));
-    let sibling = failover_facts(&[(LOST, None), (SIBLING, Some(UP))]);
+    let candidate_connected = FailoverFacts { link: Some(LINK_UP), ..valid.clone() };
+    assert!(rejection(&candidate_connected, FailoverBasis::ConnectionRefused).starts_with("a replica is still connected"));
+    let sibling_connected = failover_facts(&[(SEES_LINK_DOWN, None), (SIBLING, Some(LINK_UP))]);
     assert!(
-        rejection(&sibling, FailoverBasis::ConnectionRefused).starts_with("a replica is still connected")
+        rejection(&sibling_connected, FailoverBasis::ConnectionRefused).starts_with("a replica is still connected")
     );
     assert!(
-        rejection(&sibling, FailoverBasis::WithoutVotes(DeathEvidence::Refused))
+        rejection(&sibling_connected, FailoverBasis::WithoutVotes(DeathEvidence::Refused))
             .starts_with("a replica is still connected")
     );
 }
@@ -103,13 +103,13 @@ fn keeps_responsive_or_connected_primary() {
 #[test]
 fn promotes_only_in_sync_replica() {
     let dead = id('a');
-    let rejection = |s: &FailoverFacts| {
-        check_forced_failover(s, request(&dead, FailoverBasis::ConnectionRefused)).unwrap_err()
+    let rejection = |evidence: &FailoverFacts| {
+        check_forced_failover(evidence, request(&dead, FailoverBasis::ConnectionRefused)).unwrap_err()
     };
-    let valid = failover_facts(&[(LOST, None)]);
-    let syncing = ReplicationLink { syncing: true, ..DOWN };
+    let valid = failover_facts(&[(SEES_LINK_DOWN, None)]);
+    let syncing = ReplicationLink { syncing: true, ..LINK_DOWN };
     assert!(rejection(&FailoverFacts { link: Some(syncing), ..valid.clone() }).contains("full sync"));
-    let behind = ReplicationLink { offset: 49, ..DOWN };
+    let behind = ReplicationLink { offset: 49, ..LINK_DOWN };
     assert!(rejection(&FailoverFacts { link: Some(behind), ..valid.clone() }).contains("has been replaced"));
     assert!(rejection(&FailoverFacts { link: None, ..valid.clone() }).contains("replication"));
     let other_shard_replica = facts(9, &["b2 slave:d", "d4 master 10-19"]);
@@ -130,45 +130,45 @@ fn promotes_only_in_sync_replica() {
 #[test]
 fn unreachable_primary_needs_majority_suspicion() {
     let dead = id('a');
-    let check = |s: &FailoverFacts| check_forced_failover(s, request(&dead, FailoverBasis::MajoritySuspects));
-    let e: &[&str] = &["e5 master 20-29", "a1 master,fail? 0-9"];
+    let check = |evidence: &FailoverFacts| check_forced_failover(evidence, request(&dead, FailoverBasis::MajoritySuspects));
+    let e_suspects: &[&str] = &["e5 master 20-29", "a1 master,fail? 0-9"];
     assert!(
-        check(&failover_facts(&[(SUSPECTS, None), (ALIVE, None)])).unwrap_err().starts_with("1 slot owners")
+        check(&failover_facts(&[(SUSPECTS_PRIMARY, None), (SEES_PRIMARY_ALIVE, None)])).unwrap_err().starts_with("1 slot owners")
     );
-    assert_eq!(check(&failover_facts(&[(SUSPECTS, None), (e, None)])), Ok(Some(())));
+    assert_eq!(check(&failover_facts(&[(SUSPECTS_PRIMARY, None), (e_suspects, None)])), Ok(Some(())));
     // A replica's suspicion does not count, and neither does a broken link without a failure flag.
     let replica: &[&str] = &["c3 slave:a", "a1 master,fail? 0-9"];
-    assert!(check(&failover_facts(&[(SUSPECTS, None), (replica, Some(DOWN)), (LOST, None)])).is_err());
+    assert!(check(&failover_facts(&[(SUSPECTS_PRIMARY, None), (replica, Some(LINK_DOWN)), (SEES_LINK_DOWN, None)])).is_err());
 }
 
 #[test]
 fn unreachable_host_needs_unanswered_pings() {
     let dead = id('a');
-    let check = |s: &FailoverFacts| check_forced_failover(s, request(&dead, FailoverBasis::HostUnreachable));
-    let waiting = |view: &[&str], ms: i64| {
+    let check = |evidence: &FailoverFacts| check_forced_failover(evidence, request(&dead, FailoverBasis::HostUnreachable));
+    let with_pending_ping = |view: &[&str], ms: i64| {
         let mut facts = NodeFacts { now_ms: 1 + ms, ..facts(9, view) };
         facts.others[0].ping_sent = 1;
         facts
     };
-    let with_waits = |[candidate, sibling, d, e]: [i64; 4]| FailoverFacts {
-        candidate: waiting(&["b2 slave:a", "a1 master 0-9", "d4 master 10-19", "e5 master 20-29"], candidate),
-        link: Some(UP),
+    let with_ping_ages = |[candidate, sibling, d, e]: [i64; 4]| FailoverFacts {
+        candidate: with_pending_ping(&["b2 slave:a", "a1 master 0-9", "d4 master 10-19", "e5 master 20-29"], candidate),
+        link: Some(LINK_UP),
         others: vec![
-            (waiting(&["c3 slave:a", "a1 master 0-9"], sibling), Some(UP)),
-            (waiting(ALIVE, d), None),
-            (waiting(&["e5 master 20-29", "a1 master 0-9"], e), None),
+            (with_pending_ping(&["c3 slave:a", "a1 master 0-9"], sibling), Some(LINK_UP)),
+            (with_pending_ping(SEES_PRIMARY_ALIVE, d), None),
+            (with_pending_ping(&["e5 master 20-29", "a1 master 0-9"], e), None),
         ],
         ..failover_facts(&[])
     };
-    assert_eq!(check(&with_waits([500; 4])), Ok(Some(())));
-    assert!(check(&with_waits([5, 500, 500, 500])).unwrap_err().contains("still responds to its replica b"));
-    assert!(check(&with_waits([500, 5, 500, 500])).unwrap_err().contains("still responds to its replica c"));
-    assert!(check(&with_waits([500, 500, 5, 500])).unwrap_err().starts_with("1 slot owners are waiting"));
-    let mut migrating = with_waits([500; 4]);
+    assert_eq!(check(&with_ping_ages([500; 4])), Ok(Some(())));
+    assert!(check(&with_ping_ages([5, 500, 500, 500])).unwrap_err().contains("still responds to its replica b"));
+    assert!(check(&with_ping_ages([500, 5, 500, 500])).unwrap_err().contains("still responds to its replica c"));
+    assert!(check(&with_ping_ages([500, 500, 5, 500])).unwrap_err().starts_with("1 slot owners are waiting"));
+    let mut migrating = with_ping_ages([500; 4]);
     let open = OpenSlot { slot: 10, direction: Direction::Migrating, other: dead.clone() };
     migrating.others[1].0.own.open_slots.push(open);
     assert!(check(&migrating).unwrap_err().starts_with("slots are migrating"));
-    let recovered = FailoverFacts { address_owner: AddressOwner::SamePrimary, ..with_waits([500; 4]) };
+    let recovered = FailoverFacts { address_owner: AddressOwner::SamePrimary, ..with_ping_ages([500; 4]) };
     assert!(check(&recovered).unwrap_err().ends_with("it is alive"));
 }
 
@@ -201,7 +201,7 @@ fn validates_takeover_without_witnesses() {
 #[test]
 fn replicas_never_forget_lost_primary() {
     let dead = id('a');
-    assert_eq!(check_forget_lost_primary(&facts(9, LOST), &dead), Ok(Some(())));
+    assert_eq!(check_forget_lost_primary(&facts(9, SEES_LINK_DOWN), &dead), Ok(Some(())));
     assert_eq!(check_forget_lost_primary(&facts(9, &["d4 master 10-19"]), &dead), Ok(None));
     assert!(check_forget_lost_primary(&facts(9, SIBLING), &dead).unwrap_err().contains("may hold a copy"));
     assert!(check_forget_lost_primary(&facts(9, &["a1 master 0-9"]), &dead).is_err());

@@ -44,8 +44,8 @@ pub fn check_migrate_by_key(
 /// Checks that the slots' migration state may be cleared: the primary must not be importing them, or
 /// migrating them while it still owns them.
 pub fn check_clear_migration_state(primary: &NodeFacts, slots: &Slots) -> Result<(), String> {
-    if let Some(other) = &primary.own.primary {
-        return Err(format!("it has become a replica of {other}"));
+    if let Some(new_primary) = &primary.own.primary {
+        return Err(format!("it has become a replica of {new_primary}"));
     }
     let mut matching = primary.own.open_slots.iter().filter(|open| slots.contains(open.slot));
     match matching
@@ -59,8 +59,8 @@ pub fn check_clear_migration_state(primary: &NodeFacts, slots: &Slots) -> Result
 /// Checks that this node may claim a dead source's slots, which requires that it was importing them.
 /// Returns the slots that it does not own yet.
 pub fn check_claim_imported_slots(facts: &NodeFacts, from: &NodeId, slots: &Slots) -> Result<Slots, String> {
-    if let Some(other) = &facts.own.primary {
-        return Err(format!("it has become a replica of {other}"));
+    if let Some(new_primary) = &facts.own.primary {
+        return Err(format!("it has become a replica of {new_primary}"));
     }
     let missing = slots.minus(&facts.own.slots);
     for slot in missing.iter() {

@@ -11,8 +11,8 @@ pub(crate) fn id(name: char) -> NodeId {
     NodeId::new(name.to_string().repeat(40))
 }
 
-pub(crate) fn ip(last: u8) -> IpAddr {
-    IpAddr::from([10, 0, 0, last])
+pub(crate) fn ip(last_octet: u8) -> IpAddr {
+    IpAddr::from([10, 0, 0, last_octet])
 }
 
 /// Builds a node's facts from one string per known node, starting with the node itself. `a1 master 0-9`
@@ -20,19 +20,19 @@ pub(crate) fn ip(last: u8) -> IpAddr {
 /// marks a broken bus link.
 pub(crate) fn facts(keys: u64, view: &[&str]) -> NodeFacts {
     let lines = view.iter().enumerate().map(|(i, text)| {
-        let mut words = text.split(' ');
-        let name = words.next().unwrap();
-        let (name, last) = name.split_at(1);
-        let role = words.next().unwrap();
+        let mut fields = text.split(' ');
+        let name = fields.next().unwrap();
+        let (name, last_octet) = name.split_at(1);
+        let role = fields.next().unwrap();
         let (flags, primary) = match role.split_once(':') {
             Some((flags, primary)) => (flags, primary.repeat(40)),
             None => (role, "-".to_owned()),
         };
         let myself_flag = if i == 0 { "myself," } else { "" };
-        let mut slots: Vec<&str> = words.collect();
+        let mut slots: Vec<&str> = fields.collect();
         let link = if slots.pop_if(|w| *w == "!").is_some() { "disconnected" } else { "connected" };
         format!(
-            "{} 10.0.0.{last}:6379@16379 {myself_flag}{flags} {primary} 0 0 0 {link} {}\n",
+            "{} 10.0.0.{last_octet}:6379@16379 {myself_flag}{flags} {primary} 0 0 0 {link} {}\n",
             name.repeat(40),
             slots.join(" ")
         )

@@ -31,16 +31,16 @@ pub(super) type Burst = Vec<Vec<Key>>;
 /// Returns how many of the next slots to open together (at least one). `counts` holds each slot's key
 /// count, and `key_bytes` is the mean key size.
 pub(super) fn group_size(counts: &[u64], key_bytes: u64) -> usize {
-    let mut free = MAX_GROUP_KEYS.min(MAX_GROUP_BYTES / key_bytes.max(1));
-    let fitting = counts.iter().map_while(|count| free.checked_sub(*count).map(|rest| free = rest));
+    let mut keys_left = MAX_GROUP_KEYS.min(MAX_GROUP_BYTES / key_bytes.max(1));
+    let fitting = counts.iter().map_while(|count| keys_left.checked_sub(*count).map(|rest| keys_left = rest));
     fitting.count().max(1)
 }
 
-/// Returns how many keys to list per slot when `slots` slots are open. This is enough to list a typical
+/// Returns how many keys to list per slot when `open_slots` slots are open. This is enough to list a typical
 /// slot in one call.
-pub(super) fn keys_to_list(slots: usize) -> usize {
+pub(super) fn keys_to_list(open_slots: usize) -> usize {
     let total = usize::try_from(2 * MAX_GROUP_KEYS).unwrap_or(usize::MAX);
-    (total / slots.max(1)).clamp(1, MAX_LISTED_KEYS)
+    (total / open_slots.max(1)).clamp(1, MAX_LISTED_KEYS)
 }
 
 /// Splits the slots' keys into chunks whose sizes are queried together. A chunk of small keys fits into
@@ -58,14 +58,14 @@ pub(super) fn into_bursts(slots: Vec<Vec<Key>>, sizes: &[u64]) -> Vec<Burst> {
     let (mut bursts, mut burst) = (Vec::new(), Burst::new());
     let (mut count, mut bytes, mut last_slot) = (0, 0, None);
     for ((slot, key), size) in keys.zip(sizes).filter(|(_, size)| **size <= BURST_BYTES) {
-        let is_next_slot = last_slot.replace(slot) != Some(slot);
-        if count == BURST_KEYS || bytes + size > BURST_BYTES || (is_next_slot && burst.len() == BURST_SLOTS) {
+        let starts_new_slot = last_slot.replace(slot) != Some(slot);
+        if count == BURST_KEYS || bytes + size > BURST_BYTES || (starts_new_slot && burst.len() == BURST_SLOTS) {
             bursts.push(std::mem::take(&mut burst));
             (count, bytes) = (0, 0);
         }
         (count, bytes) = (count + 1, bytes + size);
         match burst.last_mut() {
-            Some(keys) if !is_next_slot => keys.push(key),
+            Some(keys) if !starts_new_slot => keys.push(key),
             _ => burst.push(vec![key]),
         }
     }

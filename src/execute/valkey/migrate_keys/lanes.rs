@@ -33,8 +33,8 @@ const CLUSTER_LANE_BUDGET: usize = 512;
 const MAX_CONCURRENT_CONNECTS: usize = 16;
 
 /// Returns the number of lanes per node for a cluster of the given size.
-pub(super) fn lanes_per_node(nodes: usize) -> usize {
-    (CLUSTER_LANE_BUDGET / nodes.max(1)).clamp(MIN_LANES, MAX_LANES)
+pub(super) fn lanes_per_node(node_count: usize) -> usize {
+    (CLUSTER_LANE_BUDGET / node_count.max(1)).clamp(MIN_LANES, MAX_LANES)
 }
 
 impl ValkeyExecutor {
@@ -62,9 +62,9 @@ impl ValkeyExecutor {
     async fn open_lanes(&self, target: &Target, count: usize) -> Result<Vec<Box<dyn Connection>>, StepError> {
         let connector = self.migration_pool.connector(self.connector.as_ref());
         let addr = SocketAddr::new(target.ip, self.ports.client);
-        let opening = (0..count).map(|_| connector.connect(addr, &self.access)).collect();
+        let connects = (0..count).map(|_| connector.connect(addr, &self.access)).collect();
         let opened: Result<Vec<_>, _> =
-            parallel::join_limited(opening, MAX_CONCURRENT_CONNECTS).await.into_iter().collect();
+            parallel::join_limited(connects, MAX_CONCURRENT_CONNECTS).await.into_iter().collect();
         let lanes = opened.map_err(|e| refusal_error(target, &e))?;
         let mut queries = Vec::with_capacity(count);
         for lane in &lanes {

@@ -9,7 +9,7 @@ use crate::execute::valkey::outcome::{StepError, refusal_error};
 use crate::valkey::commands::{self, Key};
 
 /// Maximum number of keys to measure per group and database. Listing keys blocks the source.
-const MEASURED_KEYS: usize = 100_000;
+const MAX_MEASURED_KEYS: usize = 100_000;
 
 /// Number of keys to measure per pipeline.
 const BURST_KEYS: usize = 1000;
@@ -40,8 +40,8 @@ impl MigrationPath<'_> {
         let contents = self.measure(group).await?;
         let info = commands::info(self.to.node.as_ref(), &["memory", "keyspace"]).await;
         let memory = info.map_err(|e| refusal_error(self.to.member, &e))?.memory();
-        let bounded = memory.filter(|memory| memory.limit > 0 && !memory.evicts);
-        let mut free = bounded.map_or(u64::MAX, |memory| memory.limit.saturating_sub(memory.used));
+        let hard_limited = memory.filter(|memory| memory.limit > 0 && !memory.evicts);
+        let mut free_bytes = hard_limited.map_or(u64::MAX, |memory| memory.limit.saturating_sub(memory.used));
         let mut movable = MovableSlots { slots: Vec::new(), blocked_reason: None };
         for (slot, SlotContent { bytes, largest_key, largest_bytes }) in group.iter().zip(contents) {
             let blocking_time = transfer_time(largest_bytes);
@@ -53,14 +53,14 @@ impl MigrationPath<'_> {
                     blocking_time,
                     max_blocking_time,
                 ));
-            } else if bytes > free {
+            } else if bytes > free_bytes {
                 movable.blocked_reason = Some(format!(
                     "{}: slot {slot} cannot be migrated because its keys do not fit within maxmemory on \
                      shard {}. Raise spec.resources.limits.memory, or delete keys",
                     self.on.member.pod, self.to.member.shard
                 ));
             } else {
-                free -= bytes;
+                free_bytes -= bytes;
                 movable.slots.push(*slot);
             }
         }
@@ -70,7 +70,7 @@ impl MigrationPath<'_> {
     async fn measure(&self, group: &[u16]) -> Result<Vec<SlotContent>, StepError> {
         let (node, to_step_error) = (self.on.node.as_ref(), |e| refusal_error(self.on.member, &e));
         let mut contents = vec![SlotContent::default(); group.len()];
-        let keys_per_slot = MEASURED_KEYS / group.len().max(1);
+        let keys_per_slot = MAX_MEASURED_KEYS / group.len().max(1);
         for (database, listed) in
             commands::keys_in_all_databases(node, group, keys_per_slot).await.map_err(to_step_error)?
         {

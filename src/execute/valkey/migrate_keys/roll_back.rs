@@ -66,21 +66,21 @@ impl ValkeyExecutor {
         }
         let start_time = Instant::now();
         self.set_rollback_permissions(&path, '+').await?;
-        let mut done = Ok(());
+        let mut result = Ok(());
         for slot in remaining.open.into_iter().take_while(|_| start_time.elapsed() < WORK_LIMIT) {
-            done = done.and(self.roll_back_slot(&path, slot, max_bytes).await);
+            result = result.and(self.roll_back_slot(&path, slot, max_bytes).await);
         }
-        done.and(self.set_rollback_permissions(&path, '-').await)
+        result.and(self.set_rollback_permissions(&path, '-').await)
     }
 
     async fn set_rollback_permissions(&self, path: &MigrationPath<'_>, sign: char) -> Done {
         let user = self.access.user();
         let rules = PERMISSIONS.map(|permission| format!("{sign}{permission}"));
         for endpoint in [&path.on, &path.to] {
-            let set =
+            let result =
                 commands::acl_setuser(endpoint.node.as_ref(), user, &rules.each_ref().map(String::as_str))
                     .await;
-            set.map_err(|e| refusal_error(endpoint.member, &e))?;
+            result.map_err(|e| refusal_error(endpoint.member, &e))?;
         }
         Ok(())
     }
@@ -88,17 +88,17 @@ impl ValkeyExecutor {
     async fn roll_back_slot(&self, path: &MigrationPath<'_>, slot: u16, max_bytes: u64) -> Done {
         let MigrationPath { on, to, .. } = path;
         self.open_slots(path, &[slot]).await?;
-        let count = count_keys(path, slot, max_bytes).await?;
-        let readers = (0..=count / KEYS_PER_READER).map(|_| self.bulk_connection(to.member));
+        let key_count = count_keys(path, slot, max_bytes).await?;
+        let readers = (0..=key_count / KEYS_PER_READER).map(|_| self.bulk_connection(to.member));
         let (readers, writer) = (try_join_all(readers).await?, self.bulk_connection(on.member).await?);
-        let returned = copy_keys_back(path, slot, readers, writer).await;
-        if returned.is_err() {
+        let copied_back = copy_keys_back(path, slot, readers, writer).await;
+        if copied_back.is_err() {
             // Reopen the slot: it may be closed on the target, which may have the only copy of the
             // migrated keys.
-            let lifted = pause::lift_pause(to.node.as_ref()).await.map_err(|e| refusal_error(to.member, &e));
-            self.open_slots(path, &[slot]).await.and(lifted)?;
+            let unpaused = pause::lift_pause(to.node.as_ref()).await.map_err(|e| refusal_error(to.member, &e));
+            self.open_slots(path, &[slot]).await.and(unpaused)?;
         }
-        let keys = returned.map_err(|e| refusal_error(on.member, &e))?;
+        let keys = copied_back.map_err(|e| refusal_error(on.member, &e))?;
         let writer = self.bulk_connection(to.member).await?;
         delete_copies(path, slot, &keys, writer).await.map_err(|e| refusal_error(to.member, &e))
     }
@@ -124,10 +124,10 @@ async fn count_keys(path: &MigrationPath<'_>, slot: u16, max_bytes: u64) -> Resu
     let keys = list_slot_keys(node, slot).await.map_err(to_step_error)?;
     let mut bytes = 0;
     for chunk in keys.chunks(KEYS_PER_READER) {
-        let sizes = chunk.iter().flat_map(|(database, key)| {
+        let size_queries = chunk.iter().flat_map(|(database, key)| {
             [words(&["SELECT", database]), words(&["ASKING"]), vec![b"MEMORY", b"USAGE", key.as_slice()]]
         });
-        let replies = node.call_many_bytes(&sizes.chain([words(&["SELECT", "0"])]).collect::<Vec<_>>()).await;
+        let replies = node.call_many_bytes(&size_queries.chain([words(&["SELECT", "0"])]).collect::<Vec<_>>()).await;
         for size in replies.into_iter().skip(2).step_by(3) {
             // A deleted key has no size.
             bytes += size.map_err(to_step_error)?.int().map_or(0, i64::unsigned_abs);
@@ -157,16 +157,16 @@ async fn copy_keys_back(
     let maxmemory = settings.get(MAXMEMORY).map_or("0", String::as_str);
     let keys = dump_and_watch(target, &readers, slot).await?;
 
-    let number = slot.to_string();
-    let close = words(&["CLUSTER", "SETSLOT", &number, "STABLE"]);
+    let slot_arg = slot.to_string();
+    let close_command = words(&["CLUSTER", "SETSLOT", &slot_arg, "STABLE"]);
     // Lift `maxmemory`, because clients may have used up the memory that the migration freed.
-    let mut pipeline = vec![close.clone(), words(&["CONFIG", "SET", MAXMEMORY, "0"])];
+    let mut pipeline = vec![close_command.clone(), words(&["CONFIG", "SET", MAXMEMORY, "0"])];
     for MovedKey { database, name, expires_at, payload } in &keys {
         pipeline.push(words(&["SELECT", database]));
         pipeline.push(vec![b"RESTORE-ASKING", name, expires_at.as_bytes(), payload, b"ABSTTL"]);
     }
     // The second `SETSLOT` waits until the replicas have the keys.
-    pipeline.extend([words(&["CONFIG", "SET", MAXMEMORY, maxmemory]), close]);
+    pipeline.extend([words(&["CONFIG", "SET", MAXMEMORY, maxmemory]), close_command]);
     let keep_paused = || pause::pause_writes(target, PAUSE_MS);
     let closing = close_target(path, slot, &readers, &keys);
     let mut replies = run_atomically(writer, source, pipeline, keep_paused, closing).await?;
@@ -233,19 +233,19 @@ async fn close_target(
     readers: &[Box<dyn Connection>],
     keys: &[MovedKey],
 ) -> Result<(), ValkeyError> {
-    let (target, number, start_time) = (path.to.node.as_ref(), slot.to_string(), Instant::now());
+    let (target, slot_arg, start_time) = (path.to.node.as_ref(), slot.to_string(), Instant::now());
     // `SETSLOT` would queue behind the paused writers, whereas `DELSLOTS` makes the node reject this
     // slot's writers immediately.
-    let reject_writers = [vec!["CLUSTER", "DELSLOTS", &number], vec!["CLIENT", "UNPAUSE"]];
+    let reject_writers = [vec!["CLUSTER", "DELSLOTS", &slot_arg], vec!["CLIENT", "UNPAUSE"]];
     target.call_many(&reject_writers).await.pop().ok_or(ValkeyError::Reset)??;
     let closed = commands::set_slots(target, &[slot], SlotState::Stable).await;
     closed.and(commands::set_slots(target, &[slot], SlotState::Node(&path.on.member.node)).await)?;
 
-    let known: BTreeSet<_> = keys.iter().map(|key| (&key.database, &key.name)).collect();
+    let dumped_keys: BTreeSet<_> = keys.iter().map(|key| (&key.database, &key.name)).collect();
     let has_new_keys =
-        list_slot_keys(target, slot).await?.iter().any(|(database, key)| !known.contains(&(database, key)));
-    let touched = try_join_all(readers.iter().map(|reader| has_modified_keys(reader.as_ref()))).await?;
-    if has_new_keys || touched.contains(&true) {
+        list_slot_keys(target, slot).await?.iter().any(|(database, key)| !dumped_keys.contains(&(database, key)));
+    let modified_per_reader = try_join_all(readers.iter().map(|reader| has_modified_keys(reader.as_ref()))).await?;
+    if has_new_keys || modified_per_reader.contains(&true) {
         return Err(ValkeyError::Server(format!("the keys in slot {slot} changed while being read")));
     }
     if start_time.elapsed() >= MAX_CLOSE_DURATION {
@@ -269,12 +269,12 @@ async fn delete_copies(
     keys: &[MovedKey],
     writer: Box<dyn Connection>,
 ) -> Result<(), ValkeyError> {
-    let number = slot.to_string();
-    let mut pipeline = vec![words(&["CLUSTER", "SETSLOT", &number, "IMPORTING", on.member.node.as_str()])];
+    let slot_arg = slot.to_string();
+    let mut pipeline = vec![words(&["CLUSTER", "SETSLOT", &slot_arg, "IMPORTING", on.member.node.as_str()])];
     for MovedKey { database, name, .. } in keys {
         pipeline.extend([words(&["SELECT", database]), words(&["ASKING"]), vec![b"UNLINK", name]]);
     }
-    pipeline.push(words(&["CLUSTER", "SETSLOT", &number, "STABLE"]));
+    pipeline.push(words(&["CLUSTER", "SETSLOT", &slot_arg, "STABLE"]));
     let replies = run_atomically(writer, to.node.as_ref(), pipeline, || ok(()), ok(())).await?;
     replies.into_iter().try_for_each(|reply| reply.map(drop))
 }

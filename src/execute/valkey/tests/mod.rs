@@ -61,13 +61,13 @@ impl TestCluster {
     /// Starts a cluster of two primaries with one replica each, and returns it with its Valkey version.
     /// `settings` are extra `--name value` arguments.
     pub(in crate::execute) async fn formed(program: &str, settings: &[&str]) -> (Self, Version) {
-        let mut w = Self::new(program);
-        w.add_with(4, settings);
-        let nodes = w.wait_until("four nodes respond", |n| n.len() == 4).await;
-        w.ids = nodes.iter().map(|n| n.id.clone()).collect();
-        w.wait_until("all nodes are 3 s old", |n| n.iter().all(|n| n.uptime_ms >= 3000)).await;
-        form(&w, 2).await;
-        (w, nodes[0].version)
+        let mut cluster = Self::new(program);
+        cluster.add_with(4, settings);
+        let nodes = cluster.wait_until("four nodes respond", |n| n.len() == 4).await;
+        cluster.ids = nodes.iter().map(|n| n.id.clone()).collect();
+        cluster.wait_until("all nodes are 3 s old", |n| n.iter().all(|n| n.uptime_ms >= 3000)).await;
+        form(&cluster, 2).await;
+        (cluster, nodes[0].version)
     }
 
     pub(in crate::execute) fn add(&mut self, nodes: u8) {
@@ -90,9 +90,9 @@ impl TestCluster {
             .map(|(i, s)| Probe { uid: uid(i), addr: s.addr(), silent: false })
             .collect();
         let setting_names = ["cluster-node-timeout".to_owned(), RETIRED.to_owned()];
-        let e = &self.executor;
+        let executor = &self.executor;
         let observations =
-            observe_nodes(&probes, &setting_names, &e.access, e.connector.as_ref(), &ProbeLimits::default())
+            observe_nodes(&probes, &setting_names, &executor.access, executor.connector.as_ref(), &ProbeLimits::default())
                 .await;
         (0..probes.len()).map(|i| observations[&uid(i)].clone()).collect()
     }
@@ -107,9 +107,9 @@ impl TestCluster {
         let start_time = Instant::now();
         loop {
             let observations = self.observe().await;
-            let now: Vec<NodeReport> = observations.iter().filter_map(Observed::reported).cloned().collect();
-            if now.len() == self.servers.iter().filter(|s| !s.has_ended()).count() && condition(&now) {
-                return now;
+            let reports: Vec<NodeReport> = observations.iter().filter_map(Observed::reported).cloned().collect();
+            if reports.len() == self.servers.iter().filter(|s| !s.has_ended()).count() && condition(&reports) {
+                return reports;
             }
             assert!(
                 start_time.elapsed() < Duration::from_secs(20),
@@ -160,189 +160,189 @@ impl TestCluster {
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn cluster_lifecycle_on_real_servers() {
     for program in server_binaries() {
-        let mut w = TestCluster::new(&program);
-        w.add(4);
-        let nodes = w.wait_until("four nodes respond", |n| n.len() == 4).await;
-        w.ids = nodes.iter().map(|n| n.id.clone()).collect();
+        let mut cluster = TestCluster::new(&program);
+        cluster.add(4);
+        let nodes = cluster.wait_until("four nodes respond", |n| n.len() == 4).await;
+        cluster.ids = nodes.iter().map(|n| n.id.clone()).collect();
         assert!(nodes.iter().all(|n| !n.replication_enabled && n.is_isolated() && n.keys == 0));
         // A primary never reports the cluster as ok during its first 2 s (hard-coded in Valkey).
-        w.wait_until("all nodes are 3 s old", |n| n.iter().all(|n| n.uptime_ms >= 3000)).await;
-        form(&w, 2).await;
-        brief::assert_sampled_matches_full(&w).await;
-        check_rejects_unsafe_steps(&mut w).await;
-        check_replica_loss(&mut w).await;
+        cluster.wait_until("all nodes are 3 s old", |n| n.iter().all(|n| n.uptime_ms >= 3000)).await;
+        form(&cluster, 2).await;
+        brief::assert_sampled_matches_full(&cluster).await;
+        check_rejects_unsafe_steps(&mut cluster).await;
+        check_replica_loss(&mut cluster).await;
     }
 }
 
 /// Forms a cluster with one replica per primary, using the steps that the planner would propose. Runs
 /// every step twice to test idempotence.
-pub(in crate::execute) async fn form(w: &TestCluster, primaries: usize) {
-    let (all, of) = (2 * primaries, u16::try_from(primaries).unwrap());
-    let shares: Vec<Slots> = (0..of).map(|i| Slots::share(i, of)).collect();
+pub(in crate::execute) async fn form(cluster: &TestCluster, primaries: usize) {
+    let (all, shard_count) = (2 * primaries, u16::try_from(primaries).unwrap());
+    let shares: Vec<Slots> = (0..shard_count).map(|i| Slots::share(i, shard_count)).collect();
     for _ in 0..2 {
-        join_all((0..all).map(|i| w.run_ok(w.timeout(i, "500")))).await;
-        join_all((0..all).map(|i| w.run_ok(NodeStep::EnableReplication { on: w.target(i) }))).await;
+        join_all((0..all).map(|i| cluster.run_ok(cluster.timeout(i, "500")))).await;
+        join_all((0..all).map(|i| cluster.run_ok(NodeStep::EnableReplication { on: cluster.target(i) }))).await;
         join_all(
             (0..primaries)
-                .map(|i| w.run_ok(NodeStep::AssignSlots { on: w.target(i), slots: shares[i].clone() })),
+                .map(|i| cluster.run_ok(NodeStep::AssignSlots { on: cluster.target(i), slots: shares[i].clone() })),
         )
         .await;
-        join_all((0..all).map(|i| w.run_ok(NodeStep::SetEpoch { on: w.target(i), epoch: i as u64 + 1 })))
+        join_all((0..all).map(|i| cluster.run_ok(NodeStep::SetEpoch { on: cluster.target(i), epoch: i as u64 + 1 })))
             .await;
     }
     for _ in 0..2 {
         let meet =
-            |i: usize| NodeStep::Meet { on: w.target(i), with: (i + 1..all).map(|j| w.target(j)).collect() };
-        join_all((0..all - 1).map(|i| w.run_ok(meet(i)))).await;
+            |i: usize| NodeStep::Meet { on: cluster.target(i), with: (i + 1..all).map(|j| cluster.target(j)).collect() };
+        join_all((0..all - 1).map(|i| cluster.run_ok(meet(i)))).await;
     }
-    w.wait_until("all nodes know each other", |n| {
+    cluster.wait_until("all nodes know each other", |n| {
         n.iter().all(|n| n.peers.len() == all - 1 && n.peers.values().all(|p| !p.handshake))
     })
     .await;
     for _ in 0..2 {
         join_all((primaries..all).map(|i| {
-            w.run_ok(NodeStep::Replicate { on: w.target(i), primary: w.ids[i - primaries].clone() })
+            cluster.run_ok(NodeStep::Replicate { on: cluster.target(i), primary: cluster.ids[i - primaries].clone() })
         }))
         .await;
     }
     let in_sync = |n: &NodeReport| matches!(n.role, Role::Replica { link, .. } if link.in_sync());
-    let listed = |n: &NodeReport| n.peers.values().fold(n.slots().clone(), |all, peer| all.or(&peer.slots));
+    let known_slots = |n: &NodeReport| n.peers.values().fold(n.slots().clone(), |all, peer| all.or(&peer.slots));
     // A primary only replicates `CLUSTER SETSLOT` after it has learned of its replica over the cluster
     // bus.
     let knows_roles = |n: &NodeReport| {
         let is_replica =
             |id: &NodeId| n.id == *id || n.peers.get(id).is_some_and(|peer| peer.replica_of.is_some());
-        w.ids[primaries..all].iter().all(is_replica)
+        cluster.ids[primaries..all].iter().all(is_replica)
     };
-    let nodes = w
+    let nodes = cluster
         .wait_until("the cluster has formed", |n| {
-            n.iter().all(|n| n.state_ok && listed(n) == Slots::all() && knows_roles(n))
+            n.iter().all(|n| n.state_ok && known_slots(n) == Slots::all() && knows_roles(n))
                 && n.iter().filter(|n| in_sync(n)).count() == primaries
                 && n.iter().filter(|n| n.online_replicas.len() == 1).count() == primaries
         })
         .await;
     assert_eq!(nodes.iter().fold(Slots::none(), |all, n| all.or(n.slots())), Slots::all());
-    join_all((0..all).map(|i| w.run_ok(w.timeout(i, "2000")))).await;
-    let nodes = w
+    join_all((0..all).map(|i| cluster.run_ok(cluster.timeout(i, "2000")))).await;
+    let nodes = cluster
         .wait_until("the node timeout is restored", |n| {
             n.iter().all(|n| n.config["cluster-node-timeout"] == "2000")
         })
         .await;
     assert!(nodes.iter().all(|n| n.replication_enabled));
     let recorded_value =
-        w.executor.applied.lock().unwrap()[&(w.ids[0].clone(), "cluster-node-timeout".to_owned())].clone();
+        cluster.executor.applied.lock().unwrap()[&(cluster.ids[0].clone(), "cluster-node-timeout".to_owned())].clone();
     assert_eq!(recorded_value, ("2000".to_owned(), "2000".to_owned()));
 }
 
-async fn check_rejects_unsafe_steps(w: &mut TestCluster) {
-    w.write(0, 10).await;
-    w.wait_until("the replica has the keys", |n| n[2].keys == 10).await;
-    let mut wrong_id = w.target(0);
-    wrong_id.node = w.ids[1].clone();
-    w.assert_stale(NodeStep::EnableReplication { on: wrong_id.clone() }, "a different node responds").await;
-    w.assert_stale(
-        NodeStep::Replicate { on: wrong_id, primary: w.ids[1].clone() },
+async fn check_rejects_unsafe_steps(cluster: &mut TestCluster) {
+    cluster.write(0, 10).await;
+    cluster.wait_until("the replica has the keys", |n| n[2].keys == 10).await;
+    let mut wrong_id = cluster.target(0);
+    wrong_id.node = cluster.ids[1].clone();
+    cluster.assert_stale(NodeStep::EnableReplication { on: wrong_id.clone() }, "a different node responds").await;
+    cluster.assert_stale(
+        NodeStep::Replicate { on: wrong_id, primary: cluster.ids[1].clone() },
         "a different node responds",
     )
     .await;
-    w.assert_stale(NodeStep::Replicate { on: w.target(0), primary: w.ids[1].clone() }, "owns slots").await;
-    w.assert_stale(NodeStep::Replicate { on: w.target(2), primary: w.ids[1].clone() }, "still owns slots")
+    cluster.assert_stale(NodeStep::Replicate { on: cluster.target(0), primary: cluster.ids[1].clone() }, "owns slots").await;
+    cluster.assert_stale(NodeStep::Replicate { on: cluster.target(2), primary: cluster.ids[1].clone() }, "still owns slots")
         .await;
-    w.assert_stale(NodeStep::AssignSlots { on: w.target(0), slots: Slots::all() }, "holds 10 keys").await;
-    w.assert_stale(NodeStep::AssignSlots { on: w.target(1), slots: Slots::all() }, "lists slots").await;
-    w.assert_stale(NodeStep::Retire { on: w.target(0) }, "has become a primary").await;
-    w.assert_stale(
-        NodeStep::Forget { id: w.ids[2].clone(), on: [w.target(0), w.target(1), w.target(3)].into() },
+    cluster.assert_stale(NodeStep::AssignSlots { on: cluster.target(0), slots: Slots::all() }, "holds 10 keys").await;
+    cluster.assert_stale(NodeStep::AssignSlots { on: cluster.target(1), slots: Slots::all() }, "lists slots").await;
+    cluster.assert_stale(NodeStep::Retire { on: cluster.target(0) }, "has become a primary").await;
+    cluster.assert_stale(
+        NodeStep::Forget { id: cluster.ids[2].clone(), on: [cluster.target(0), cluster.target(1), cluster.target(3)].into() },
         "it is alive",
     )
     .await;
     let failover_from_live_primary = NodeStep::ForceFailover {
-        on: w.target(2),
-        dead: w.ids[0].clone(),
-        at: Some(w.servers[0].ip),
+        on: cluster.target(2),
+        dead: cluster.ids[0].clone(),
+        at: Some(cluster.servers[0].ip),
         by: FailoverBasis::ConnectionRefused,
         offset: 0,
-        witnesses: vec![w.target(1)],
+        witnesses: vec![cluster.target(1)],
     };
-    w.assert_stale(failover_from_live_primary, "it is alive").await;
-    let bad = BTreeMap::from([("maxmemory".to_owned(), "plenty".to_owned())]);
+    cluster.assert_stale(failover_from_live_primary, "it is alive").await;
+    let invalid_settings = BTreeMap::from([("maxmemory".to_owned(), "plenty".to_owned())]);
     let outcome =
-        w.executor.run(&NodeStep::Configure { on: w.target(0), settings: bad, only_empty: false }).await;
+        cluster.executor.run(&NodeStep::Configure { on: cluster.target(0), settings: invalid_settings, only_empty: false }).await;
     assert!(
         matches!(&outcome, Outcome::Failed(why) if why.contains("must be a memory value")),
         "{outcome:?}"
     );
-    assert!(w.executor.check_removable(w.servers[0].ip, DeletionPrecondition::Unused).await.is_err());
+    assert!(cluster.executor.check_removable(cluster.servers[0].ip, DeletionPrecondition::Unused).await.is_err());
     assert!(
-        w.executor
-            .check_removable(w.servers[0].ip, DeletionPrecondition::Retired { others: 0 })
+        cluster.executor
+            .check_removable(cluster.servers[0].ip, DeletionPrecondition::Retired { others: 0 })
             .await
             .is_err()
     );
-    assert!(w.executor.check_removable(w.servers[0].ip, DeletionPrecondition::NotRunning).await.is_err());
+    assert!(cluster.executor.check_removable(cluster.servers[0].ip, DeletionPrecondition::NotRunning).await.is_err());
 
     // Simulate a node from another cluster, which owns slots and holds a key.
-    w.add(1);
-    let nodes = w.wait_until("five nodes respond", |n| n.len() == 5).await;
-    w.ids.push(nodes[4].id.clone());
-    assert_eq!(w.executor.check_removable(w.servers[4].ip, DeletionPrecondition::Unused).await, Ok(()));
-    w.run_ok(NodeStep::AssignSlots { on: w.target(4), slots: Slots::all() }).await;
-    w.assert_stale(NodeStep::Meet { on: w.target(4), with: vec![w.target(0)] }, "would have two owners")
+    cluster.add(1);
+    let nodes = cluster.wait_until("five nodes respond", |n| n.len() == 5).await;
+    cluster.ids.push(nodes[4].id.clone());
+    assert_eq!(cluster.executor.check_removable(cluster.servers[4].ip, DeletionPrecondition::Unused).await, Ok(()));
+    cluster.run_ok(NodeStep::AssignSlots { on: cluster.target(4), slots: Slots::all() }).await;
+    cluster.assert_stale(NodeStep::Meet { on: cluster.target(4), with: vec![cluster.target(0)] }, "would have two owners")
         .await;
-    w.assert_stale(NodeStep::Meet { on: w.target(0), with: vec![w.target(4)] }, "would have two owners")
+    cluster.assert_stale(NodeStep::Meet { on: cluster.target(0), with: vec![cluster.target(4)] }, "would have two owners")
         .await;
-    w.wait_until("the isolated node's cluster state is ok", |n| n[4].state_ok).await;
-    w.write(4, 1).await;
-    w.assert_stale(NodeStep::Meet { on: w.target(4), with: vec![w.target(0)] }, "could merge two clusters")
+    cluster.wait_until("the isolated node's cluster state is ok", |n| n[4].state_ok).await;
+    cluster.write(4, 1).await;
+    cluster.assert_stale(NodeStep::Meet { on: cluster.target(4), with: vec![cluster.target(0)] }, "could merge two clusters")
         .await;
-    let nodes = w.wait_until("five nodes respond", |n| n.len() == 5).await;
+    let nodes = cluster.wait_until("five nodes respond", |n| n.len() == 5).await;
     assert!(nodes[4].is_isolated() && nodes.iter().take(4).all(|n| n.peers.len() == 3));
-    assert!(w.executor.check_removable(w.servers[4].ip, DeletionPrecondition::Unused).await.is_err());
-    w.servers.pop();
-    w.ids.pop();
+    assert!(cluster.executor.check_removable(cluster.servers[4].ip, DeletionPrecondition::Unused).await.is_err());
+    cluster.servers.pop();
+    cluster.ids.pop();
 }
 
-async fn check_replica_loss(w: &mut TestCluster) {
-    let retired = async |w: &TestCluster| {
-        w.executor.check_removable(w.servers[2].ip, DeletionPrecondition::Retired { others: 0 }).await
+async fn check_replica_loss(cluster: &mut TestCluster) {
+    let check_retired = async |cluster: &TestCluster| {
+        cluster.executor.check_removable(cluster.servers[2].ip, DeletionPrecondition::Retired { others: 0 }).await
     };
-    assert!(retired(w).await.unwrap_err().contains("is not retired"));
-    w.run_ok(NodeStep::Retire { on: w.target(2) }).await;
-    w.wait_until("the node is retired", |n| n[2].is_retiring()).await;
-    assert_eq!(retired(w).await, Ok(()));
+    assert!(check_retired(cluster).await.unwrap_err().contains("is not retired"));
+    cluster.run_ok(NodeStep::Retire { on: cluster.target(2) }).await;
+    cluster.wait_until("the node is retired", |n| n[2].is_retiring()).await;
+    assert_eq!(check_retired(cluster).await, Ok(()));
     let others =
-        w.executor.check_removable(w.servers[2].ip, DeletionPrecondition::Retired { others: 1 }).await;
+        cluster.executor.check_removable(cluster.servers[2].ip, DeletionPrecondition::Retired { others: 1 }).await;
     assert!(others.unwrap_err().contains("1 must remain"));
-    w.run_ok(NodeStep::CancelRetirement { on: w.target(2) }).await;
-    w.wait_until("the retirement is cancelled", |n| !n[2].is_retiring()).await;
+    cluster.run_ok(NodeStep::CancelRetirement { on: cluster.target(2) }).await;
+    cluster.wait_until("the retirement is cancelled", |n| !n[2].is_retiring()).await;
 
     // Run a planned failover, and then kill the old primary.
-    let node = w.executor.node(w.servers[2].ip).await.unwrap();
+    let node = cluster.executor.node(cluster.servers[2].ip).await.unwrap();
     commands::cluster_failover(node.as_ref(), Failover::Planned).await.unwrap();
-    w.wait_until("the roles have swapped", |n| {
+    cluster.wait_until("the roles have swapped", |n| {
         !n[2].slots().is_empty() && matches!(n[0].role, Role::Replica { .. })
     })
     .await;
-    w.wait_until("the old primary counts the failover", |n| n[0].hand_overs == 1 && n[2].hand_overs == 0)
+    cluster.wait_until("the old primary counts the failover", |n| n[0].hand_overs == 1 && n[2].hand_overs == 0)
         .await;
     let (events, mut changes) = tokio::sync::mpsc::unbounded_channel();
     let never = Duration::from_hours(1);
     let without_pings = MonitorSettings { interval: never, heartbeat: never, ..MonitorSettings::default() };
-    let links = HealthMonitors::new(without_pings, events);
-    links.set_members(&(), &[(0, w.servers[0].addr())], &w.executor.access);
+    let monitors = HealthMonitors::new(without_pings, events);
+    monitors.set_members(&(), &[(0, cluster.servers[0].addr())], &cluster.executor.access);
     assert_eq!(changes.recv().await.unwrap().change, Change::Up);
-    w.servers[0].kill();
+    cluster.servers[0].kill();
     let lost = tokio::time::timeout(Duration::from_secs(20), changes.recv()).await.unwrap().unwrap();
     assert_eq!(lost.change, Change::Lost(ValkeyError::Reset));
-    assert_eq!(w.executor.check_removable(w.servers[0].ip, DeletionPrecondition::NotRunning).await, Ok(()));
-    let gone = w.ids[0].clone();
-    let others = || [w.target(1), w.target(2), w.target(3)].into();
-    w.run_ok(NodeStep::Forget { id: gone.clone(), on: others() }).await;
-    w.wait_until("the dead node is forgotten", |n| n.iter().all(|n| !n.peers.contains_key(&gone))).await;
-    w.run_ok(NodeStep::Forget { id: gone.clone(), on: others() }).await;
-    w.assert_stale(NodeStep::EnableReplication { on: w.target(0) }, "could not be queried").await;
-    let outcome = w.executor.run(&NodeStep::Forget { id: gone, on: [w.target(0), w.target(1)].into() }).await;
+    assert_eq!(cluster.executor.check_removable(cluster.servers[0].ip, DeletionPrecondition::NotRunning).await, Ok(()));
+    let dead_id = cluster.ids[0].clone();
+    let others = || [cluster.target(1), cluster.target(2), cluster.target(3)].into();
+    cluster.run_ok(NodeStep::Forget { id: dead_id.clone(), on: others() }).await;
+    cluster.wait_until("the dead node is forgotten", |n| n.iter().all(|n| !n.peers.contains_key(&dead_id))).await;
+    cluster.run_ok(NodeStep::Forget { id: dead_id.clone(), on: others() }).await;
+    cluster.assert_stale(NodeStep::EnableReplication { on: cluster.target(0) }, "could not be queried").await;
+    let outcome = cluster.executor.run(&NodeStep::Forget { id: dead_id, on: [cluster.target(0), cluster.target(1)].into() }).await;
     assert!(matches!(&outcome, Outcome::Failed(why) if why.contains("pod-0")), "{outcome:?}");
-    let nodes = w.wait_until("three nodes respond", |n| n.len() == 3).await;
+    let nodes = cluster.wait_until("three nodes respond", |n| n.len() == 3).await;
     assert_eq!(nodes.iter().map(|n| n.keys).max(), Some(10));
 }

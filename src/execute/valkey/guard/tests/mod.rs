@@ -37,12 +37,12 @@ fn assigns_unowned_slots_to_empty_primaries() {
 
 #[test]
 fn initial_epoch_requires_no_peers() {
-    for line in VERSIONS {
-        assert_eq!(check_set_epoch(&recorded_facts(line, "nodes-alone", 0), 4), Ok(Some(4)));
+    for version in VERSIONS {
+        assert_eq!(check_set_epoch(&recorded_facts(version, "nodes-alone", 0), 4), Ok(Some(4)));
         // Node 1 has epoch 1 already.
-        assert_eq!(check_set_epoch(&recorded_facts(line, "nodes-formed", 0), 1), Ok(None));
+        assert_eq!(check_set_epoch(&recorded_facts(version, "nodes-formed", 0), 1), Ok(None));
         assert_eq!(
-            check_set_epoch(&recorded_facts(line, "nodes-formed", 0), 4),
+            check_set_epoch(&recorded_facts(version, "nodes-formed", 0), 4),
             Err("it already has epoch 1".to_owned())
         );
     }
@@ -55,8 +55,8 @@ fn initial_epoch_requires_no_peers() {
 #[test]
 fn possibly_replaced_primary_cannot_bump_epoch() {
     assert_eq!(check_bump_epoch(&facts(5, &["a1 master 0-9", "b2 slave:a", "c3 master !"])), Ok(()));
-    let partitioned = check_bump_epoch(&facts(5, &["a1 master 0-9", "b2 slave:a !"])).unwrap_err();
-    assert!(partitioned.starts_with("it cannot reach its replica"), "{partitioned}");
+    let error = check_bump_epoch(&facts(5, &["a1 master 0-9", "b2 slave:a !"])).unwrap_err();
+    assert!(error.starts_with("it cannot reach its replica"), "{error}");
     assert_eq!(
         check_bump_epoch(&facts(5, &["a1 slave:b", "b2 master 0-9"])),
         Err("it owns no slots".to_owned())
@@ -82,8 +82,8 @@ fn meet_accepts_new_nodes_and_shared_peers() {
     assert_eq!(check_meet(&fresh, &established, &no_ips()), Ok(Some(())));
     // A node is not new if it holds keys or claims another node's slots.
     assert!(check_meet(&established, &facts(1, &["c3 master"]), &no_ips()).is_err());
-    let claims = check_meet(&established, &facts(0, &["c3 master 5-12"]), &no_ips()).unwrap_err();
-    assert_eq!(claims, "slots 5-12 would have two owners");
+    let conflict = check_meet(&established, &facts(0, &["c3 master 5-12"]), &no_ips()).unwrap_err();
+    assert_eq!(conflict, "slots 5-12 would have two owners");
     assert_eq!(
         check_meet(&facts(0, &["a1 master 0-9"]), &facts(0, &["c3 master 10-19"]), &no_ips()),
         Ok(Some(()))
@@ -148,19 +148,19 @@ fn replicate_never_discards_slot_data() {
 
 #[test]
 fn forgets_slot_owner_only_in_empty_cluster() {
-    let lost = facts(5, &["a1 master 0-4", "b2 master,fail 5-9"]);
+    let with_failed_owner = facts(5, &["a1 master 0-4", "b2 master,fail 5-9"]);
     assert_eq!(
-        check_forget(&lost, &id('b'), false),
+        check_forget(&with_failed_owner, &id('b'), false),
         Err("it lists that node as the owner of slots 5-9".to_owned())
     );
-    assert_eq!(check_forget(&lost, &id('b'), true), Ok(Some(())));
-    assert_eq!(check_forget(&lost, &id('c'), false), Ok(None));
+    assert_eq!(check_forget(&with_failed_owner, &id('b'), true), Ok(Some(())));
+    assert_eq!(check_forget(&with_failed_owner, &id('c'), false), Ok(None));
     assert_eq!(check_forget(&facts(5, &["a1 master", "b2 master,fail"]), &id('b'), false), Ok(Some(())));
-    let follower = facts(5, &["a1 slave:b", "b2 master,fail"]);
-    assert_eq!(check_forget(&follower, &id('b'), true), Err("it still replicates from that node".to_owned()));
-    assert!(check_forget(&follower, &id('a'), true).is_err());
-    for line in VERSIONS {
-        let view = recorded_facts(line, "nodes-failed-replica", 5);
+    let replica = facts(5, &["a1 slave:b", "b2 master,fail"]);
+    assert_eq!(check_forget(&replica, &id('b'), true), Err("it still replicates from that node".to_owned()));
+    assert!(check_forget(&replica, &id('a'), true).is_err());
+    for version in VERSIONS {
+        let view = recorded_facts(version, "nodes-failed-replica", 5);
         let dead = view.others.iter().find(|n| n.has_flag(Flag::Failed)).unwrap().id.clone();
         assert_eq!(check_forget(&view, &dead, false), Ok(Some(())));
     }
@@ -168,10 +168,10 @@ fn forgets_slot_owner_only_in_empty_cluster() {
 
 #[test]
 fn removal_requires_another_copy() {
-    for line in VERSIONS {
-        assert_eq!(check_unused(&recorded_facts(line, "nodes-alone", 0)), Ok(()));
-        assert!(check_unused(&recorded_facts(line, "nodes-alone", 1)).is_err());
-        let error = check_unused(&recorded_facts(line, "nodes-formed", 32)).unwrap_err();
+    for version in VERSIONS {
+        assert_eq!(check_unused(&recorded_facts(version, "nodes-alone", 0)), Ok(()));
+        assert!(check_unused(&recorded_facts(version, "nodes-alone", 1)).is_err());
+        let error = check_unused(&recorded_facts(version, "nodes-formed", 32)).unwrap_err();
         assert_eq!(error, "its node is in use: it knows 5 other nodes, owns 5461 slots and holds 32 keys");
     }
     let leaving = facts(5, &["a1 slave,nofailover:b", "b2 master 0-9"]);

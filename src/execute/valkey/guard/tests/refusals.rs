@@ -9,8 +9,8 @@ use crate::model::{ReplicationLink, Revision, Shard};
 
 #[track_caller]
 fn assert_rejected<T: Debug>(outcome: Result<T, String>, expected_message: &str) {
-    let why = outcome.expect_err(expected_message);
-    assert!(why.contains(expected_message), "expected {expected_message:?} in {why:?}");
+    let message = outcome.expect_err(expected_message);
+    assert!(message.contains(expected_message), "expected {expected_message:?} in {message:?}");
 }
 
 fn source() -> NodeFacts {
@@ -37,9 +37,9 @@ fn migration_requires_mutually_known_primaries() {
         check_migrate_by_key(&source(), &target(), &slots("8-9 20")),
         "it no longer owns slots 20",
     );
-    for seen in ["b2 slave:a", "b2 master,fail"] {
+    for peer_line in ["b2 slave:a", "b2 master,fail"] {
         assert_rejected(
-            check(&facts(5, &["a1 master 0-9", seen]), &target()),
+            check(&facts(5, &["a1 master 0-9", peer_line]), &target()),
             "it does not see its target as a running primary",
         );
     }
@@ -53,7 +53,7 @@ fn migration_requires_mutually_known_primaries() {
 
 #[test]
 fn migration_target_must_know_slot_owner() {
-    let check = |listed| check_migrate_by_key(&source(), &facts(0, &["b2 master", listed]), &slots("0-4"));
+    let check = |peer_line| check_migrate_by_key(&source(), &facts(0, &["b2 master", peer_line]), &slots("0-4"));
     assert_rejected(check("a1 master"), "its target does not list an owner for slots 0-4 yet");
     assert_rejected(check("a1 master 0-2"), "its target does not list an owner for slots 3-4 yet");
     assert_eq!(check("a1 master 0-9"), Ok(Some(slots("0-4"))));
@@ -143,10 +143,10 @@ fn detects_unobserved_pods() {
         let (name, uid) = (PodName::new("p"), PodUid::new(uid));
         Pod::new(name, uid, (Shard(0), 0), Revision::new("r"))
     };
-    let seen = BTreeMap::from([(PodName::new("p"), pod("1"))]);
+    let observed_pods = BTreeMap::from([(PodName::new("p"), pod("1"))]);
     let check =
-        |name: &str, uid: &str| check_all_pods_seen(&seen, [(&PodName::new(name), &PodUid::new(uid))]);
-    assert_eq!((check("p", "1"), check_all_pods_seen(&seen, [])), (Ok(()), Ok(())));
+        |name: &str, uid: &str| check_all_pods_seen(&observed_pods, [(&PodName::new(name), &PodUid::new(uid))]);
+    assert_eq!((check("p", "1"), check_all_pods_seen(&observed_pods, [])), (Ok(()), Ok(())));
     assert_rejected(check("p", "2"), "p has not been observed yet");
     assert_rejected(check("q", "1"), "q has not been observed yet");
 }
@@ -193,10 +193,10 @@ fn never_removes_primary_or_last_copy() {
         "has become a primary",
     );
     assert_rejected(check_replica(&facts(5, &["a1 slave:b"])), "does not know its primary");
-    let mut lost = facts(5, &["a1 slave:b", "b2 master 0-9"]);
-    assert_eq!(check_replica(&lost), Ok((id('b'), ip(2))));
-    lost.others[0].ip = None;
-    assert_rejected(check_replica(&lost), "has lost the address of its primary");
+    let mut replica = facts(5, &["a1 slave:b", "b2 master 0-9"]);
+    assert_eq!(check_replica(&replica), Ok((id('b'), ip(2))));
+    replica.others[0].ip = None;
+    assert_rejected(check_replica(&replica), "has lost the address of its primary");
     assert_rejected(
         check_holds_data(&facts(5, &["c2 master 0-9"]), &id('b')),
         "a different node responds at the address of its primary",
@@ -224,11 +224,11 @@ fn hand_over_requires_matching_views() {
         check_hand_over(&facts(5, &["b2 slave,nofailover:a", "a1 master 0-9"]), &primary()),
         "it is retired",
     );
-    for seen in
+    for peer_line in
         ["a1 master 0-9 !", "a1 master,fail 0-9", "a1 master,fail? 0-9", "a1 handshake", "c3 master 0-9"]
     {
         assert_rejected(
-            check_hand_over(&facts(5, &["b2 slave:a", seen]), &primary()),
+            check_hand_over(&facts(5, &["b2 slave:a", peer_line]), &primary()),
             "has lost contact with its primary on the cluster bus",
         );
     }
@@ -249,7 +249,7 @@ fn hand_over_requires_matching_views() {
 #[test]
 fn hand_over_requires_responsive_bus() {
     // Pings to the nodes in `late` have been unanswered for 500 ms.
-    let seen = |view: &[&str], late: &[char]| {
+    let with_late_pings = |view: &[&str], late: &[char]| {
         let mut facts = facts(5, view);
         facts.now_ms = 10_000;
         for line in &mut facts.others {
@@ -258,9 +258,9 @@ fn hand_over_requires_responsive_bus() {
         facts
     };
     let replica =
-        |late: &[char]| seen(&["b2 slave:a", "a1 master 0-9", "c3 master 10", "d4 master 11"], late);
+        |late: &[char]| with_late_pings(&["b2 slave:a", "a1 master 0-9", "c3 master 10", "d4 master 11"], late);
     let primary =
-        |late: &[char]| seen(&["a1 master 0-9", "b2 slave:a", "c3 master 10", "d4 master 11"], late);
+        |late: &[char]| with_late_pings(&["a1 master 0-9", "b2 slave:a", "c3 master 10", "d4 master 11"], late);
     assert_eq!(check_hand_over(&replica(&[]), &primary(&[])), Ok(()));
     assert_eq!(check_hand_over(&replica(&['c']), &primary(&['c', 'd'])), Ok(()));
     assert_rejected(

@@ -17,40 +17,40 @@ const KEYS: u64 = 1200;
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn interrupt_ends_replica_wait_on_real_servers() {
     for program in server_binaries() {
-        let (mut w, _) = TestCluster::formed(&program, &[]).await;
-        let source = FredConnector.connect(w.servers[0].addr(), &ConnectOptions::default()).await.unwrap();
+        let (mut cluster, _) = TestCluster::formed(&program, &[]).await;
+        let source = FredConnector.connect(cluster.servers[0].addr(), &ConnectOptions::default()).await.unwrap();
         let names: Vec<String> = (0..KEYS).map(|n| format!("{{b}}{n}")).collect();
         let writes: Vec<Vec<&str>> = names.iter().map(|name| vec!["SET", name, "x"]).collect();
         assert!(source.call_many(&writes).await.iter().all(Result::is_ok));
         let slots: Slots = SLOTS.parse().unwrap();
-        let step = NodeStep::MigrateSlotsByKey { on: w.target(0), to: w.target(1), slots: slots.clone() };
-        let is_lost = Arc::new(AtomicBool::new(false));
-        let seen = Arc::clone(&is_lost);
-        w.executor.interrupt = Arc::new(move || seen.load(Ordering::Relaxed));
+        let step = NodeStep::MigrateSlotsByKey { on: cluster.target(0), to: cluster.target(1), slots: slots.clone() };
+        let is_replica_lost = Arc::new(AtomicBool::new(false));
+        let interrupt_flag = Arc::clone(&is_replica_lost);
+        cluster.executor.interrupt = Arc::new(move || interrupt_flag.load(Ordering::Relaxed));
 
         // The source waits for its replica before it opens a slot. Without the interrupt, the step
         // would fail when that wait times out.
-        w.servers[2].signal("STOP");
+        cluster.servers[2].signal("STOP");
         let lose_replica = async {
             while !source.call(&["CLIENT", "LIST"]).await.unwrap().text().unwrap().contains(" flags=b ") {}
-            is_lost.store(true, Ordering::Relaxed);
+            is_replica_lost.store(true, Ordering::Relaxed);
         };
         let outcome = tokio::select! {
-            outcome = w.executor.run(&step) => outcome,
+            outcome = cluster.executor.run(&step) => outcome,
             () = async { lose_replica.await; std::future::pending::<()>().await } => unreachable!(),
         };
-        w.servers[2].signal("CONT");
+        cluster.servers[2].signal("CONT");
         // On a slow machine, the step's time budget may run out before it opens a slot.
-        let was_waiting = is_lost.swap(false, Ordering::Relaxed);
+        let was_waiting = is_replica_lost.swap(false, Ordering::Relaxed);
         let was_interrupted = matches!(&outcome, Outcome::Stale(why) if why.contains("was lost"));
         assert!(was_interrupted || !was_waiting, "{outcome:?}");
 
         for _ in 0..100 {
-            if !slots.is_subset(w.wait_until("all nodes respond", |n| n.len() == 4).await[1].slots()) {
-                w.executor.run(&step).await;
+            if !slots.is_subset(cluster.wait_until("all nodes respond", |n| n.len() == 4).await[1].slots()) {
+                cluster.executor.run(&step).await;
             }
         }
-        w.wait_until("slots and keys have moved", |n| {
+        cluster.wait_until("slots and keys have moved", |n| {
             n.len() == 4
                 && slots.is_subset(n[1].slots())
                 && n.iter().map(|node| node.keys).eq([0, KEYS, 0, KEYS])

@@ -26,14 +26,14 @@ const ELEMENT_BYTES: usize = 64 << 10;
 /// Time to live of the key that expires.
 const TTL_MS: i64 = 600_000;
 
-struct Sizes {
+struct DatasetSize {
     list: usize,
     keys: usize,
 }
 
-fn sizes() -> Sizes {
+fn sizes() -> DatasetSize {
     let full = std::env::var("KINDS").is_ok_and(|kinds| kinds == "full");
-    if full { Sizes { list: 256 << 20, keys: 1_000_000 } } else { Sizes { list: 16 << 20, keys: 20_000 } }
+    if full { DatasetSize { list: 256 << 20, keys: 1_000_000 } } else { DatasetSize { list: 16 << 20, keys: 20_000 } }
 }
 
 /// A minimal RESP client without timeouts.
@@ -46,9 +46,9 @@ impl RawClient {
 
     async fn send(&mut self, argv: &[&[u8]]) {
         let mut out = format!("*{}\r\n", argv.len()).into_bytes();
-        for word in argv {
-            out.extend(format!("${}\r\n", word.len()).into_bytes());
-            out.extend_from_slice(word);
+        for arg in argv {
+            out.extend(format!("${}\r\n", arg.len()).into_bytes());
+            out.extend_from_slice(arg);
             out.extend(b"\r\n");
         }
         self.0.get_mut().write_all(&out).await.unwrap();
@@ -78,8 +78,8 @@ impl RawClient {
         parts.join(" ")
     }
 
-    async fn call(&mut self, words: &[&str]) -> String {
-        self.send(&words.iter().map(|w| w.as_bytes()).collect::<Vec<_>>()).await;
+    async fn call(&mut self, args: &[&str]) -> String {
+        self.send(&args.iter().map(|arg| arg.as_bytes()).collect::<Vec<_>>()).await;
         self.next().await
     }
 }
@@ -114,7 +114,7 @@ impl Application {
                 self.connection(to).await.call(&["ASKING"]).await;
                 match self.first_error(to, &[*single_command]).await {
                     None => return,
-                    Some(why) => error = why,
+                    Some(retry_error) => error = retry_error,
                 }
             }
             self.node_addr = redirection(&error, "-MOVED").unwrap_or(self.node_addr);
@@ -138,33 +138,33 @@ impl Application {
 
 /// Returns the address in a redirection of this kind.
 fn redirection(error: &str, kind: &str) -> Option<SocketAddr> {
-    let mut words = error.split_whitespace();
-    (words.next() == Some(kind)).then(|| words.nth(1).unwrap().parse().unwrap())
+    let mut fields = error.split_whitespace();
+    (fields.next() == Some(kind)).then(|| fields.nth(1).unwrap().parse().unwrap())
 }
 
 /// The number of executions, the error codes seen, and the maximum latency.
 type WorkloadStats = (u64, BTreeSet<String>, Duration);
 
 /// Repeats the commands until `stop` is set.
-fn repeat(
+fn spawn_workload(
     node_addr: SocketAddr,
     stop: &Arc<AtomicBool>,
     commands: &'static [&'static [&'static str]],
 ) -> JoinHandle<WorkloadStats> {
     let stop = Arc::clone(stop);
     tokio::spawn(async move {
-        let (mut app, mut count, mut longest) = (Application::new(node_addr), 0, Duration::ZERO);
+        let (mut app, mut count, mut max_latency) = (Application::new(node_addr), 0, Duration::ZERO);
         while !stop.load(Ordering::Relaxed) {
             let began = Instant::now();
             app.run_ok(commands).await;
-            longest = longest.max(began.elapsed());
+            max_latency = max_latency.max(began.elapsed());
             count += 1;
         }
-        (count, app.errors, longest)
+        (count, app.errors, max_latency)
     })
 }
 
-const COUNT: &[&[&str]] = &[&["INCR", "{b}count"]];
+const INCR: &[&[&str]] = &[&["INCR", "{b}count"]];
 const SCRIPT: &[&[&str]] = &[&[
     "EVAL",
     "redis.call('INCR', KEYS[1]) return redis.call('INCR', KEYS[2])",
@@ -182,51 +182,51 @@ const COUNTERS: [&str; 5] = ["{b}count", "{b}script1", "{b}script2", "{b}multi1"
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn migrates_mixed_workload_on_real_servers() {
     for program in server_binaries() {
-        let (w, version) = TestCluster::formed(&program, &[]).await;
+        let (cluster, version) = TestCluster::formed(&program, &[]).await;
         let (sizes, is_atomic) = (sizes(), version >= SLOT_MIGRATION_SINCE);
         eprintln!("{version}: {} MB in a list, {} keys", sizes.list >> 20, sizes.keys);
-        check_clients(&w, &sizes, is_atomic).await;
+        check_clients(&cluster, &sizes, is_atomic).await;
     }
 }
 
-async fn check_clients(w: &TestCluster, sizes: &Sizes, is_atomic: bool) {
-    let (source, target) = (w.servers[0].addr(), w.servers[1].addr());
-    write(source, sizes).await;
+async fn check_clients(cluster: &TestCluster, sizes: &DatasetSize, is_atomic: bool) {
+    let (source, target) = (cluster.servers[0].addr(), cluster.servers[1].addr());
+    write_dataset(source, sizes).await;
     let stop = Arc::new(AtomicBool::new(false));
-    let applications = [COUNT, SCRIPT, MULTI].map(|commands| repeat(source, &stop, commands));
+    let applications = [INCR, SCRIPT, MULTI].map(|commands| spawn_workload(source, &stop, commands));
     let mut blocked = RawClient::open(source).await;
     blocked.send(&[b"BLPOP", b"{b}nothing", b"0"]).await;
-    let mut sharded = RawClient::open(source).await;
-    assert_eq!(sharded.call(&["SSUBSCRIBE", "{b}news"]).await, "ssubscribe {b}news 1");
-    let received = listen(target, Arc::clone(&stop)).await;
-    let published = publish(source, Arc::clone(&stop));
+    let mut shard_subscriber = RawClient::open(source).await;
+    assert_eq!(shard_subscriber.call(&["SSUBSCRIBE", "{b}news"]).await, "ssubscribe {b}news 1");
+    let received = spawn_subscriber(target, Arc::clone(&stop)).await;
+    let published = spawn_publisher(source, Arc::clone(&stop));
     let began = Instant::now();
-    let mut expired = RawClient::open(source).await;
-    assert_eq!(expired.call(&["SET", "{b}ttl", "x", "PX", &TTL_MS.to_string()]).await, "OK");
+    let mut ttl_client = RawClient::open(source).await;
+    assert_eq!(ttl_client.call(&["SET", "{b}ttl", "x", "PX", &TTL_MS.to_string()]).await, "OK");
 
-    move_all(w, sizes, is_atomic).await;
+    migrate_slot(cluster, sizes, is_atomic).await;
     eprintln!("  moved in {:?}", began.elapsed());
     // Both clients are notified when the slot changes owner, and no earlier.
-    let moved = format!("-MOVED {SLOT} {target}");
-    assert_eq!(with_timeout("the blocked client to be woken", blocked.next()).await, moved);
-    assert_eq!(with_timeout("the subscriber to be notified", sharded.next()).await, "sunsubscribe {b}news 0");
+    let moved_error = format!("-MOVED {SLOT} {target}");
+    assert_eq!(with_timeout("the blocked client to be woken", blocked.next()).await, moved_error);
+    assert_eq!(with_timeout("the subscriber to be notified", shard_subscriber.next()).await, "sunsubscribe {b}news 0");
     stop.store(true, Ordering::Relaxed);
     let (published, received) = (published.await.unwrap(), received.await.unwrap());
     assert_eq!(received, published, "every published message must be received");
 
     let mut node = RawClient::open(target).await;
-    let remaining: i64 = node.call(&["PTTL", "{b}ttl"]).await.parse().unwrap();
+    let remaining_ttl: i64 = node.call(&["PTTL", "{b}ttl"]).await.parse().unwrap();
     let max_ttl = TTL_MS - i64::try_from(began.elapsed().as_millis()).unwrap() + 100;
     assert!(
-        (TTL_MS / 2..=max_ttl).contains(&remaining),
-        "the {TTL_MS} ms TTL is at {remaining} ms after {:?}",
+        (TTL_MS / 2..=max_ttl).contains(&remaining_ttl),
+        "the {TTL_MS} ms TTL is at {remaining_ttl} ms after {:?}",
         began.elapsed()
     );
     assert_eq!(node.call(&["LLEN", "{b}list"]).await, (sizes.list / ELEMENT_BYTES).to_string());
-    let counted = [&COUNTERS[..1], &COUNTERS[1..3], &COUNTERS[3..]];
-    for ((application, keys), what) in applications.into_iter().zip(counted).zip(["INCR", "EVAL", "MULTI"]) {
-        let (count, errors, longest) = application.await.unwrap();
-        eprintln!("  {what}: {count} runs, max latency {longest:?}, errors {errors:?}");
+    let counters_by_app = [&COUNTERS[..1], &COUNTERS[1..3], &COUNTERS[3..]];
+    for ((application, keys), workload) in applications.into_iter().zip(counters_by_app).zip(["INCR", "EVAL", "MULTI"]) {
+        let (count, errors, max_latency) = application.await.unwrap();
+        eprintln!("  {workload}: {count} runs, max latency {max_latency:?}, errors {errors:?}");
         assert!(count > 0);
         for key in keys {
             assert_eq!(
@@ -238,8 +238,8 @@ async fn check_clients(w: &TestCluster, sizes: &Sizes, is_atomic: bool) {
         let allowed_errors =
             if is_atomic { &["MOVED", "EXECABORT"][..] } else { &["MOVED", "ASK", "TRYAGAIN", "EXECABORT"] };
         assert!(
-            errors.iter().all(|word| allowed_errors.contains(&word.as_str())),
-            "{what} received {errors:?}"
+            errors.iter().all(|code| allowed_errors.contains(&code.as_str())),
+            "{workload} received {errors:?}"
         );
     }
     let total_keys = sizes.keys + COUNTERS.len() + 2;
@@ -254,17 +254,17 @@ async fn with_timeout<T>(what: &str, work: impl Future<Output = T>) -> T {
 }
 
 /// Writes an incompressible list and many small keys.
-async fn write(node_addr: SocketAddr, sizes: &Sizes) {
+async fn write_dataset(node_addr: SocketAddr, sizes: &DatasetSize) {
     let mut node = RawClient::open(node_addr).await;
     let mut random: u64 = 88_172_645_463_325_252;
     for _ in 0..sizes.list / ELEMENT_BYTES {
-        let words = (0..ELEMENT_BYTES / 8).flat_map(|_| {
+        let random_bytes = (0..ELEMENT_BYTES / 8).flat_map(|_| {
             random ^= random << 13;
             random ^= random >> 7;
             random ^= random << 17;
             random.to_le_bytes()
         });
-        let element: Vec<u8> = words.collect();
+        let element: Vec<u8> = random_bytes.collect();
         node.send(&[b"RPUSH", b"{b}list", &element]).await;
         node.next().await;
     }
@@ -277,7 +277,7 @@ async fn write(node_addr: SocketAddr, sizes: &Sizes) {
 }
 
 /// Subscribes on one server and counts messages until it receives `last`.
-async fn listen(node_addr: SocketAddr, stop: Arc<AtomicBool>) -> JoinHandle<u64> {
+async fn spawn_subscriber(node_addr: SocketAddr, stop: Arc<AtomicBool>) -> JoinHandle<u64> {
     let mut node = RawClient::open(node_addr).await;
     assert_eq!(node.call(&["SUBSCRIBE", "news"]).await, "subscribe news 1");
     tokio::spawn(async move {
@@ -294,7 +294,7 @@ async fn listen(node_addr: SocketAddr, stop: Arc<AtomicBool>) -> JoinHandle<u64>
 }
 
 /// Publishes on another server until `stop` is set, and returns the number of messages.
-fn publish(node_addr: SocketAddr, stop: Arc<AtomicBool>) -> JoinHandle<u64> {
+fn spawn_publisher(node_addr: SocketAddr, stop: Arc<AtomicBool>) -> JoinHandle<u64> {
     tokio::spawn(async move {
         let (mut node, mut count) = (RawClient::open(node_addr).await, 0);
         while !stop.load(Ordering::Relaxed) {
@@ -307,30 +307,30 @@ fn publish(node_addr: SocketAddr, stop: Arc<AtomicBool>) -> JoinHandle<u64> {
     })
 }
 
-async fn set_node_timeout(w: &TestCluster, node_timeout: Duration) {
+async fn set_node_timeout(cluster: &TestCluster, node_timeout: Duration) {
     let ms = node_timeout.as_millis().to_string();
     let settings = BTreeMap::from([("cluster-node-timeout".to_owned(), ms)]);
     for i in 0..4 {
-        w.run_ok(NodeStep::Configure { on: w.target(i), settings: settings.clone(), only_empty: false })
+        cluster.run_ok(NodeStep::Configure { on: cluster.target(i), settings: settings.clone(), only_empty: false })
             .await;
     }
 }
 
-async fn move_all(w: &TestCluster, sizes: &Sizes, is_atomic: bool) {
-    let (on, to, slots): (_, _, Slots) = (w.target(0), w.target(1), SLOT.parse().unwrap());
+async fn migrate_slot(cluster: &TestCluster, sizes: &DatasetSize, is_atomic: bool) {
+    let (on, to, slots): (_, _, Slots) = (cluster.target(0), cluster.target(1), SLOT.parse().unwrap());
     if is_atomic {
         // When the migration ends, the source deletes the slot's keys synchronously (6 s for a million
         // keys on a machine with eightfold overload). If nodes suspect each other during that time,
         // they reply `CLUSTERDOWN` to clients.
         if sizes.keys > 100_000 {
-            set_node_timeout(w, Duration::from_secs(30)).await;
+            set_node_timeout(cluster, Duration::from_secs(30)).await;
         }
-        w.run_ok(NodeStep::MigrateSlots { on, to, slots }).await;
-        let ended = |n: &[NodeReport]| {
+        cluster.run_ok(NodeStep::MigrateSlots { on, to, slots }).await;
+        let has_migration_ended = |n: &[NodeReport]| {
             !n[0].slot_migrations.is_empty()
-                && n[0].slot_migrations.iter().all(|j| j.state != MigrationState::Running)
+                && n[0].slot_migrations.iter().all(|migration| migration.state != MigrationState::Running)
         };
-        let nodes = w.wait_until("the migration has ended", |n| n.len() == 4 && ended(n)).await;
+        let nodes = cluster.wait_until("the migration has ended", |n| n.len() == 4 && has_migration_ended(n)).await;
         assert_eq!(nodes[0].slot_migrations[0].state, MigrationState::Done, "{:?}", nodes[0].slot_migrations);
         return;
     }
@@ -338,24 +338,24 @@ async fn move_all(w: &TestCluster, sizes: &Sizes, is_atomic: bool) {
     // A key that would block its nodes for longer than `cluster-node-timeout` is not moved, and the
     // error names it.
     let blocking_time = Duration::from_millis(sizes.list as u64 * 1000 / BYTES_PER_SECOND);
-    set_node_timeout(w, blocking_time / 2).await;
-    let refused = async {
+    set_node_timeout(cluster, blocking_time / 2).await;
+    let until_failure = async {
         loop {
-            if let Outcome::Failed(why) = w.executor.run(&step).await {
+            if let Outcome::Failed(why) = cluster.executor.run(&step).await {
                 return why;
             }
         }
     };
-    let why = tokio::time::timeout(Duration::from_mins(5), refused)
+    let why = tokio::time::timeout(Duration::from_mins(5), until_failure)
         .await
         .expect("the large list should be rejected");
     assert!(why.contains(r#"the key "{b}list" is"#) && why.contains("cluster-node-timeout"), "{why}");
-    set_node_timeout(w, (blocking_time * 4).max(Duration::from_secs(2))).await;
+    set_node_timeout(cluster, (blocking_time * 4).max(Duration::from_secs(2))).await;
     // With the short timeout, nodes may have suspected each other, and then reply `CLUSTERDOWN`.
-    w.wait_until("the cluster state is ok", |n| n.iter().all(|n| n.state_ok)).await;
+    cluster.wait_until("the cluster state is ok", |n| n.iter().all(|n| n.state_ok)).await;
     for _ in 0..3000 {
-        w.run_ok(step.clone()).await;
-        if w.wait_until("all nodes respond", |n| n.len() == 4).await[0].slots().and(&slots).is_empty() {
+        cluster.run_ok(step.clone()).await;
+        if cluster.wait_until("all nodes respond", |n| n.len() == 4).await[0].slots().and(&slots).is_empty() {
             return;
         }
     }

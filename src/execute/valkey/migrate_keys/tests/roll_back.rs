@@ -19,9 +19,9 @@ const MOVED_KEYS: u64 = 8000;
 struct Client([Box<dyn Connection>; 2]);
 
 impl Client {
-    async fn connect(w: &TestCluster) -> Self {
+    async fn connect(cluster: &TestCluster) -> Self {
         let access = ConnectOptions::default();
-        let connect = async |i: usize| FredConnector.connect(w.servers[i].addr(), &access).await.unwrap();
+        let connect = async |i: usize| FredConnector.connect(cluster.servers[i].addr(), &access).await.unwrap();
         Self([connect(0).await, connect(1).await])
     }
 
@@ -41,12 +41,12 @@ impl Client {
 
     /// Retries a rejected command. Reconnects after `CLUSTERDOWN`, because the client library closes
     /// the connection.
-    async fn call_with_retry(&mut self, w: &TestCluster, command: &[&str]) -> Reply {
+    async fn call_with_retry(&mut self, cluster: &TestCluster, command: &[&str]) -> Reply {
         loop {
             match self.try_call(command).await {
                 Err(ValkeyError::Server(text)) if text.starts_with("MOVED") => {}
                 Err(error) if error.is_connection_error() || error.to_string().contains("CLUSTERDOWN") => {
-                    *self = Self::connect(w).await;
+                    *self = Self::connect(cluster).await;
                 }
                 reply => return reply.unwrap(),
             }
@@ -56,23 +56,23 @@ impl Client {
 
 /// Opens the slot with one key on the source and many 201-byte keys on the target.
 async fn half_migrated(program: &str) -> (TestCluster, Client) {
-    let (w, _) = TestCluster::formed(program, &[]).await;
-    let client = Client::connect(&w).await;
+    let (cluster, _) = TestCluster::formed(program, &[]).await;
+    let client = Client::connect(&cluster).await;
     client.call(&["SET", "{b}stays", "x"]).await;
-    commands::set_slots(client.0[1].as_ref(), &[SLOT], SlotState::Importing(&w.ids[0])).await.unwrap();
-    commands::set_slots(client.0[0].as_ref(), &[SLOT], SlotState::Migrating(&w.ids[1])).await.unwrap();
+    commands::set_slots(client.0[1].as_ref(), &[SLOT], SlotState::Importing(&cluster.ids[0])).await.unwrap();
+    commands::set_slots(client.0[0].as_ref(), &[SLOT], SlotState::Migrating(&cluster.ids[1])).await.unwrap();
     let keys: Vec<String> = (0..MOVED_KEYS).map(|key| format!("{{b}}{key}")).collect();
     for chunk in keys.chunks(1000) {
         let writes = chunk.iter().flat_map(|key| [vec!["ASKING"], vec!["SETRANGE", key, "200", "x"]]);
         client.0[1].call_many(&writes.collect::<Vec<_>>()).await.pop().unwrap().unwrap();
     }
-    (w, client)
+    (cluster, client)
 }
 
-fn roll_back(w: &TestCluster, max_bytes: u64) -> NodeStep {
+fn roll_back(cluster: &TestCluster, max_bytes: u64) -> NodeStep {
     NodeStep::RollBackSlots {
-        on: w.target(0),
-        to: w.target(1),
+        on: cluster.target(0),
+        to: cluster.target(1),
         slots: [SLOT].into_iter().collect(),
         max_bytes,
     }
@@ -80,17 +80,17 @@ fn roll_back(w: &TestCluster, max_bytes: u64) -> NodeStep {
 
 /// Increments a counter, creates keys and reads keys until `stop` is set. Returns the number of
 /// rounds.
-async fn use_keys(w: &TestCluster, name: usize, stop: &AtomicBool) -> u64 {
-    let (mut client, mut rounds) = (Client::connect(w).await, 0);
+async fn run_workload(cluster: &TestCluster, client_id: usize, stop: &AtomicBool) -> u64 {
+    let (mut client, mut rounds) = (Client::connect(cluster).await, 0);
     while !stop.load(Relaxed) {
         rounds += 1;
         assert_eq!(
-            client.call_with_retry(w, &["INCR", &format!("{{b}}count{name}")]).await.int().unwrap(),
+            client.call_with_retry(cluster, &["INCR", &format!("{{b}}count{client_id}")]).await.int().unwrap(),
             rounds
         );
-        client.call_with_retry(w, &["SET", &format!("{{b}}new{name}-{rounds}"), "x"]).await;
+        client.call_with_retry(cluster, &["SET", &format!("{{b}}new{client_id}-{rounds}"), "x"]).await;
         assert_eq!(
-            client.call_with_retry(w, &["STRLEN", &format!("{{b}}{}", rounds % 3000)]).await.int().unwrap(),
+            client.call_with_retry(cluster, &["STRLEN", &format!("{{b}}{}", rounds % 3000)]).await.int().unwrap(),
             201
         );
     }
@@ -99,10 +99,10 @@ async fn use_keys(w: &TestCluster, name: usize, stop: &AtomicBool) -> u64 {
 
 /// Rolls the slot back. The rollback uses optimistic locking, so on a busy machine a write can abort it.
 /// The planner then repeats the step, which must succeed.
-async fn roll_back_under_load(w: &TestCluster) {
-    let step = roll_back(w, 64 << 20);
-    match w.executor.run(&step).await {
-        Outcome::Failed(why) if why.contains("changed while being read") => w.run_ok(step).await,
+async fn roll_back_under_load(cluster: &TestCluster) {
+    let step = roll_back(cluster, 64 << 20);
+    match cluster.executor.run(&step).await {
+        Outcome::Failed(why) if why.contains("changed while being read") => cluster.run_ok(step).await,
         outcome => assert_eq!(outcome, Outcome::Done),
     }
 }
@@ -111,22 +111,22 @@ async fn roll_back_under_load(w: &TestCluster) {
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn rolls_back_busy_slot_on_real_servers() {
     for program in server_binaries() {
-        let (w, client) = half_migrated(&program).await;
+        let (cluster, client) = half_migrated(&program).await;
         client.call(&["SET", "{b}expires", "x", "PXAT", "99999999999999"]).await;
         // An interrupted `MIGRATE` leaves a key on both nodes.
         client.0[1].call_many(&[vec!["ASKING"], vec!["SET", "{b}stays", "outdated"]]).await;
         let stop = AtomicBool::new(false);
         let operator = async {
-            w.wait_until("clients write", |n| n[1].keys > MOVED_KEYS + 100).await;
-            roll_back_under_load(&w).await;
-            let returned = w.wait_until("the slot is closed", |n| n[0].open_slots.is_empty()).await[0].keys;
-            w.wait_until("clients keep writing", |n| n[0].keys > returned + 100).await;
+            cluster.wait_until("clients write", |n| n[1].keys > MOVED_KEYS + 100).await;
+            roll_back_under_load(&cluster).await;
+            let keys_after_rollback = cluster.wait_until("the slot is closed", |n| n[0].open_slots.is_empty()).await[0].keys;
+            cluster.wait_until("clients keep writing", |n| n[0].keys > keys_after_rollback + 100).await;
             stop.store(true, Relaxed);
         };
-        let (rounds, ()) = tokio::join!(join_all((0..4).map(|name| use_keys(&w, name, &stop))), operator);
-        let all = MOVED_KEYS + 2 + 4 + rounds.iter().sum::<u64>();
+        let (rounds, ()) = tokio::join!(join_all((0..4).map(|client_id| run_workload(&cluster, client_id, &stop))), operator);
+        let total_keys = MOVED_KEYS + 2 + 4 + rounds.iter().sum::<u64>();
         let nodes =
-            w.wait_until("the replicas catch up", |n| n.iter().map(|n| n.keys).eq([all, 0, all, 0])).await;
+            cluster.wait_until("the replicas catch up", |n| n.iter().map(|n| n.keys).eq([total_keys, 0, total_keys, 0])).await;
         assert!(
             nodes[0].slots().contains(SLOT) && nodes.iter().all(|n| n.open_slots.is_empty() && n.state_ok)
         );
@@ -139,14 +139,14 @@ async fn rolls_back_busy_slot_on_real_servers() {
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn failed_rollback_keeps_keys_readable_on_real_servers() {
     for program in server_binaries() {
-        let (w, client) = half_migrated(&program).await;
+        let (cluster, client) = half_migrated(&program).await;
         let assert_fails = async |max_bytes, expected_message: &str| {
-            let outcome = w.executor.run(&roll_back(&w, max_bytes)).await;
+            let outcome = cluster.executor.run(&roll_back(&cluster, max_bytes)).await;
             assert!(
                 matches!(&outcome, Outcome::Failed(why) if why.contains(expected_message)),
                 "{outcome:?}"
             );
-            w.wait_until("the slot is open", |n| n.iter().all(|n| !n.open_slots.is_empty())).await;
+            cluster.wait_until("the slot is open", |n| n.iter().all(|n| !n.open_slots.is_empty())).await;
             assert_eq!(client.call(&["STRLEN", "{b}7"]).await.int().unwrap(), 201);
         };
         assert_fails(1 << 20, "stays open").await;
@@ -157,8 +157,8 @@ async fn failed_rollback_keeps_keys_readable_on_real_servers() {
         // of memory.
         commands::set_slots(client.0[1].as_ref(), &[SLOT], SlotState::Stable).await.unwrap();
         client.0[0].call(&["CONFIG", "SET", "min-replicas-to-write", "0", "maxmemory", "1mb"]).await.unwrap();
-        w.run_ok(roll_back(&w, 64 << 20)).await;
-        let nodes = w
+        cluster.run_ok(roll_back(&cluster, 64 << 20)).await;
+        let nodes = cluster
             .wait_until("all keys are back", |n| {
                 n.iter().map(|n| n.keys).eq([MOVED_KEYS + 1, 0, MOVED_KEYS + 1, 0])
             })
@@ -168,51 +168,51 @@ async fn failed_rollback_keeps_keys_readable_on_real_servers() {
 }
 
 /// Swaps the roles in a shard, and checks that the new primary has the slot open.
-async fn hand_over(w: &TestCluster, primary: usize, replica: usize) {
-    w.wait_until("the replicas catch up", |n| n[2].keys + n[3].keys == MOVED_KEYS + 1).await;
-    w.run_ok(NodeStep::HandOver { on: w.target(replica), from: w.target(primary) }).await;
-    let lists = |n: &NodeReport, i: usize, as_replica: bool| {
-        n.id == w.ids[i] || n.peers.get(&w.ids[i]).is_some_and(|p| p.replica_of.is_some() == as_replica)
+async fn hand_over(cluster: &TestCluster, primary: usize, replica: usize) {
+    cluster.wait_until("the replicas catch up", |n| n[2].keys + n[3].keys == MOVED_KEYS + 1).await;
+    cluster.run_ok(NodeStep::HandOver { on: cluster.target(replica), from: cluster.target(primary) }).await;
+    let lists_with_role = |n: &NodeReport, i: usize, as_replica: bool| {
+        n.id == cluster.ids[i] || n.peers.get(&cluster.ids[i]).is_some_and(|p| p.replica_of.is_some() == as_replica)
     };
-    let knows_roles = |n: &NodeReport| lists(n, primary, true) && lists(n, replica, false);
-    w.wait_until("all nodes know the new roles", |n| n.iter().all(knows_roles)).await;
-    let nodes = w.wait_until("the old primary is a replica", |n| n[replica].online_replicas.len() == 1).await;
+    let knows_roles = |n: &NodeReport| lists_with_role(n, primary, true) && lists_with_role(n, replica, false);
+    cluster.wait_until("all nodes know the new roles", |n| n.iter().all(knows_roles)).await;
+    let nodes = cluster.wait_until("the old primary is a replica", |n| n[replica].online_replicas.len() == 1).await;
     assert!(nodes[replica].open_slots.all().contains(SLOT));
 }
 
 /// Reproduces the state that a source failover occasionally leaves behind. `CLUSTER SETSLOT` runs on
 /// the replica first, and the primary discards it if the replica's acknowledgement times out.
-async fn close_slot_on_target_replica(w: &TestCluster, target: &dyn Connection) {
-    let replica = FredConnector.connect(w.servers[3].addr(), &ConnectOptions::default()).await.unwrap();
+async fn close_slot_on_target_replica(cluster: &TestCluster, target: &dyn Connection) {
+    let replica = FredConnector.connect(cluster.servers[3].addr(), &ConnectOptions::default()).await.unwrap();
     replica.call(&["CLIENT", "PAUSE", "60000", "WRITE"]).await.unwrap();
     target.call(&["CLUSTER", "SETSLOT", &SLOT.to_string(), "STABLE", "TIMEOUT", "1"]).await.unwrap_err();
     replica.call(&["CLIENT", "UNPAUSE"]).await.unwrap();
-    w.wait_until("the replica has closed the slot", |n| n[3].open_slots.is_empty()).await;
+    cluster.wait_until("the replica has closed the slot", |n| n[3].open_slots.is_empty()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn fails_over_with_open_slot_on_real_servers() {
     for program in server_binaries() {
-        let (w, client) = half_migrated(&program).await;
-        hand_over(&w, 0, 2).await;
-        close_slot_on_target_replica(&w, client.0[1].as_ref()).await;
+        let (cluster, client) = half_migrated(&program).await;
+        hand_over(&cluster, 0, 2).await;
+        close_slot_on_target_replica(&cluster, client.0[1].as_ref()).await;
 
         // The operator keeps resuming the migration. That repairs the replica even if no key can move.
         client.0[1].call(&["CONFIG", "SET", "min-replicas-to-write", "2"]).await.unwrap();
         let resume = NodeStep::MigrateSlotsByKey {
-            on: w.target(2),
-            to: w.target(1),
+            on: cluster.target(2),
+            to: cluster.target(1),
             slots: [SLOT].into_iter().collect(),
         };
-        let outcome = w.executor.run(&resume).await;
+        let outcome = cluster.executor.run(&resume).await;
         assert!(matches!(&outcome, Outcome::Failed(why) if why.contains("NOREPLICAS")), "{outcome:?}");
-        hand_over(&w, 1, 3).await;
+        hand_over(&cluster, 1, 3).await;
 
         let slots = [SLOT].into_iter().collect();
-        w.run_ok(NodeStep::RollBackSlots { on: w.target(2), to: w.target(3), slots, max_bytes: 64 << 20 })
+        cluster.run_ok(NodeStep::RollBackSlots { on: cluster.target(2), to: cluster.target(3), slots, max_bytes: 64 << 20 })
             .await;
-        w.wait_until("all keys are back", |n| {
+        cluster.wait_until("all keys are back", |n| {
             n.iter().map(|n| n.keys).eq([MOVED_KEYS + 1, 0, MOVED_KEYS + 1, 0])
         })
         .await;
