@@ -47,7 +47,7 @@ pub(crate) fn transport_exceptions(
         // Skip the separate TLS port if the node replied on the standard port and no TLS switch is in
         // progress.
         Some(false) if !is_switching => None,
-        known => Some(is_switching || known == Some(&true)),
+        was_on_separate_port => Some(is_switching || was_on_separate_port == Some(&true)),
     };
     TransportExceptions {
         plain_text: plain_ips.collect(),
@@ -109,8 +109,8 @@ pub async fn refresh_certificates(
     }
     let name = labels::certificates_name(&desired.key.name);
     let cached_version = ctx.secret_meta(&desired.key.namespace, &name).and_then(|s| s.resource_version());
-    let known = &memory.credentials.certificates;
-    if cached_version.as_deref() != known.version() || known.read_error.is_some() {
+    let tls_state = &memory.credentials.certificates;
+    if cached_version.as_deref() != tls_state.version() || tls_state.read_error.is_some() {
         read_node_secret(ctx, desired, memory).await;
     }
     read_source(ctx, desired, now, memory).await;
@@ -124,10 +124,10 @@ pub fn known_certificates(
     memory: &ClusterMemory,
 ) -> Option<Certificates> {
     let host_domain = labels::host_domain(desired);
-    let known = &memory.credentials.certificates;
-    let certificates = involves_tls(desired, pods).then(|| known.observed(host_domain.as_deref()))?;
+    let tls_state = &memory.credentials.certificates;
+    let certificates = involves_tls(desired, pods).then(|| tls_state.observed(host_domain.as_deref()))?;
     Some(match &desired.access.external {
-        Some(external) => known.with_external_names(certificates, &external.domain),
+        Some(external) => tls_state.with_external_names(certificates, &external.domain),
         None => certificates,
     })
 }
@@ -136,21 +136,21 @@ async fn read_node_secret(ctx: &Ctx, desired: &Desired, memory: &mut ClusterMemo
     let api: Api<Secret> = Api::namespaced(ctx.clients.api.clone(), &desired.key.namespace);
     let name = labels::certificates_name(&desired.key.name);
     let live = api.get_opt(&name).await;
-    let known = &mut memory.credentials.certificates;
-    known.read_error = None;
+    let tls_state = &mut memory.credentials.certificates;
+    tls_state.read_error = None;
     match live {
-        Ok(Some(secret)) => known.store_node_secret(&secret, &desired.key),
+        Ok(Some(secret)) => tls_state.store_node_secret(&secret, &desired.key),
         // The Secret is gone, but the nodes still have its certificates loaded.
         Ok(None) => {
-            if let Some(read) = &mut known.node_secret {
+            if let Some(read) = &mut tls_state.node_secret {
                 read.version = None;
             }
         }
         Err(error) => {
             tracing::warn!(%error, "failed to read the published certificates");
             let read = failed_read(ctx, &format!("Secret {name}"), error);
-            if known.node_secret.is_none() {
-                known.read_error = Some(FailedRead { is_essential: true, ..read });
+            if tls_state.node_secret.is_none() {
+                tls_state.read_error = Some(FailedRead { is_essential: true, ..read });
             }
         }
     }
@@ -163,8 +163,8 @@ async fn read_source(ctx: &Ctx, desired: &Desired, now: Moment, memory: &mut Clu
     };
     if let Err(error) = try_read_source(ctx, desired, name, now, memory).await {
         tracing::warn!(%error, "failed to read the certificates of the spec");
-        let read = failed_read(ctx, "a certificate in spec.networking.tls", error);
-        memory.credentials.certificates.source.get_or_insert_with(|| Source::unreadable(read.message));
+        let failure = failed_read(ctx, "a certificate in spec.networking.tls", error);
+        memory.credentials.certificates.source.get_or_insert_with(|| Source::unreadable(failure.message));
     }
 }
 
@@ -179,11 +179,11 @@ async fn try_read_source(
     let cached_version =
         |name: &str| ctx.secret_meta(&desired.key.namespace, name).and_then(|s| s.resource_version());
     let authorities = &desired.template.client_certificates.authorities;
-    let clients = (authorities.clone(), authorities.iter().map(|ca| cached_version(&ca.name)).collect());
+    let client_ca_versions = (authorities.clone(), authorities.iter().map(|ca| cached_version(&ca.name)).collect());
     let host_domain = labels::host_domain(desired);
     let is_fresh = |s: &Source| {
-        let same = s.name == name && s.version == cached_version(&name) && s.clients == clients;
-        same && s.host_domain == host_domain && now.since(s.at) < REVALIDATE_INTERVAL_MS
+        let is_unchanged = s.name == name && s.version == cached_version(&name) && s.clients == client_ca_versions;
+        is_unchanged && s.host_domain == host_domain && now.since(s.at) < REVALIDATE_INTERVAL_MS
     };
     if memory.credentials.certificates.source.as_ref().is_some_and(is_fresh) {
         return Ok(());
@@ -191,10 +191,10 @@ async fn try_read_source(
     let api: Api<Secret> = Api::namespaced(ctx.clients.api.clone(), &desired.key.namespace);
     let live = api.get_opt(&name).await?;
     let version = live.as_ref().and_then(ResourceExt::resource_version);
-    let names =
+    let required_domain =
         host_domain.as_deref().filter(|domain| memory.credentials.certificates.requires_names(domain));
     let mut contents = match live {
-        Some(secret) => certificates::read_desired_certificates(&secret, names, now),
+        Some(secret) => certificates::read_desired_certificates(&secret, required_domain, now),
         None => Err(format!(
             "there is no Secret {name} in this namespace: create it with ca.crt, tls.crt and tls.key, or \
              fix spec.networking.tls"
@@ -213,7 +213,7 @@ async fn try_read_source(
         }
     }
     memory.credentials.certificates.source =
-        Some(Source { at: now, name, version, host_domain, contents, clients, client_only_cas });
+        Some(Source { at: now, name, version, host_domain, contents, clients: client_ca_versions, client_only_cas });
     Ok(())
 }
 
@@ -276,9 +276,9 @@ mod tests {
             // If two Pods share an address, the Pod with certificates takes precedence.
             pod("c", "10.0.0.2", false),
         ]);
-        let found = transport_exceptions(&desired_with_tls(true), &pods, &BTreeMap::new());
-        assert_eq!(found.plain_text, BTreeSet::from([ip("10.0.0.1")]));
-        assert_eq!(found.separate_port_first, BTreeMap::from([(ip("10.0.0.2"), true)]));
+        let exceptions = transport_exceptions(&desired_with_tls(true), &pods, &BTreeMap::new());
+        assert_eq!(exceptions.plain_text, BTreeSet::from([ip("10.0.0.1")]));
+        assert_eq!(exceptions.separate_port_first, BTreeMap::from([(ip("10.0.0.2"), true)]));
     }
 
     #[test]
@@ -288,16 +288,16 @@ mod tests {
             pod("b", "10.0.0.2", true),
             pod("c", "10.0.0.3", true),
         ]);
-        let known = BTreeMap::from([(PodUid::new("a"), false), (PodUid::new("b"), true)]);
-        let found = transport_exceptions(&desired_with_tls(true), &pods, &known);
+        let on_separate_port = BTreeMap::from([(PodUid::new("a"), false), (PodUid::new("b"), true)]);
+        let exceptions = transport_exceptions(&desired_with_tls(true), &pods, &on_separate_port);
         // The third node's port is unknown, as after an operator restart.
         assert_eq!(
-            found.separate_port_first,
+            exceptions.separate_port_first,
             BTreeMap::from([(ip("10.0.0.2"), true), (ip("10.0.0.3"), false)])
         );
-        let found = transport_exceptions(&desired_with_tls(false), &pods, &known);
+        let exceptions = transport_exceptions(&desired_with_tls(false), &pods, &on_separate_port);
         assert_eq!(
-            found.separate_port_first.len(),
+            exceptions.separate_port_first.len(),
             3,
             "all nodes should try both ports while TLS is being disabled"
         );

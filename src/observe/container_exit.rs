@@ -12,30 +12,30 @@ use crate::model::{Moment, Phase};
 
 /// Exit code after SIGKILL: 128 + 9. An OOM kill produces this code whichever reason is reported
 /// (`OOMKilled`, `Error` or `ContainerStatusUnknown`).
-const SIGKILL: i32 = 137;
+const SIGKILL_EXIT_CODE: i32 = 137;
 
 /// Returns the phase of a Pod whose server has exited.
 pub(super) fn phase_after_exit(status: &PodStatus, termination: Option<&ContainerStateTerminated>) -> Phase {
     let optional_moment = |t: Option<&Time>| t.map(to_moment);
-    let at = optional_moment(termination.and_then(|e| e.finished_at.as_ref()))
-        .unwrap_or_else(|| last_change(status));
-    let start = match optional_moment(termination.and_then(|e| e.started_at.as_ref())) {
-        Some(Moment(..=0)) => at,
-        Some(start) => start,
-        None => optional_moment(status.start_time.as_ref()).unwrap_or(at),
+    let finished_at = optional_moment(termination.and_then(|e| e.finished_at.as_ref()))
+        .unwrap_or_else(|| latest_timestamp(status));
+    let started_at = match optional_moment(termination.and_then(|e| e.started_at.as_ref())) {
+        Some(Moment(..=0)) => finished_at,
+        Some(started_at) => started_at,
+        None => optional_moment(status.start_time.as_ref()).unwrap_or(finished_at),
     };
-    Phase::Finished { at, ran_ms: at.since(start).max(0) }
+    Phase::Finished { at: finished_at, ran_ms: finished_at.since(started_at).max(0) }
 }
 
 /// Whether the server was OOM-killed or the kubelet evicted its Pod.
 pub(super) fn was_killed(status: &PodStatus, termination: Option<&ContainerStateTerminated>) -> bool {
     let by_signal =
-        |e: &ContainerStateTerminated| e.exit_code == SIGKILL || e.reason.as_deref() == Some("OOMKilled");
+        |e: &ContainerStateTerminated| e.exit_code == SIGKILL_EXIT_CODE || e.reason.as_deref() == Some("OOMKilled");
     termination.is_some_and(by_signal) || status.reason.as_deref() == Some("Evicted")
 }
 
 /// Returns the latest timestamp in the status.
-fn last_change(status: &PodStatus) -> Moment {
+fn latest_timestamp(status: &PodStatus) -> Moment {
     let changes = status.conditions.iter().flatten().filter_map(|c| c.last_transition_time.as_ref());
     changes.chain(&status.start_time).map(to_moment).max().unwrap_or_default()
 }
@@ -84,17 +84,17 @@ mod tests {
 
     #[test]
     fn falls_back_to_pod_timestamps() {
-        let changed = json!([
+        let conditions = json!([
             { "type": "PodScheduled", "status": "True", "lastTransitionTime": "2026-01-02T03:04:05Z" },
             { "type": "Ready", "status": "False", "lastTransitionTime": "2026-01-02T03:04:35Z" }]);
-        let status = |reason: &str| json!({ "phase": "Failed", "reason": reason, "startTime": "2026-01-02T03:04:05Z", "conditions": changed });
+        let status = |reason: &str| json!({ "phase": "Failed", "reason": reason, "startTime": "2026-01-02T03:04:05Z", "conditions": conditions });
         assert_eq!(
             read(json!({ "exitCode": 137, "reason": "ContainerStatusUnknown" }), status("")),
             (35, 30, true)
         );
         assert_eq!(read(json!(null), status("Evicted")), (35, 30, true));
-        let refused =
+        let rejected_by_kubelet =
             json!({ "phase": "Failed", "reason": "OutOfmemory", "startTime": "2026-01-02T03:04:05Z" });
-        assert_eq!(read(json!(null), refused), (5, 0, false));
+        assert_eq!(read(json!(null), rejected_by_kubelet), (5, 0, false));
     }
 }

@@ -53,13 +53,13 @@ pub async fn observe_libraries(
         *cache = LibraryWatch::default();
         return unchanged;
     }
-    let all = Slots::from_ranges(owners.iter().flat_map(|(_, n)| n.slots().ranges().iter().copied()));
+    let owned_slots = Slots::from_ranges(owners.iter().flat_map(|(_, n)| n.slots().ranges().iter().copied()));
     let has_permission = |n: &NodeReport| {
         let line = n.users.as_ref().and_then(|users| users.get(OPERATOR_USER));
         line.is_some_and(|line| line.split(' ').any(|word| word == REQUIRED_PERMISSION))
     };
     let is_too_soon = cache.read_at.is_some_and(|at| now.since(at) < INTERVAL_MS);
-    if is_too_soon || !all.is_all() || !owners.iter().all(|(_, n)| has_permission(n)) {
+    if is_too_soon || !owned_slots.is_all() || !owners.iter().all(|(_, n)| has_permission(n)) {
         return unchanged;
     }
     cache.read_at = Some(now);
@@ -68,27 +68,27 @@ pub async fn observe_libraries(
         Vec::with_capacity(owners.len());
     for (ip, node) in owners {
         let addr = SocketAddr::new(*ip, options.port);
-        let (known, access) = (cache.read.get(&node.id), &access);
+        let (cached_entry, access) = (cache.read.get(&node.id), &access);
         reads.push(
-            async move { read_libraries(options.connector.connect(addr, access).await?.as_ref(), known).await }.boxed(),
+            async move { read_libraries(options.connector.connect(addr, access).await?.as_ref(), cached_entry).await }.boxed(),
         );
     }
     let replies = parallel::join_limited(reads, ProbeLimits::default().parallel).await;
     let is_complete = replies.iter().all(Result::is_ok);
-    let read: BTreeMap<NodeId, (LibraryCounters, NodeLibraries)> =
+    let by_node: BTreeMap<NodeId, (LibraryCounters, NodeLibraries)> =
         owners.iter().zip(replies).filter_map(|((_, n), reply)| Some((n.id.clone(), reply.ok()?))).collect();
-    if read.iter().any(|(id, found)| cache.read.get(id) != Some(found)) {
+    if by_node.iter().any(|(id, entry)| cache.read.get(id) != Some(entry)) {
         cache.since = now;
     }
     if !is_complete {
         // Cache the partial results to avoid fetching them again.
-        cache.read.extend(read);
+        cache.read.extend(by_node);
         return unchanged;
     }
-    if read.len() != cache.read.len() {
+    if by_node.len() != cache.read.len() {
         cache.since = now;
     }
-    cache.read = read;
+    cache.read = by_node;
     let per_node = cache.read.iter().map(|(id, (_, cached))| (id.clone(), cached.clone())).collect();
     let settled = now.since(cache.since) >= SETTLED_MS;
     let functions = Functions { by_node: per_node, settled, ..unchanged };
@@ -104,14 +104,14 @@ pub(crate) async fn read_libraries(
     let info = commands::info(node, &["commandstats"]).await?;
     let calls = |names: &[&str]| names.iter().map(|n| info.calls(&format!("function|{n}"))).sum();
     let counters: LibraryCounters = (calls(&["load", "restore"]), calls(&["delete", "flush", "restore"]));
-    if let Some((before, cached)) = known
-        && *before == counters
+    if let Some((previous_counters, cached)) = known
+        && *previous_counters == counters
     {
         return Ok((counters, cached.clone()));
     }
     let libraries = functions::library_digests(&functions::list_libraries(node).await?);
     // Ignore deletions from before the first read, or from before the node owned slots.
-    let deleted = known.is_some_and(|(before, cached)| cached.deleted || counters.1 > before.1);
+    let deleted = known.is_some_and(|(previous_counters, cached)| cached.deleted || counters.1 > previous_counters.1);
     Ok((counters, NodeLibraries { libraries, deleted }))
 }
 

@@ -13,20 +13,20 @@ use crate::state::context::Ctx;
 pub(super) async fn add_generated_secrets(
     ctx: &Ctx,
     desired: &Desired,
-    known: &mut KnownCredentials,
+    credentials: &mut KnownCredentials,
     is_urgent: bool,
     secrets: &mut SecretState,
 ) {
     for (user, spec) in &desired.users {
         let Some(name) = spec.generated_secret() else { continue };
-        if !is_urgent && let Err(error) = refresh(ctx, &desired.key.namespace, name, known).await {
+        if !is_urgent && let Err(error) = refresh(ctx, &desired.key.namespace, name, credentials).await {
             secrets
                 .user_passwords
                 .insert(user.clone(), Err(format!("spec.users: the Secret {name} cannot be read: {error}")));
             continue;
         }
-        let ca = known.certificates.server_ca_bundle();
-        let Some(live) = known.generated_secrets.get(name) else {
+        let ca = credentials.certificates.server_ca_bundle();
+        let Some(live) = credentials.generated_secrets.get(name) else {
             // Applications start as soon as the Secret exists, so it must include the CA from the
             // start.
             if !is_urgent && (desired.template.tls.is_none() || ca.is_some()) {
@@ -49,15 +49,15 @@ pub(super) async fn add_generated_secrets(
 
 /// Reads the Secret unless the watch shows that it is unchanged. Only a live read can confirm that it
 /// is missing.
-async fn refresh(ctx: &Ctx, namespace: &str, name: &str, known: &mut KnownCredentials) -> kube::Result<()> {
-    if let (Some(watched), Some(read)) = (ctx.secret_meta(namespace, name), known.generated_secrets.get(name))
-        && watched.metadata.resource_version == read.metadata.resource_version
+async fn refresh(ctx: &Ctx, namespace: &str, name: &str, credentials: &mut KnownCredentials) -> kube::Result<()> {
+    if let (Some(watched), Some(cached)) = (ctx.secret_meta(namespace, name), credentials.generated_secrets.get(name))
+        && watched.metadata.resource_version == cached.metadata.resource_version
     {
         return Ok(());
     }
     match Api::<Secret>::namespaced(ctx.clients.api.clone(), namespace).get_opt(name).await? {
-        Some(live) => known.generated_secrets.insert(name.to_owned(), live),
-        None => known.generated_secrets.remove(name),
+        Some(live) => credentials.generated_secrets.insert(name.to_owned(), live),
+        None => credentials.generated_secrets.remove(name),
     };
     Ok(())
 }

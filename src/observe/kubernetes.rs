@@ -28,14 +28,14 @@ pub use crate::resources::worker::worker_from_node;
 pub(super) const STARTING: &[&str] = &["ContainerCreating", "PodInitializing"];
 
 /// Converts a managed Pod. Returns `None` if its name does not follow the operator's naming scheme.
-pub fn observed_pod(p: &KubePod) -> Option<Pod> {
-    let (shard, index) = labels::shard_and_index(&p.name_any())?;
-    let status = p.status.clone().unwrap_or_default();
-    let spec = p.spec.as_ref();
-    let annotation = |key: &str| p.annotations().get(key).map(String::as_str);
+pub fn observed_pod(pod: &KubePod) -> Option<Pod> {
+    let (shard, index) = labels::shard_and_index(&pod.name_any())?;
+    let status = pod.status.clone().unwrap_or_default();
+    let spec = pod.spec.as_ref();
+    let annotation = |key: &str| pod.annotations().get(key).map(String::as_str);
     Some(Pod {
-        name: PodName::new(p.name_any()),
-        uid: PodUid::new(p.uid()?),
+        name: PodName::new(pod.name_any()),
+        uid: PodUid::new(pod.uid()?),
         shard,
         index,
         revision: Revision::new(annotation(labels::REVISION).unwrap_or_default()),
@@ -43,8 +43,8 @@ pub fn observed_pod(p: &KubePod) -> Option<Pod> {
         worker: spec.and_then(|s| s.node_name.as_deref()).map(WorkerName::new),
         ip: pod_address(&status),
         phase: pod_phase(&status),
-        terminating: p.metadata.deletion_timestamp.is_some(),
-        grace_ends: p.metadata.deletion_timestamp.as_ref().map(|end| Moment(end.0.as_millisecond())),
+        terminating: pod.metadata.deletion_timestamp.is_some(),
+        grace_ends: pod.metadata.deletion_timestamp.as_ref().map(|end| Moment(end.0.as_millisecond())),
         disrupted: has_condition(&status, "DisruptionTarget"),
         unready: status
             .conditions
@@ -53,28 +53,28 @@ pub fn observed_pod(p: &KubePod) -> Option<Pod> {
             .any(|c| c.type_ == "ContainersReady" && c.status == "False"),
         lacks_ready_condition: !has_condition(&status, "Ready"),
         gate: readiness_gate(&status),
-        original_config: original_config(p.annotations()),
+        original_config: original_config(pod.annotations()),
         has_certificates: spec.is_some_and(|s| s.volumes.iter().flatten().any(|v| v.name == CERTIFICATES)),
         has_host_name: spec.is_some_and(|s| s.hostname.is_some() && s.subdomain.is_some()),
-        hostname_is_pod_name: spec.is_some_and(|s| s.hostname == p.metadata.name),
+        hostname_is_pod_name: spec.is_some_and(|s| s.hostname == pod.metadata.name),
         has_exporter: spec.is_some_and(|s| s.init_containers.iter().flatten().any(|c| c.name == EXPORTER)),
         notified_certificates: annotation(labels::CERTIFICATES).map(Fingerprint::new),
-        role_label: p.labels().get(labels::ROLE).and_then(|text| RoleLabel::parse(text)),
+        role_label: pod.labels().get(labels::ROLE).and_then(|text| RoleLabel::parse(text)),
         placement: PodPlacement {
             requested_worker: annotation(labels::WORKER).map(WorkerName::new),
             pinned: spec.and_then(|s| s.node_selector.as_ref()?.get(ZONE)).map(Zone::new),
-            has_anti_affinity_label: p.labels().contains_key(labels::ANTI_AFFINITY),
+            has_anti_affinity_label: pod.labels().contains_key(labels::ANTI_AFFINITY),
             replaces: annotation(labels::REPLACES).map(PodUid::new),
             prestarted: annotation(labels::PRESTARTED).is_some(),
         },
         applied_metadata: annotation(labels::ADDED_METADATA).unwrap_or_default().to_owned(),
-        in_ambient_mesh: ambient_mesh::is_in_mesh(p.labels(), p.annotations()),
-        image: requested_image(p).unwrap_or_default().to_owned(),
+        in_ambient_mesh: ambient_mesh::is_in_mesh(pod.labels(), pod.annotations()),
+        image: requested_image(pod).unwrap_or_default().to_owned(),
         module_paths: annotation(labels::MODULES).unwrap_or_default().lines().map(str::to_owned).collect(),
         memory_limit: spec.and_then(|s| pod_resources::memory_limit(s, &status)),
-        resources: pod_resources::pod_resources(p),
-        mislabelled: !pod_identity::altered_labels(p).is_empty(),
-        created: p.metadata.creation_timestamp.as_ref().map_or_else(Moment::default, |t| to_moment(t.0)),
+        resources: pod_resources::pod_resources(pod),
+        mislabelled: !pod_identity::altered_labels(pod).is_empty(),
+        created: pod.metadata.creation_timestamp.as_ref().map_or_else(Moment::default, |t| to_moment(t.0)),
         problem: pod_problem(&status),
         killed: container_exit::was_killed(&status, server_termination(&status)),
     })
@@ -108,9 +108,9 @@ fn has_condition(status: &PodStatus, condition: &str) -> bool {
 /// address, it is recovered from the readiness gate's message.
 fn pod_address(status: &PodStatus) -> Option<IpAddr> {
     let from_gate = || {
-        let ended = matches!(pod_phase(status), Phase::Finished { .. });
+        let has_exited = matches!(pod_phase(status), Phase::Finished { .. });
         let gate = status.conditions.iter().flatten().find(|c| c.type_ == labels::READINESS_GATE);
-        gate.filter(|_| ended).and_then(|c| labels::address_in_gate_message(c.message.as_deref()?))
+        gate.filter(|_| has_exited).and_then(|c| labels::address_in_gate_message(c.message.as_deref()?))
     };
     status.pod_ip.as_deref().and_then(|ip| ip.parse().ok()).or_else(from_gate)
 }
@@ -138,16 +138,16 @@ fn pod_problem(status: &PodStatus) -> Option<PodProblem> {
         return Some(to_problem(status.reason.as_ref(), status.message.as_ref()));
     }
     if let Some(state) = server_status(status).and_then(|c| c.state.as_ref()) {
-        if let Some(end) = &state.terminated {
+        if let Some(termination) = &state.terminated {
             return Some(to_problem(
-                end.reason.as_ref(),
-                end.message.as_deref().map(termination_message).as_ref(),
+                termination.reason.as_ref(),
+                termination.message.as_deref().map(termination_message).as_ref(),
             ));
         }
-        if let Some(w) =
-            state.waiting.as_ref().filter(|w| !STARTING.contains(&w.reason.as_deref().unwrap_or_default()))
+        if let Some(waiting) =
+            state.waiting.as_ref().filter(|waiting| !STARTING.contains(&waiting.reason.as_deref().unwrap_or_default()))
         {
-            return Some(to_problem(w.reason.as_ref(), w.message.as_ref()));
+            return Some(to_problem(waiting.reason.as_ref(), waiting.message.as_ref()));
         }
     }
     if let Some(sidecar) = status.init_container_statuses.iter().flatten().find_map(sidecar_problem) {
@@ -162,11 +162,11 @@ fn pod_problem(status: &PodStatus) -> Option<PodProblem> {
 
 /// Returns a sidecar's problem, prefixed with the container name. The server cannot start until the
 /// sidecar has started.
-fn sidecar_problem(c: &ContainerStatus) -> Option<PodProblem> {
-    let waiting = c.state.as_ref()?.waiting.as_ref()?;
+fn sidecar_problem(container: &ContainerStatus) -> Option<PodProblem> {
+    let waiting = container.state.as_ref()?.waiting.as_ref()?;
     let reason = waiting.reason.clone().unwrap_or_default();
     let detail = waiting.message.as_deref().unwrap_or(&reason).trim().to_owned();
-    let message = format!("container {}: {detail}", c.name);
+    let message = format!("container {}: {detail}", container.name);
     (!STARTING.contains(&reason.as_str())).then_some(PodProblem { reason, message })
 }
 
@@ -174,7 +174,7 @@ fn sidecar_problem(c: &ContainerStatus) -> Option<PodProblem> {
 /// Valkey's configuration error if there is one, and otherwise the last line.
 fn termination_message(log: &str) -> String {
     let text = match log.find("FATAL CONFIG FILE ERROR") {
-        Some(at) => log.get(at..).unwrap_or(log),
+        Some(start) => log.get(start..).unwrap_or(log),
         None => log.trim_end().lines().next_back().unwrap_or_default(),
     };
     text.split_whitespace().collect::<Vec<_>>().join(" ").chars().take(300).collect()
@@ -185,10 +185,10 @@ fn termination_message(log: &str) -> String {
 const SHUTDOWN_MESSAGE: &str = "node is shutting down";
 
 /// Whether the worker is shutting down gracefully, so that its kubelet is terminating all Pods.
-fn is_shutting_down(n: &Node) -> bool {
+fn is_shutting_down(node: &Node) -> bool {
     let reports_shutdown =
         |c: &NodeCondition| c.message.as_deref().is_some_and(|m| m.contains(SHUTDOWN_MESSAGE));
-    ready_condition(n).is_some_and(|c| c.status == "False" && reports_shutdown(c))
+    ready_condition(node).is_some_and(|c| c.status == "False" && reports_shutdown(c))
 }
 
 /// Marks Pods as disrupted if their worker is shutting down. Their preStop hooks are already running,
@@ -264,12 +264,12 @@ mod tests {
     fn keeps_ambient_mesh_unless_spec_overrides() {
         const MODE: &str = "istio.io/dataplane-mode";
         let desired_mode = |in_spec: Option<&str>, pod_label: Option<&str>, redirection: Option<&str>| {
-            let map = |key: &str, value: Option<&str>| value.map_or(json!({}), |value| json!({ key: value }));
+            let optional_entry = |key: &str, value: Option<&str>| value.map_or(json!({}), |value| json!({ key: value }));
             let cluster = json!({ "metadata": { "name": "a", "namespace": "ns", "uid": "u" },
-                "spec": { "shards": 1, "podMetadata": { "labels": map(MODE, in_spec) } } });
+                "spec": { "shards": 1, "podMetadata": { "labels": optional_entry(MODE, in_spec) } } });
             let desired = crate::api::desired(&serde_json::from_value(cluster).unwrap()).unwrap();
-            let pod = json!({ "metadata": { "name": "valkey-a-0-0", "uid": "p", "labels": map(MODE, pod_label),
-                "annotations": map("ambient.istio.io/redirection", redirection) } });
+            let pod = json!({ "metadata": { "name": "valkey-a-0-0", "uid": "p", "labels": optional_entry(MODE, pod_label),
+                "annotations": optional_entry("ambient.istio.io/redirection", redirection) } });
             let pod = observed_pod(&serde_json::from_value(pod).unwrap()).unwrap();
             let desired = ambient_mesh::with_current_mesh(desired, &[(pod.name.clone(), pod)].into());
             desired.template.metadata.labels.get(MODE).cloned()
@@ -297,18 +297,18 @@ mod tests {
 
     #[test]
     fn exited_server_keeps_address() {
-        let ended = json!([{ "name": "server", "image": "", "imageID": "", "ready": false, "restartCount": 0,
+        let container_statuses = json!([{ "name": "server", "image": "", "imageID": "", "ready": false, "restartCount": 0,
             "state": { "terminated": { "exitCode": 137, "reason": "Unknown" } } }]);
         let observe_with = |message: &str| {
-            pod_with_status(json!({ "phase": "Failed", "containerStatuses": ended, "conditions": [
+            pod_with_status(json!({ "phase": "Failed", "containerStatuses": container_statuses, "conditions": [
                 { "type": labels::READINESS_GATE, "status": "True", "message": message }] }))
         };
         let address: IpAddr = "10.0.0.7".parse().unwrap();
         assert_eq!(observe_with(&labels::gate_message(address)).ip, Some(address));
         assert_eq!(observe_with("").ip, None);
-        let running = pod_with_status(json!({ "phase": "Pending", "conditions": [
+        let pending = pod_with_status(json!({ "phase": "Pending", "conditions": [
             { "type": labels::READINESS_GATE, "status": "True", "message": labels::gate_message(address) }] }));
-        assert_eq!(running.ip, None);
+        assert_eq!(pending.ip, None);
     }
 
     #[test]

@@ -12,30 +12,30 @@ use crate::state::load_watch::{LoadWatch, LoadWatchConfig};
 
 /// Adds the latest load measurement. Only the leader measures load, and only after the cluster has
 /// formed.
-pub(super) fn add_load(ctx: &Ctx, s: &mut Snapshot, memory: &mut ClusterMemory) {
-    let should_measure = s.recorded.formation_complete && s.leadership != LeadershipState::Standby;
-    let (Some(settings), Some(access), true) = (s.desired.balance, memory.access(), should_measure) else {
+pub(super) fn add_load(ctx: &Ctx, snapshot: &mut Snapshot, memory: &mut ClusterMemory) {
+    let should_measure = snapshot.recorded.formation_complete && snapshot.leadership != LeadershipState::Standby;
+    let (Some(settings), Some(access), true) = (snapshot.desired.balance, memory.access(), should_measure) else {
         memory.load = None;
         return;
     };
     let owns_slots = |pod: &&Pod| {
-        s.valkey.nodes.get(&pod.uid).and_then(|seen| seen.reported()).is_some_and(|n| !n.slots().is_empty())
+        snapshot.valkey.nodes.get(&pod.uid).and_then(|observed| observed.reported()).is_some_and(|n| !n.slots().is_empty())
     };
-    let primaries = s.kubernetes.pods.values().filter(owns_slots);
+    let primaries = snapshot.kubernetes.pods.values().filter(owns_slots);
     let primaries =
         primaries.filter_map(|pod| Some((pod.shard, SocketAddr::new(pod.ip?, ctx.ports.client)))).collect();
-    let config = LoadWatchConfig { settings, has_io_threads: s.desired.has_io_threads(), primaries, access };
-    memory.load.take_if(|watch| !watch.matches_settings(&settings));
-    let start = || LoadWatch::start(config.clone(), Arc::clone(&ctx.connector), s.now);
-    s.valkey.load = memory.load.get_or_insert_with(start).renew(config);
+    let config = LoadWatchConfig { settings, has_io_threads: snapshot.desired.has_io_threads(), primaries, access };
+    memory.load.take_if(|sampler| !sampler.matches_settings(&settings));
+    let start = || LoadWatch::start(config.clone(), Arc::clone(&ctx.connector), snapshot.now);
+    snapshot.valkey.load = memory.load.get_or_insert_with(start).renew(config);
 }
 
 /// Adds the measured slot sizes, regardless of `spec.balance`. Only the leader measures them.
-pub(super) fn add_sizes(ctx: &Ctx, s: &mut Snapshot, memory: &mut ClusterMemory) {
-    let should_measure = s.leadership != LeadershipState::Standby && SizeSurvey::is_needed(s);
+pub(super) fn add_sizes(ctx: &Ctx, snapshot: &mut Snapshot, memory: &mut ClusterMemory) {
+    let should_measure = snapshot.leadership != LeadershipState::Standby && SizeSurvey::is_needed(snapshot);
     let Some(access) = memory.access().filter(|_| should_measure) else {
         memory.sizes = None;
         return;
     };
-    s.valkey.sizes = memory.sizes.get_or_insert_default().renew(s, &ctx.connector, ctx.ports.client, &access);
+    snapshot.valkey.sizes = memory.sizes.get_or_insert_default().renew(snapshot, &ctx.connector, ctx.ports.client, &access);
 }

@@ -32,8 +32,8 @@ pub(super) struct CachedPods {
 /// Returns the Pods in the cluster's namespace, marking members as disrupted if their worker is
 /// shutting down.
 pub(super) fn cached_pods(ctx: &Ctx, key: &ClusterKey) -> CachedPods {
-    let all = ctx.pods_in(&key.namespace);
-    let owned = all.iter().filter(|pod| owning_cluster(&***pod).is_some_and(|o| o.uid == key.uid));
+    let namespace_pods = ctx.pods_in(&key.namespace);
+    let owned = namespace_pods.iter().filter(|pod| owning_cluster(&***pod).is_some_and(|o| o.uid == key.uid));
     // Only the metadata of an unreadable Pod is known.
     let mut unreadable = Vec::new();
     for pod in owned.clone().filter(|pod| pod.spec.is_none()) {
@@ -46,7 +46,7 @@ pub(super) fn cached_pods(ctx: &Ctx, key: &ClusterKey) -> CachedPods {
         readable.filter_map(|p| kubernetes::observed_pod(p)).map(|p| (p.name.clone(), p)).collect();
     let workers: Vec<_> = pods.values().filter_map(|pod| ctx.worker(pod.worker.as_ref()?)).collect();
     kubernetes::mark_pods_on_stopping_workers(&mut pods, workers.iter().map(|n| &**n));
-    let names = all.iter().map(|pod| PodName::new(pod.name_any()));
+    let names = namespace_pods.iter().map(|pod| PodName::new(pod.name_any()));
     CachedPods { other_names: names.filter(|name| !pods.contains_key(name)).collect(), pods, unreadable }
 }
 

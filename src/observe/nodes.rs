@@ -21,7 +21,7 @@ use crate::state::sampling::{Sampling, ShardMembership};
 
 /// After a slot owner is lost, passes handle only the failover for the node timeout plus this margin,
 /// in milliseconds.
-const URGENT_MS: i64 = 3_000;
+const URGENCY_MARGIN_MS: i64 = 3_000;
 
 /// Node reports, keyed by Pod UID.
 type Reports = BTreeMap<PodUid, Observed<NodeReport>>;
@@ -37,24 +37,24 @@ pub(super) async fn probe_members(
     memory: &mut ClusterMemory,
 ) -> Reports {
     let Some(access) = memory.access() else { return Reports::new() };
-    let PassHistory { observations: past, sampler, .. } = &mut memory.history;
+    let PassHistory { observations: history, sampler, .. } = &mut memory.history;
     let running = running_pods_by_address(pods);
     // A worker failure is first detected on a primary. Treat the worker's other members as unresponsive
     // too, so that they do not delay the failover.
     let unacknowledged = ctx.monitors.unacknowledged(&spec.key);
-    let lost = pods.values().filter(|pod| unacknowledged.contains(&pod.uid));
-    let lost_workers: BTreeSet<_> = lost.map(|pod| &pod.worker).collect();
+    let unacknowledged_pods = pods.values().filter(|pod| unacknowledged.contains(&pod.uid));
+    let lost_workers: BTreeSet<_> = unacknowledged_pods.map(|pod| &pod.worker).collect();
     let probes = running.iter().map(|(ip, pod)| Probe {
         uid: pod.uid.clone(),
         addr: SocketAddr::new(*ip, ctx.ports.client),
-        silent: past.unreachable_since.contains_key(&pod.uid) || lost_workers.contains(&pod.worker),
+        silent: history.unreachable_since.contains_key(&pod.uid) || lost_workers.contains(&pod.worker),
     });
     let options = ProbeOptions {
         settings: &valkey_config::settings_to_read(spec, pods.values()),
         access: &access,
         connector: &ctx.member_connector(&spec.key),
         kept: &memory.connections.observation,
-        pod_addresses: &addresses::services::pod_addresses(ctx, &spec.key, &past.clients.pod_addresses),
+        pod_addresses: &addresses::services::pod_addresses(ctx, &spec.key, &history.clients.pod_addresses),
         probe_limits: ProbeLimits::default(),
         // Sampling is disabled during formation.
         sampling: Sampling {
@@ -67,7 +67,7 @@ pub(super) async fn probe_members(
         },
     };
     let long_unreachable =
-        past.unreachable_since.keys().filter(|uid| past.unreachable_for_ms(uid, now) >= UNREACHABLE_MS);
+        history.unreachable_since.keys().filter(|uid| history.unreachable_for_ms(uid, now) >= UNREACHABLE_MS);
     let context = ProbeContext {
         now,
         shards: &ShardMembership::new(pods.values(), spec.copies()),
@@ -93,35 +93,35 @@ pub(super) fn is_failover_urgent(
 ) -> bool {
     let reports = || nodes.values().filter_map(Observed::reported);
     let replying: BTreeSet<&NodeId> = reports().map(|node| &node.id).collect();
-    let mut listed = one_per_peer_list(reports()).flat_map(|node| node.peers.iter());
-    listed.any(|(id, peer)| !peer.slots.is_empty() && !replying.contains(id))
+    let mut listed_peers = one_per_peer_list(reports()).flat_map(|node| node.peers.iter());
+    listed_peers.any(|(id, peer)| !peer.slots.is_empty() && !replying.contains(id))
         && history
             .primary_missing_since
-            .is_none_or(|since| now.since(since) < i64::from(min_node_timeout_ms(spec)) + URGENT_MS)
+            .is_none_or(|since| now.since(since) < i64::from(min_node_timeout_ms(spec)) + URGENCY_MARGIN_MS)
 }
 
 /// Adds the function libraries of the slot owners to the snapshot.
-pub(super) async fn add_functions(ctx: &Ctx, s: &mut Snapshot, memory: &mut ClusterMemory) {
+pub(super) async fn add_functions(ctx: &Ctx, snapshot: &mut Snapshot, memory: &mut ClusterMemory) {
     let Some(access) = memory.access() else { return };
     let reports =
-        s.kubernetes.pods.values().filter_map(|p| Some((p.ip?, s.valkey.nodes.get(&p.uid)?.reported()?)));
+        snapshot.kubernetes.pods.values().filter_map(|p| Some((p.ip?, snapshot.valkey.nodes.get(&p.uid)?.reported()?)));
     let owners: Vec<_> = reports.filter(|(_, node)| !node.slots().is_empty()).collect();
     let connector = memory.connections.observation.connector(ctx.connector.as_ref());
     let owner_access =
         functions::OwnerAccess { access: &access, connector: &connector, port: ctx.ports.client };
-    let agreed = s.valkey.functions.agreed.clone();
-    s.valkey.functions =
-        functions::observe_libraries(&owners, agreed, s.now, &owner_access, &mut memory.functions).await;
+    let agreed = snapshot.valkey.functions.agreed.clone();
+    snapshot.valkey.functions =
+        functions::observe_libraries(&owners, agreed, snapshot.now, &owner_access, &mut memory.functions).await;
 }
 
 /// Monitors every running node, so that a lost connection triggers a pass immediately. Also shares the
 /// observation connection pool with the node metrics scraper.
-pub(super) fn update_monitors(ctx: &Ctx, s: &Snapshot, memory: &ClusterMemory) {
-    ctx.memory.share_access(&s.desired.key.uid, memory);
+pub(super) fn update_monitors(ctx: &Ctx, snapshot: &Snapshot, memory: &ClusterMemory) {
+    ctx.memory.share_access(&snapshot.desired.key.uid, memory);
     let Some(access) = memory.access() else { return };
-    let running = s.kubernetes.pods.values().filter(|p| p.phase == Phase::Running);
+    let running = snapshot.kubernetes.pods.values().filter(|p| p.phase == Phase::Running);
     let targets: Vec<_> =
         running.filter_map(|p| Some((p.uid.clone(), SocketAddr::new(p.ip?, ctx.ports.client)))).collect();
     let _runtime = ctx.runtimes.monitors.enter();
-    ctx.monitors.set_members(&s.desired.key, &targets, &access);
+    ctx.monitors.set_members(&snapshot.desired.key, &targets, &access);
 }

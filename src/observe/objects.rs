@@ -44,38 +44,38 @@ enum Comparison {
 
 /// Records in the snapshot which managed objects are missing or have drifted, and any ownership
 /// conflict.
-pub(super) async fn add_outdated_objects(ctx: &Ctx, s: &mut Snapshot) {
-    let desired = &s.desired;
+pub(super) async fn add_outdated_objects(ctx: &Ctx, snapshot: &mut Snapshot) {
+    let desired = &snapshot.desired;
     let (namespace, name) = (&desired.key.namespace, labels::common_name(&desired.key.name));
     let mut services = Comparison::Same;
-    for expected in resources::build_services(desired, s.has_lost_all_ready_members()) {
+    for expected in resources::build_services(desired, snapshot.has_lost_all_ready_members()) {
         let cached = ctx.service(namespace, &expected.name_any());
         services = services.max(compare_object(ctx, desired, &expected, cached).await);
     }
-    let file =
+    let config_map =
         compare_object(ctx, desired, &resources::build_config_map(desired), ctx.config_map(namespace, &name))
             .await;
-    let all = [
+    let comparisons = [
         (Object::Service, services),
-        (Object::ConfigMap, file),
+        (Object::ConfigMap, config_map),
         (Object::Policy, compare_policies(ctx, desired).await),
-        (Object::Secret, compare_system_secret(ctx, s)),
-        (Object::Budget, compare_disruption_budgets(ctx, s).await),
-        (Object::Endpoints, compare_endpoint_slices(ctx, s)),
+        (Object::Secret, compare_system_secret(ctx, snapshot)),
+        (Object::Budget, compare_disruption_budgets(ctx, snapshot).await),
+        (Object::Endpoints, compare_endpoint_slices(ctx, snapshot)),
     ];
-    let certificates = || foreign_secret(ctx, desired, &labels::certificates_name(&desired.key.name));
-    let (mut outdated, mut foreign) =
-        (BTreeSet::new(), s.secrets.certificates.as_ref().and_then(|_| certificates()));
-    for (object, comparison) in all {
+    let certificate_conflict = || secret_conflict(ctx, desired, &labels::certificates_name(&desired.key.name));
+    let (mut outdated, mut conflict) =
+        (BTreeSet::new(), snapshot.secrets.certificates.as_ref().and_then(|_| certificate_conflict()));
+    for (object, comparison) in comparisons {
         match comparison {
             Comparison::Same => {}
             Comparison::Outdated => drop(outdated.insert(object)),
-            Comparison::Unknown(read) => s.kubernetes.failed_reads.push(read),
-            Comparison::Foreign(why) => foreign = foreign.or(Some(why)),
+            Comparison::Unknown(failure) => snapshot.kubernetes.failed_reads.push(failure),
+            Comparison::Foreign(why) => conflict = conflict.or(Some(why)),
         }
     }
-    s.kubernetes.outdated_objects = outdated;
-    s.kubernetes.conflicting_manager = foreign;
+    snapshot.kubernetes.outdated_objects = outdated;
+    snapshot.kubernetes.conflicting_manager = conflict;
 }
 
 /// Compares one object. A cache miss falls back to the API server, because the caches only hold objects
@@ -134,28 +134,28 @@ async fn compare_policies(ctx: &Ctx, desired: &Desired) -> Comparison {
     member_policy.max(transfer_policy)
 }
 
-async fn compare_disruption_budgets(ctx: &Ctx, s: &Snapshot) -> Comparison {
-    let has_surplus = !surplus_budgets(ctx, s).is_empty();
+async fn compare_disruption_budgets(ctx: &Ctx, snapshot: &Snapshot) -> Comparison {
+    let has_surplus = !surplus_budgets(ctx, snapshot).is_empty();
     let mut worst = if has_surplus { Comparison::Outdated } else { Comparison::Same };
-    for shard in disruption_budgets::protected_shards(s) {
-        let expected = disruption_budgets::build(&s.desired, shard);
-        let cached = ctx.budget(&s.desired.key.namespace, &expected.name_any());
-        worst = worst.max(compare_object(ctx, &s.desired, &expected, cached).await);
+    for shard in disruption_budgets::protected_shards(snapshot) {
+        let expected = disruption_budgets::build(&snapshot.desired, shard);
+        let cached = ctx.budget(&snapshot.desired.key.namespace, &expected.name_any());
+        worst = worst.max(compare_object(ctx, &snapshot.desired, &expected, cached).await);
     }
     worst
 }
 
 /// Returns the names of surplus `PodDisruptionBudgets`, highest shard first. Deleting them in this
 /// order leaves no gaps, so the search can stop at the first missing budget.
-pub(crate) fn surplus_budgets(ctx: &Ctx, s: &Snapshot) -> Vec<String> {
-    let (key, shards) = (&s.desired.key, disruption_budgets::shard_count(s));
-    let first = if s.desired.budget { shards } else { 0 };
+pub(crate) fn surplus_budgets(ctx: &Ctx, snapshot: &Snapshot) -> Vec<String> {
+    let (key, shard_count) = (&snapshot.desired.key, disruption_budgets::shard_count(snapshot));
+    let first_surplus = if snapshot.desired.budget { shard_count } else { 0 };
     let mut surplus = Vec::new();
-    for index in first..u16::MAX {
+    for index in first_surplus..u16::MAX {
         let name = labels::budget_name(&key.name, Shard(index));
         match ctx.budget(&key.namespace, &name) {
             Some(live) if live.meta().deletion_timestamp.is_none() => surplus.push(name),
-            None if index >= shards => break,
+            None if index >= shard_count => break,
             _ => {}
         }
     }
@@ -163,16 +163,16 @@ pub(crate) fn surplus_budgets(ctx: &Ctx, s: &Snapshot) -> Vec<String> {
     surplus
 }
 
-fn compare_endpoint_slices(ctx: &Ctx, s: &Snapshot) -> Comparison {
-    let (outdated, surplus) = endpoint_slice_changes(ctx, s);
+fn compare_endpoint_slices(ctx: &Ctx, snapshot: &Snapshot) -> Comparison {
+    let (outdated, surplus) = endpoint_slice_changes(ctx, snapshot);
     if outdated.is_empty() && surplus.is_empty() { Comparison::Same } else { Comparison::Outdated }
 }
 
 /// Returns the missing or drifted `EndpointSlices`, and the names of surplus slices.
-pub(crate) fn endpoint_slice_changes(ctx: &Ctx, s: &Snapshot) -> (Vec<EndpointSlice>, Vec<String>) {
-    let own = ctx.stores.endpoint_slices.of(&s.desired.key);
-    let mut live: BTreeMap<String, _> = own.into_iter().map(|slice| (slice.name_any(), slice)).collect();
-    let mut expected = name_slices::build_endpoint_slices(s);
+pub(crate) fn endpoint_slice_changes(ctx: &Ctx, snapshot: &Snapshot) -> (Vec<EndpointSlice>, Vec<String>) {
+    let cached = ctx.stores.endpoint_slices.of(&snapshot.desired.key);
+    let mut live: BTreeMap<String, _> = cached.into_iter().map(|slice| (slice.name_any(), slice)).collect();
+    let mut expected = name_slices::build_endpoint_slices(snapshot);
     expected.retain(|slice| {
         live.remove(&slice.name_any()).is_none_or(|live| resources::has_drifted(slice, &live))
     });
@@ -187,10 +187,10 @@ fn compare_system_secret(ctx: &Ctx, s: &Snapshot) -> Comparison {
     {
         return Comparison::Same;
     }
-    foreign_secret(ctx, &s.desired, &name).map_or(Comparison::Outdated, Comparison::Foreign)
+    secret_conflict(ctx, &s.desired, &name).map_or(Comparison::Outdated, Comparison::Foreign)
 }
 
-fn foreign_secret(ctx: &Ctx, desired: &Desired, name: &str) -> Option<String> {
+fn secret_conflict(ctx: &Ctx, desired: &Desired, name: &str) -> Option<String> {
     let secret = ctx.secret_meta(&desired.key.namespace, name)?;
     ownership::ownership_conflict("Secret", &secret.metadata, &desired.key.uid)
 }

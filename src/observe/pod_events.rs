@@ -34,17 +34,17 @@ pub(super) async fn explain_slow_starts(
     };
     let slow: Vec<&mut Pod> = pods.values_mut().filter(|p| slow(p)).collect();
     let uids: Vec<&PodUid> = slow.iter().map(|pod| &pod.uid).collect();
-    let (read, known) = &memory.slow_starts;
-    let is_due = |uid: &&PodUid| now.since(*read) >= REFRESH_INTERVAL_MS || !known.contains_key(uid);
+    let (read_at, known_problems) = &memory.slow_starts;
+    let is_due = |uid: &&PodUid| now.since(*read_at) >= REFRESH_INTERVAL_MS || !known_problems.contains_key(uid);
     // A standby does not write the status, so it does not need the events.
     if uids.iter().any(is_due) && ctx.leadership.holds_lease() {
         let events = read_warnings(ctx, namespace, &uids).await;
         let problems = uids.into_iter().map(|uid| (uid.clone(), newest_problem(&events, uid))).collect();
         memory.slow_starts = (now, problems);
     }
-    let (_, known) = &memory.slow_starts;
+    let (_, known_problems) = &memory.slow_starts;
     for pod in slow {
-        pod.problem = Some(known.get(&pod.uid).cloned().unwrap_or_else(slow_start));
+        pod.problem = Some(known_problems.get(&pod.uid).cloned().unwrap_or_else(slow_start));
     }
 }
 

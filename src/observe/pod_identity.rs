@@ -55,18 +55,18 @@ mod tests {
         );
         assert_eq!(altered_labels(&member("valkey-a-2-1", &correct)), BTreeMap::new());
         for key in correct.keys() {
-            let mut other = correct.clone();
-            other.insert(key.clone(), "7".to_owned());
-            let found = altered_labels(&member("valkey-a-2-1", &other));
+            let mut edited = correct.clone();
+            edited.insert(key.clone(), "7".to_owned());
+            let corrections = altered_labels(&member("valkey-a-2-1", &edited));
             assert_eq!(
-                found,
+                corrections,
                 [(key.clone(), correct[key].clone())].into(),
                 "an altered label should be detected"
             );
-            other.remove(key);
+            edited.remove(key);
             assert_eq!(
-                altered_labels(&member("valkey-a-2-1", &other)),
-                found,
+                altered_labels(&member("valkey-a-2-1", &edited)),
+                corrections,
                 "a removed label should be detected"
             );
         }

@@ -17,21 +17,21 @@ use crate::view::{ClusterView, history};
 
 /// Adds the podless nodes to the snapshot. A node that turns out to have a Pod is added as a member
 /// instead.
-pub(super) async fn add_podless_nodes(ctx: &Ctx, s: &mut Snapshot, memory: &ClusterMemory, urgent: bool) {
+pub(super) async fn add_podless_nodes(ctx: &Ctx, snapshot: &mut Snapshot, memory: &ClusterMemory, urgent: bool) {
     let Some(access) = memory.access() else { return };
-    s.valkey.podless_nodes = probe_podless_nodes(ctx, s, &access).await;
-    add_unwatched_members(ctx, s, &access, urgent).await;
+    snapshot.valkey.podless_nodes = probe_podless_nodes(ctx, snapshot, &access).await;
+    add_unwatched_members(ctx, snapshot, &access, urgent).await;
 }
 
 /// Probes podless nodes that peers still list or whose worker has come back, to check whether they are
 /// alive.
 async fn probe_podless_nodes(
     ctx: &Ctx,
-    s: &Snapshot,
+    snapshot: &Snapshot,
     access: &ConnectOptions,
 ) -> BTreeMap<NodeId, Observed<NodeReport>> {
-    let view = ClusterView::new(s);
-    let (mut addresses, mut known) = (BTreeMap::new(), BTreeMap::new());
+    let view = ClusterView::new(snapshot);
+    let (mut addresses, mut known_unreachable) = (BTreeMap::new(), BTreeMap::new());
     let listed =
         view.listed_ids_without_reply().iter().filter_map(|id| Some((*id, view.peer_lists().address(id)?)));
     for (id, ip) in history::returned_nodes(&view).chain(listed) {
@@ -40,15 +40,15 @@ async fn probe_podless_nodes(
         let unreachable_member =
             view.members_at(ip).iter().find(|m| matches!(m.observed, Observed::Unreachable(_)));
         match unreachable_member {
-            Some(m) => drop(known.insert(id.clone(), m.observed.clone())),
+            Some(m) => drop(known_unreachable.insert(id.clone(), m.observed.clone())),
             None => drop(addresses.insert(id.clone(), SocketAddr::new(ip, ctx.ports.client))),
         }
     }
     let mut observation =
         valkey::observe_podless_nodes(&addresses, access, ctx.connector.as_ref(), &ProbeLimits::default())
             .await;
-    s.pod_addresses().locate_in_reports(&mut observation);
-    observation.extend(known);
+    snapshot.pod_addresses().locate_in_reports(&mut observation);
+    observation.extend(known_unreachable);
     observation
 }
 
@@ -57,44 +57,44 @@ async fn probe_podless_nodes(
 ///
 /// Skipped during an `urgent` failover if a podless node is unresponsive, to avoid waiting for the API
 /// server.
-async fn add_unwatched_members(ctx: &Ctx, s: &mut Snapshot, access: &ConnectOptions, urgent: bool) {
+async fn add_unwatched_members(ctx: &Ctx, snapshot: &mut Snapshot, access: &ConnectOptions, urgent: bool) {
     let (responsive, silent): (Vec<_>, Vec<_>) =
-        s.valkey.podless_nodes.iter().partition(|(_, node)| node.reported().is_some());
+        snapshot.valkey.podless_nodes.iter().partition(|(_, node)| node.reported().is_some());
     if responsive.is_empty() || (urgent && !silent.is_empty()) {
         return;
     }
-    let view = ClusterView::new(s);
+    let view = ClusterView::new(snapshot);
     let probe = |id: &NodeId| {
         let addr = SocketAddr::new(view.peer_lists().address(id)?, ctx.ports.client);
         Some(Probe { uid: PodUid::new(id.as_str()), addr, silent: false })
     };
     let probes: Vec<Probe> = responsive.into_iter().filter_map(|(id, _)| probe(id)).collect();
-    let setting_names = valkey_config::settings_to_read(&s.desired, s.kubernetes.pods.values());
+    let setting_names = valkey_config::settings_to_read(&snapshot.desired, snapshot.kubernetes.pods.values());
     let connector = ctx.connector.as_ref();
     let mut observation =
         valkey::observe_nodes(&probes, &setting_names, access, connector, &ProbeLimits::default()).await;
-    s.pod_addresses().locate_in_reports(&mut observation);
-    let api: Api<KubePod> = Api::namespaced(ctx.clients.api.clone(), &s.desired.key.namespace);
+    snapshot.pod_addresses().locate_in_reports(&mut observation);
+    let api: Api<KubePod> = Api::namespaced(ctx.clients.api.clone(), &snapshot.desired.key.namespace);
     for (id, observation) in observation {
         let name = observation
             .reported()
             .and_then(NodeReport::pod)
-            .filter(|name| !s.kubernetes.pods.contains_key(name));
+            .filter(|name| !snapshot.kubernetes.pods.contains_key(name));
         let Some(name) = name else { continue };
         let live = api.get_opt(name.as_str()).await.unwrap_or_else(|error| {
             tracing::debug!(%error, pod = %name, "failed to read a pod missing from the watch cache");
             None
         });
-        let owned_pod = live.filter(|p| owning_cluster(p).is_some_and(|o| o.uid == s.desired.key.uid));
+        let owned_pod = live.filter(|p| owning_cluster(p).is_some_and(|o| o.uid == snapshot.desired.key.uid));
         // Compare addresses, because a new Pod may reuse the name of a force-deleted Pod that is still
         // running.
         let probed_ip = probes.iter().find(|p| p.uid == id).map(|p| p.addr.ip());
         if let Some(pod) =
             owned_pod.as_ref().and_then(kubernetes::observed_pod).filter(|pod| pod.ip == probed_ip)
         {
-            s.valkey.podless_nodes.remove(&NodeId::new(id.as_str()));
-            s.valkey.nodes.insert(pod.uid.clone(), observation);
-            s.kubernetes.pods.insert(name, pod);
+            snapshot.valkey.podless_nodes.remove(&NodeId::new(id.as_str()));
+            snapshot.valkey.nodes.insert(pod.uid.clone(), observation);
+            snapshot.kubernetes.pods.insert(name, pod);
         }
     }
 }

@@ -23,15 +23,15 @@ const MAX_REQUEST_CHARS: usize = 256;
 /// count if set in either this process's last write or the cached object.
 pub(super) fn last_recorded_state(cluster: &ValkeyCluster, published: &mut LastPublished) -> RecordedState {
     let mut recorded = published.last_status(cluster).map(recorded_state).unwrap_or_default();
-    let watched = cluster.status.as_ref();
-    let watched_sets = watched.map(|status| recorded_in_sync(&status.in_sync)).unwrap_or_default();
-    published.in_sync.take_if(|own| *own == watched_sets);
-    recorded.in_sync = published.in_sync.clone().unwrap_or(watched_sets);
+    let cached_status = cluster.status.as_ref();
+    let cached_sets = cached_status.map(|status| recorded_in_sync(&status.in_sync)).unwrap_or_default();
+    published.in_sync.take_if(|own| *own == cached_sets);
+    recorded.in_sync = published.in_sync.clone().unwrap_or(cached_sets);
     // Backups must account for a data loss even if writing it to the status failed.
     let restore = published.last_status(cluster).and_then(|status| status.last_restore.as_ref());
     recorded.origin = origin_of(published.last_loss(cluster), restore);
-    recorded.formation_started |= published.formed || watched.is_some_and(|status| status.formed);
-    recorded.formation_complete |= watched.is_some_and(|status| !status.topology.is_empty());
+    recorded.formation_started |= published.formed || cached_status.is_some_and(|status| status.formed);
+    recorded.formation_complete |= cached_status.is_some_and(|status| !status.topology.is_empty());
     recorded
 }
 
@@ -53,7 +53,7 @@ pub(super) fn agreed_functions(cluster: &ValkeyCluster, published: &LastPublishe
 /// Returns the requests that users made through annotations.
 pub(super) fn user_requests(cluster: &ValkeyCluster, published: &LastPublished) -> UserRequests {
     let failover_request = cluster.annotations().get(annotations::HAND_OVER);
-    let request = |name: &str| {
+    let annotation_value = |name: &str| {
         cluster.annotations().get(name).map(|value| value.chars().take(MAX_REQUEST_CHARS).collect())
     };
     UserRequests {
@@ -62,10 +62,10 @@ pub(super) fn user_requests(cluster: &ValkeyCluster, published: &LastPublished) 
         declared_dead: listed_nodes(cluster, annotations::GONE),
         accept_loss: listed_nodes(cluster, annotations::ACCEPT_LOSS),
         refill: listed_nodes(cluster, annotations::REFILL),
-        backup: request(annotations::BACKUP),
-        password_rotation: request(annotations::ROTATE_GENERATED).unwrap_or_default(),
-        rewind: request(annotations::REWIND),
-        verification: request(annotations::VERIFY_BACKUP),
+        backup: annotation_value(annotations::BACKUP),
+        password_rotation: annotation_value(annotations::ROTATE_GENERATED).unwrap_or_default(),
+        rewind: annotation_value(annotations::REWIND),
+        verification: annotation_value(annotations::VERIFY_BACKUP),
     }
 }
 

@@ -60,8 +60,8 @@ pub async fn observe_sampled(
     context: &ProbeContext<'_>,
     options: &ProbeOptions<'_>,
 ) -> BTreeMap<PodUid, Observed<NodeReport>> {
-    let requested: BTreeSet<PodUid> = probes.iter().map(|p| p.uid.clone()).collect();
-    let Some(first) = sampler.first_round(&requested, options.sampling, context.now) else {
+    let uids: BTreeSet<PodUid> = probes.iter().map(|p| p.uid.clone()).collect();
+    let Some(first_round) = sampler.first_round(&uids, options.sampling, context.now) else {
         options.kept.retain(&BTreeSet::new());
         let ProbeOptions { settings, access, connector, probe_limits, pod_addresses, .. } = options;
         let mut reports = observe_nodes(probes, settings, access, *connector, probe_limits).await;
@@ -70,18 +70,18 @@ pub async fn observe_sampled(
     };
     options.kept.retain(&probes.iter().map(|p| p.addr).collect());
     let depth_for = |uid: &PodUid| {
-        if first.needs_full_report.contains(uid) {
+        if first_round.needs_full_report.contains(uid) {
             Depth::FullReport
         } else {
             Depth::SummaryOnly { is_slot_owner: sampler.owns_slots(uid) }
         }
     };
     let replies = options.probe_all(probes.iter().map(|p| (p, depth_for(&p.uid))).collect()).await;
-    let second =
-        sampler.second_round(&first, &replies, context.shards, |uid| context.long_unreachable.contains(uid));
-    let follow_up = probes.iter().filter(|p| second.needs_full_report.contains(&p.uid));
+    let second_round =
+        sampler.second_round(&first_round, &replies, context.shards, |uid| context.long_unreachable.contains(uid));
+    let follow_up = probes.iter().filter(|p| second_round.needs_full_report.contains(&p.uid));
     let follow_up = options.probe_all(follow_up.map(|p| (p, Depth::FullReport)).collect()).await;
-    let mut reports = sampler.finish(second, replies, follow_up);
+    let mut reports = sampler.finish(second_round, replies, follow_up);
     node::share_equal_peer_lists(reports.values_mut());
     reports
 }
@@ -99,11 +99,11 @@ enum Depth {
 impl ProbeOptions<'_> {
     async fn probe_all(&self, targets: Vec<(&Probe, Depth)>) -> BTreeMap<PodUid, ProbeResult> {
         let access = with_probe_timeouts(self.access, &self.probe_limits);
-        let silent = with_retry_timeouts(&access, &self.probe_limits);
+        let retry_access = with_retry_timeouts(&access, &self.probe_limits);
         let mut queries: Vec<BoxFuture<'_, ProbeResult>> = Vec::with_capacity(targets.len());
         for (probe, depth) in &targets {
             queries.push(
-                self.probe_with_retry(probe.addr, if probe.silent { &silent } else { &access }, *depth)
+                self.probe_with_retry(probe.addr, if probe.silent { &retry_access } else { &access }, *depth)
                     .boxed(),
             );
         }
@@ -112,13 +112,13 @@ impl ProbeOptions<'_> {
     }
 
     async fn probe_with_retry(&self, addr: SocketAddr, access: &ConnectOptions, depth: Depth) -> ProbeResult {
-        let answer = match self.query(addr, access, depth).await {
+        let result = match self.query(addr, access, depth).await {
             // The pooled connection's server has exited. Reconnect in case another process is listening
             // at this address.
             Err(ValkeyError::Reset) => self.query(addr, access, depth).await,
-            answer => answer,
+            result => result,
         };
-        answer.unwrap_or_else(|why| {
+        result.unwrap_or_else(|why| {
             tracing::debug!(%addr, %why, "node did not respond");
             ProbeResult::Silent(why.probe_failure())
         })
@@ -148,7 +148,7 @@ impl ProbeOptions<'_> {
 /// Reads a node's summary with one pipeline.
 async fn read_summary(
     node: &dyn Connection,
-    requested: &[String],
+    setting_names: &[String],
     is_slot_owner: bool,
 ) -> Result<NodeSummary, ValkeyError> {
     let mut pipeline =
@@ -157,16 +157,16 @@ async fn read_summary(
         pipeline.push(vec!["INFO", "memory", "keyspace", "errorstats"]);
         pipeline.push(SLOT_STATS.to_vec());
     }
-    pipeline.push(config_get_command(requested));
+    pipeline.push(config_get_command(setting_names));
     let replies: Result<Vec<Reply>, ValkeyError> = node.call_many(&pipeline).await.into_iter().collect();
     let mut replies = replies?.into_iter();
-    let mut next = || replies.next().ok_or_else(|| ValkeyError::Protocol("a reply is missing".to_owned()));
-    let id = NodeId::new(next()?.text()?);
-    let cluster = ClusterInfo::parse(next()?.text()?)?;
-    let info = Info::parse(&next()?.lossy_text()?)?;
-    let memory = if is_slot_owner { Info::parse(&next()?.lossy_text()?)?.memory() } else { None };
-    let slots = if is_slot_owner { parse_owned_slots(&next()?)? } else { Slots::none() };
-    let mut config = next()?.text_fields()?;
+    let mut next_reply = || replies.next().ok_or_else(|| ValkeyError::Protocol("a reply is missing".to_owned()));
+    let id = NodeId::new(next_reply()?.text()?);
+    let cluster = ClusterInfo::parse(next_reply()?.text()?)?;
+    let info = Info::parse(&next_reply()?.lossy_text()?)?;
+    let memory = if is_slot_owner { Info::parse(&next_reply()?.lossy_text()?)?.memory() } else { None };
+    let slots = if is_slot_owner { parse_owned_slots(&next_reply()?)? } else { Slots::none() };
+    let mut config = next_reply()?.text_fields()?;
     let replication = info.replication()?;
     Ok(NodeSummary {
         id,

@@ -41,15 +41,15 @@ pub(super) async fn ensure_credentials(
 
 fn store_if_valid(secret: Secret, memory: &mut ClusterMemory) {
     match Credentials::from_secret(&secret) {
-        Ok(found) => memory.store_system_secret(secret, found),
+        Ok(credentials) => memory.store_system_secret(secret, credentials),
         Err(why) => tracing::warn!(%why, "failed to read the system user passwords"),
     }
 }
 
 async fn read_system_secret(ctx: &Ctx, desired: &Desired) -> kube::Result<Option<Secret>> {
     let api: Api<Secret> = Api::namespaced(ctx.clients.api.clone(), &desired.key.namespace);
-    let found = api.get_opt(&labels::secret_name(&desired.key.name)).await?;
-    Ok(found.filter(|s| s.annotations().get(labels::CLUSTER_UID) == Some(&desired.key.uid)))
+    let secret = api.get_opt(&labels::secret_name(&desired.key.name)).await?;
+    Ok(secret.filter(|s| s.annotations().get(labels::CLUSTER_UID) == Some(&desired.key.uid)))
 }
 
 /// Returns the password digests for the system users and `spec.users`. If `urgent`, uses only cached
@@ -85,17 +85,17 @@ fn backup_keys_version(ctx: &Ctx, desired: &Desired) -> Option<String> {
 
 /// Returns the names of missing backup storage Secrets. The operator never reads their contents.
 fn missing_backup_secrets(ctx: &Ctx, desired: &Desired) -> BTreeSet<String> {
-    let needs = desired.backup.iter().flat_map(|backup| backup.storage.secrets());
-    let missing = needs.filter(|need| ctx.secret_meta(&desired.key.namespace, need.name).is_none());
-    missing.map(|need| need.name.to_owned()).collect()
+    let required = desired.backup.iter().flat_map(|backup| backup.storage.secrets());
+    let missing = required.filter(|secret| ctx.secret_meta(&desired.key.namespace, secret.name).is_none());
+    missing.map(|secret| secret.name.to_owned()).collect()
 }
 
 /// Re-reads the Secret if the watch shows a new version. If the read fails, the cached passwords stay
 /// in use.
 async fn refresh_system_secret(ctx: &Ctx, desired: &Desired, memory: &mut ClusterMemory) {
     let meta = ctx.secret_meta(&desired.key.namespace, &labels::secret_name(&desired.key.name));
-    let known = memory.credentials.system_secret.as_ref().and_then(|s| s.metadata.resource_version.clone());
-    let Some(meta) = meta.filter(|m| m.metadata.resource_version != known) else { return };
+    let known_version = memory.credentials.system_secret.as_ref().and_then(|s| s.metadata.resource_version.clone());
+    let Some(meta) = meta.filter(|m| m.metadata.resource_version != known_version) else { return };
     if meta.annotations().get(labels::CLUSTER_UID) != Some(&desired.key.uid) {
         return;
     }
@@ -108,21 +108,21 @@ async fn refresh_system_secret(ctx: &Ctx, desired: &Desired, memory: &mut Cluste
 
 /// Returns the system users' digests and, if their Secret must be rewritten, the reason.
 fn system_user_hashes(desired: &EffectiveSpec, memory: &ClusterMemory) -> Option<SystemUserHashes> {
-    let (known, secret) =
+    let (credentials, secret) =
         (memory.credentials.system_users.as_ref()?, memory.credentials.system_secret.as_ref()?);
     let annotation = |key: &str| secret.annotations().get(key);
     let is_rotation_requested =
         desired.rotation.as_ref().is_some_and(|r| annotation(labels::ROTATED) != Some(r));
     // Ignore any extra keys that a user has added to the Secret.
-    let live = |key: &String| secret.data.as_ref().and_then(|data| data.get(key));
-    let differs = known
+    let live_value = |key: &String| secret.data.as_ref().and_then(|data| data.get(key));
+    let differs = credentials
         .secret_data(resources::objects::is_default_user_open(desired))
         .iter()
-        .any(|(k, v)| live(k) != Some(v));
-    let renew = if !known.missing.is_empty() {
-        let list: Vec<&str> = known.missing.iter().copied().collect();
-        Some(format!("the Secret is missing a password for {}", list.join(" and ")))
-    } else if known.former.is_some() {
+        .any(|(k, v)| live_value(k) != Some(v));
+    let renew_reason = if !credentials.missing.is_empty() {
+        let missing_users: Vec<&str> = credentials.missing.iter().copied().collect();
+        Some(format!("the Secret is missing a password for {}", missing_users.join(" and ")))
+    } else if credentials.former.is_some() {
         // Finish the current rotation first, because only one previous password is kept.
         None
     } else if is_rotation_requested {
@@ -132,20 +132,20 @@ fn system_user_hashes(desired: &EffectiveSpec, memory: &ClusterMemory) -> Option
     } else {
         differs.then(|| "the server files differ from the spec".to_owned())
     };
-    let since = annotation(labels::EXPORTER_SINCE).and_then(|t| t.parse().ok()).map_or(Moment(0), Moment);
-    known
+    let exporter_rotated_at = annotation(labels::EXPORTER_SINCE).and_then(|t| t.parse().ok()).map_or(Moment(0), Moment);
+    credentials
         .missing
         .is_empty()
         .then(|| SystemUserHashes {
-            operator: password_digest(known.operator.as_bytes()),
-            former: known.former.is_some(),
-            replication: password_digest(known.replication.as_bytes()),
-            exporter: password_digest(known.exporter.as_bytes()),
-            transfer: password_digest(transfer_password(&known.replication, &known.exporter).as_bytes()),
-            exporter_since: since,
-            renew: renew.clone(),
+            operator: password_digest(credentials.operator.as_bytes()),
+            former: credentials.former.is_some(),
+            replication: password_digest(credentials.replication.as_bytes()),
+            exporter: password_digest(credentials.exporter.as_bytes()),
+            transfer: password_digest(transfer_password(&credentials.replication, &credentials.exporter).as_bytes()),
+            exporter_since: exporter_rotated_at,
+            renew: renew_reason.clone(),
         })
-        .or_else(|| renew.map(|why| SystemUserHashes { renew: Some(why), ..SystemUserHashes::default() }))
+        .or_else(|| renew_reason.map(|why| SystemUserHashes { renew: Some(why), ..SystemUserHashes::default() }))
 }
 
 /// Returns the digests or an error message for each user in the spec. If `urgent`, uses only cached
@@ -166,20 +166,20 @@ async fn user_passwords(
             errors.insert(name.to_owned(), why);
         }
     }
-    let known = &memory.credentials.user_secrets;
-    let mut all = BTreeMap::new();
+    let cached = &memory.credentials.user_secrets;
+    let mut by_user = BTreeMap::new();
     for (user, user_spec) in &desired.users {
         let Passwords::In { secret, keys } = &user_spec.passwords else { continue };
-        let found = match (errors.get(secret), known.get(secret)) {
+        let digests = match (errors.get(secret), cached.get(secret)) {
             (Some(why), _) => {
                 Err(format!("spec.users: {user} has no password: {why} (the user is left unchanged)"))
             }
-            (None, Some(known)) => password_digests(user, secret, keys, known),
+            (None, Some(cached)) => password_digests(user, secret, keys, cached),
             (None, None) => continue,
         };
-        all.insert(user.clone(), found);
+        by_user.insert(user.clone(), digests);
     }
-    all
+    by_user
 }
 
 /// Reads the named Secret unless the cached copy is current.
@@ -233,13 +233,13 @@ fn password_hash(bytes: &[u8]) -> Result<HashedPassword, &'static str> {
 }
 
 /// Returns a warning, including the fix, for each user password that ends with a newline.
-fn password_warnings(desired: &Desired, known: &BTreeMap<String, UserSecret>) -> BTreeSet<Warning> {
+fn password_warnings(desired: &Desired, cached: &BTreeMap<String, UserSecret>) -> BTreeSet<Warning> {
     let mut warnings = BTreeSet::new();
     for (user, user_spec) in &desired.users {
         let Passwords::In { secret, keys } = &user_spec.passwords else { continue };
-        let Some(known) = known.get(secret) else { continue };
+        let Some(cached) = cached.get(secret) else { continue };
         let ends_with_newline = |key: &&String| {
-            matches!(known.passwords.get(*key), Some(Ok(HashedPassword { trimmed: Some(_), .. })))
+            matches!(cached.passwords.get(*key), Some(Ok(HashedPassword { trimmed: Some(_), .. })))
         };
         warnings.extend(keys.iter().filter(ends_with_newline).map(|key| Warning {
             id: format!("{user}/{secret}/{key}"),
@@ -257,19 +257,19 @@ fn password_digests(
     user: &str,
     secret: &str,
     keys: &[String],
-    known: &UserSecret,
+    cached: &UserSecret,
 ) -> Result<Vec<Digest>, String> {
     let lookup = |key: &String| {
-        let found = known.passwords.get(key).cloned().unwrap_or(Err("is missing"));
-        found.map_err(|problem| {
+        let hashed_password = cached.passwords.get(key).cloned().unwrap_or(Err("is missing"));
+        hashed_password.map_err(|problem| {
             format!(
                 "spec.users: {user} has no password: key {key} in Secret {secret} {problem}; add it (the user \
                  is left unchanged)"
             )
         })
     };
-    let all: Vec<HashedPassword> = keys.iter().map(lookup).collect::<Result<_, _>>()?;
-    Ok(all.into_iter().flat_map(|hashed| [hashed.digest].into_iter().chain(hashed.trimmed)).collect())
+    let hashed_passwords: Vec<HashedPassword> = keys.iter().map(lookup).collect::<Result<_, _>>()?;
+    Ok(hashed_passwords.into_iter().flat_map(|hashed| [hashed.digest].into_iter().chain(hashed.trimmed)).collect())
 }
 
 #[cfg(test)]
@@ -294,12 +294,12 @@ mod tests {
 
     #[test]
     fn trailing_newline_is_optional_and_warns() {
-        for (written, without) in [("pw\n", "pw"), ("pw\r\n", "pw"), ("pw\n\n", "pw\n")] {
-            let both = HashedPassword {
+        for (written, trimmed) in [("pw\n", "pw"), ("pw\r\n", "pw"), ("pw\n\n", "pw\n")] {
+            let expected = HashedPassword {
                 digest: password_digest(written.as_bytes()),
-                trimmed: Some(password_digest(without.as_bytes())),
+                trimmed: Some(password_digest(trimmed.as_bytes())),
             };
-            assert_eq!(password_hash(written.as_bytes()), Ok(both), "{written:?}");
+            assert_eq!(password_hash(written.as_bytes()), Ok(expected), "{written:?}");
         }
         assert_eq!(password_hash(b"p w "), Ok(plain(b"p w ")), "spaces should be preserved");
         let passwords = [("a", password_hash(b"pw\n")), ("b", password_hash(b"pw"))]

@@ -26,22 +26,22 @@ use crate::state::progress_poll::ProgressPoll;
 const SLOW_START_MS: i64 = 60_000;
 
 /// How long a Pod may be unresponsive before its lag is treated as unknown.
-const STALE_LAG: Duration = Duration::from_secs(3);
+const LAG_STALE_AFTER: Duration = Duration::from_secs(3);
 
 /// Returns a cluster's transfers, and keeps a progress poller active for each running Pod.
 pub(super) fn observe_transfers(ctx: &Ctx, key: &ClusterKey, memory: &mut ClusterMemory) -> Transfers {
-    let read = |kind| {
+    let read_pod = |kind| {
         let name = ObjectRef::new(&labels::transfer_pod_name(&key.name, kind)).within(&key.namespace);
-        let found = ctx
+        let cached = ctx
             .stores
             .pods
             .get(&name)
             .filter(|pod| owning_cluster(&**pod).is_some_and(|o| o.uid == key.uid))?;
-        observed_transfer(&found, ctx.clock.now())
+        observed_transfer(&cached, ctx.clock.now())
     };
     let polls = &mut memory.connections.transfers;
     let [backup, restore] = [TransferKind::Backup, TransferKind::Restore].map(|kind| {
-        let (mut pod, previous_poller) = (read(kind), polls.remove(&kind));
+        let (mut pod, previous_poller) = (read_pod(kind), polls.remove(&kind));
         let poll = pod.as_ref().and_then(|pod| poller_for(pod, previous_poller, &status_path(pod)));
         if let (Some(pod), Some(poll)) = (&mut pod, poll) {
             let (progress, silence) = poll.latest();
@@ -50,7 +50,7 @@ pub(super) fn observe_transfers(ctx: &Ctx, key: &ClusterKey, memory: &mut Cluste
         }
         pod
     });
-    let journals = JournalTurn::ALL.map(|turn| read(TransferKind::Journal(turn)));
+    let journals = JournalTurn::ALL.map(|turn| read_pod(TransferKind::Journal(turn)));
     let transfers = Transfers { backup, restore, journals, contact: None };
     let (poll, active) = (&mut memory.connections.journal, transfers.active_journal());
     let previous_poller = poll.take();
@@ -70,8 +70,8 @@ fn status_path(pod: &TransferPod) -> String {
 }
 
 /// Clears the lag if the Pod has become unresponsive. The other progress figures remain valid.
-fn without_stale_lag(last: TransferProgress, silence: Duration) -> TransferProgress {
-    if silence < STALE_LAG { last } else { TransferProgress { lag_bytes: None, ..last } }
+fn without_stale_lag(progress: TransferProgress, silence: Duration) -> TransferProgress {
+    if silence < LAG_STALE_AFTER { progress } else { TransferProgress { lag_bytes: None, ..progress } }
 }
 
 /// Returns the poller for a running Pod, reusing `previous_poller` if it polls the same Pod.
@@ -141,9 +141,9 @@ fn parse_result(name: &str, termination: &ContainerStateTerminated) -> TransferR
                 "Pod {name} ran out of memory; raise resources.limits.memory in spec.backup or spec.restore"
             )
         } else {
-            let last: String =
+            let last_line: String =
                 message.trim_end().lines().next_back().unwrap_or_default().chars().take(300).collect();
-            format!("Pod {name} exited with code {}: {last}", termination.exit_code)
+            format!("Pod {name} exited with code {}: {last_line}", termination.exit_code)
         })
     })
 }
@@ -168,18 +168,18 @@ mod tests {
             TransferState::Ended(TransferResult::Failed(why)) => why,
             other => panic!("{other:?}"),
         };
-        let ended = |termination: Value| container(&json!({ "terminated": termination }));
-        let own = TransferResult::Failed("no\nbucket".repeat(999)).into_message();
+        let terminated = |termination: Value| container(&json!({ "terminated": termination }));
+        let result_message = TransferResult::Failed("no\nbucket".repeat(999)).into_message();
         assert!(
-            own.len() < 2100
-                && failure(ended(json!({ "exitCode": 1, "message": own }))).starts_with("no bucket")
+            result_message.len() < 2100
+                && failure(terminated(json!({ "exitCode": 1, "message": result_message }))).starts_with("no bucket")
         );
         assert!(
-            failure(ended(json!({ "exitCode": 137, "reason": "OOMKilled" })))
+            failure(terminated(json!({ "exitCode": 137, "reason": "OOMKilled" })))
                 .contains("raise resources.limits.memory")
         );
         assert_eq!(
-            failure(ended(json!({ "exitCode": 0, "message": "a\nb\n" }))),
+            failure(terminated(json!({ "exitCode": 0, "message": "a\nb\n" }))),
             "Pod p exited with code 0: b"
         );
         assert_eq!(failure(json!({ "phase": "Failed", "reason": "Evicted" })), "Pod p failed: Evicted");
@@ -189,7 +189,7 @@ mod tests {
     fn unresponsive_pod_has_unknown_lag() {
         let last = TransferProgress { done: 5, lag_bytes: Some(0), ..TransferProgress::default() };
         assert_eq!(without_stale_lag(last.clone(), Duration::from_secs(1)), last);
-        assert_eq!(without_stale_lag(last.clone(), STALE_LAG), TransferProgress { lag_bytes: None, ..last });
+        assert_eq!(without_stale_lag(last.clone(), LAG_STALE_AFTER), TransferProgress { lag_bytes: None, ..last });
     }
 
     #[test]

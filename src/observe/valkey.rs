@@ -176,7 +176,7 @@ pub(super) async fn read_report_and_counters(
     node: &dyn Connection,
     setting_names: &[String],
 ) -> Result<(NodeReport, ClusterCounters), ValkeyError> {
-    let settings = config_get_command(setting_names);
+    let config_get = config_get_command(setting_names);
     let mut pipeline = vec![
         vec!["CLUSTER", "NODES"],
         vec!["CLUSTER", "INFO"],
@@ -197,38 +197,38 @@ pub(super) async fn read_report_and_counters(
         vec!["ACL", "LIST"],
     ];
     if !setting_names.is_empty() {
-        pipeline.push(settings);
+        pipeline.push(config_get);
     }
-    let mut answers = node.call_many(&pipeline).await;
+    let mut replies = node.call_many(&pipeline).await;
     // Treat the migration list as empty if it is unavailable. Versions before 9.0 lack the command, and
     // a loading node rejects it while answering the rest of the pipeline (measured on 9.1.2).
-    let is_loading = matches!(answers.get(MIGRATIONS_INDEX), Some(Err(ValkeyError::Loading)));
-    let is_missing =
+    let is_loading = matches!(replies.get(MIGRATIONS_INDEX), Some(Err(ValkeyError::Loading)));
+    let is_unavailable =
         |a: &Result<Reply, ValkeyError>| a.as_ref().is_err_and(ValkeyError::is_unknown_command) || is_loading;
-    if let Some(answer) = answers.get_mut(MIGRATIONS_INDEX).filter(|a| is_missing(a)) {
-        *answer = Ok(Reply::List(Vec::new()));
+    if let Some(reply) = replies.get_mut(MIGRATIONS_INDEX).filter(|a| is_unavailable(a)) {
+        *reply = Ok(Reply::List(Vec::new()));
     }
     // A node set up by an earlier release does not yet permit the operator to run `ACL LIST`.
-    if let Some(answer) = answers.get_mut(USERS_INDEX).filter(|a| matches!(a, Err(ValkeyError::Denied(_)))) {
-        *answer = Ok(Reply::Nil);
+    if let Some(reply) = replies.get_mut(USERS_INDEX).filter(|a| matches!(a, Err(ValkeyError::Denied(_)))) {
+        *reply = Ok(Reply::Nil);
     }
-    let answers: Result<Vec<Reply>, ValkeyError> = answers.into_iter().collect();
-    let mut answers = answers?.into_iter();
-    let mut next = || answers.next().ok_or_else(|| ValkeyError::Protocol("a reply is missing".to_owned()));
-    let nodes = parse_cluster_nodes(next()?.text()?)?;
-    let cluster = ClusterInfo::parse(next()?.text()?)?;
-    let info = Info::parse(&next()?.lossy_text()?)?;
-    let user = AclUser::parse(&next()?)?;
+    let replies: Result<Vec<Reply>, ValkeyError> = replies.into_iter().collect();
+    let mut replies = replies?.into_iter();
+    let mut next_reply = || replies.next().ok_or_else(|| ValkeyError::Protocol("a reply is missing".to_owned()));
+    let nodes = parse_cluster_nodes(next_reply()?.text()?)?;
+    let cluster = ClusterInfo::parse(next_reply()?.text()?)?;
+    let info = Info::parse(&next_reply()?.lossy_text()?)?;
+    let user = AclUser::parse(&next_reply()?)?;
     let can_replicate = user.is_some_and(|user| user.is_on() && may_import(&user, &info));
     let now_us = info.number::<i64>("server_time_usec")?;
-    let jobs = parse_slot_migrations(&next()?, now_us)?;
-    let users = match next()? {
+    let migrations = parse_slot_migrations(&next_reply()?, now_us)?;
+    let users = match next_reply()? {
         Reply::Nil => None,
         list => Some(parse_acl_list(&list)?),
     };
-    let mut config = if setting_names.is_empty() { BTreeMap::new() } else { next()?.text_fields()? };
+    let mut config = if setting_names.is_empty() { BTreeMap::new() } else { next_reply()?.text_fields()? };
     let primary_password = primary_password(&mut config);
-    let report = assemble_report(nodes, cluster, &info, jobs, can_replicate, config)?;
+    let report = assemble_report(nodes, cluster, &info, migrations, can_replicate, config)?;
     let loading = report.loading || is_loading;
     Ok((NodeReport { loading, users, primary_password, ..report }, cluster.counters()))
 }
@@ -247,7 +247,7 @@ fn assemble_report(
     nodes: Vec<NodeLine>,
     cluster: ClusterInfo,
     info: &Info,
-    jobs: Vec<SlotMigration>,
+    migrations: Vec<SlotMigration>,
     can_replicate: bool,
     config: BTreeMap<String, String>,
 ) -> Result<NodeReport, ValkeyError> {
@@ -262,7 +262,7 @@ fn assemble_report(
     Ok(NodeReport {
         peers: Peers::shared(Arc::new(lines.collect()), own.id.clone()),
         open_slots: open_slots(&own.open_slots),
-        slot_migrations: jobs,
+        slot_migrations: migrations,
         memory: info.memory(),
         role: cluster_role(&own, &replication),
         id: own.id,

@@ -25,13 +25,13 @@ pub(crate) struct ApiWait<'a> {
 
 impl<'a> ApiWait<'a> {
     pub(crate) fn new(ctx: &'a Ctx, key: &ClusterKey, node_timeout_ms: u32, memory: &ClusterMemory) -> Self {
-        let past = &memory.history.observations;
-        let latest = past.unreachable_since.values().chain(past.contested_since.values()).max();
+        let history = &memory.history.observations;
+        let latest_loss = history.unreachable_since.values().chain(history.contested_since.values()).max();
         let stops_after_ms = minority_stops_after_ms(node_timeout_ms);
         Self {
             ctx,
             key: key.clone(),
-            has_recent_loss: latest.is_some_and(|since| ctx.clock.now().since(*since) < stops_after_ms),
+            has_recent_loss: latest_loss.is_some_and(|since| ctx.clock.now().since(*since) < stops_after_ms),
             losses: memory.last_pass.map_or(0, |(_, losses)| losses),
         }
     }

@@ -104,7 +104,7 @@ impl Ctx {
         let (changes, events) = mpsc::unbounded_channel();
         let monitors = HealthMonitors::new(MonitorSettings::default(), changes);
         let urgency = Arc::<Urgency>::default();
-        tokio::spawn(trigger_by_monitors(events, triggers.clone(), Arc::clone(&urgency), metrics.clone()));
+        tokio::spawn(forward_monitor_events(events, triggers.clone(), Arc::clone(&urgency), metrics.clone()));
         Self {
             clients,
             stores,
@@ -206,29 +206,29 @@ impl Ctx {
     /// Returns the user and group IDs for Pods in a namespace. A namespace-scoped operator cannot read
     /// namespace annotations, so it gets the defaults.
     pub fn pod_ids(&self, namespace: &str) -> PodIds {
-        let found = self.stores.namespaces.get(&ObjectRef::new(namespace));
-        found.map_or_else(PodIds::default, |n| PodIds::in_namespace(n.annotations()))
+        let cached = self.stores.namespaces.get(&ObjectRef::new(namespace));
+        cached.map_or_else(PodIds::default, |n| PodIds::in_namespace(n.annotations()))
     }
 
     /// Returns whether a namespace is terminating, which is irreversible. Always `false` if the
     /// operator cannot read the namespace.
     pub fn is_namespace_terminating(&self, namespace: &str) -> bool {
-        let found = self.stores.namespaces.get(&ObjectRef::new(namespace));
-        found.is_some_and(|n| n.metadata.deletion_timestamp.is_some())
+        let cached = self.stores.namespaces.get(&ObjectRef::new(namespace));
+        cached.is_some_and(|n| n.metadata.deletion_timestamp.is_some())
     }
 
     /// Returns whether this `ValkeyCluster` is cached, matching by UID as well as name.
     pub fn is_cluster_cached(&self, key: &ClusterKey) -> bool {
-        let found = self.stores.clusters.get(&ObjectRef::new(&key.name).within(&key.namespace));
-        found.is_some_and(|cluster| cluster.metadata.uid.as_deref() == Some(key.uid.as_str()))
+        let cached = self.stores.clusters.get(&ObjectRef::new(&key.name).within(&key.namespace));
+        cached.is_some_and(|cluster| cluster.metadata.uid.as_deref() == Some(key.uid.as_str()))
     }
 
     /// Returns whether the main controller will reconcile this `ValkeyCluster` until its last Pod is
     /// gone. It cannot if the cluster is being deleted with an invalid spec.
     pub fn can_reconcile_until_deleted(&self, key: &ClusterKey) -> bool {
-        let found = self.stores.clusters.get(&ObjectRef::new(&key.name).within(&key.namespace));
-        let usable = |c: &ValkeyCluster| c.metadata.deletion_timestamp.is_none() || api::desired(c).is_ok();
-        found.is_some_and(|c| c.metadata.uid.as_deref() == Some(key.uid.as_str()) && usable(&c))
+        let cached = self.stores.clusters.get(&ObjectRef::new(&key.name).within(&key.namespace));
+        let is_reconcilable = |c: &ValkeyCluster| c.metadata.deletion_timestamp.is_none() || api::desired(c).is_ok();
+        cached.is_some_and(|c| c.metadata.uid.as_deref() == Some(key.uid.as_str()) && is_reconcilable(&c))
     }
 
     /// Triggers a pass over every cluster.
@@ -254,7 +254,7 @@ impl Ctx {
 
 /// Triggers a pass when a monitor loses or restores a connection, or sees a node change. The pass then
 /// makes its own observation.
-async fn trigger_by_monitors(
+async fn forward_monitor_events(
     mut events: mpsc::UnboundedReceiver<Event<ClusterKey, PodUid>>,
     triggers: ReconcileTriggers,
     urgency: Arc<Urgency>,

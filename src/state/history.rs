@@ -78,15 +78,15 @@ mod tests {
 
     #[test]
     fn freed_quota_clears_backoff() {
-        let mut s = parse_world(&["cluster 2x1 healthy", "pod 0-1 revision=old"]).unwrap();
+        let mut snapshot = parse_world(&["cluster 2x1 healthy", "pod 0-1 revision=old"]).unwrap();
         let mut history = PassHistory::default();
-        history.record_observation(&s);
-        let create = plan(&s, &history.failures).steps.remove(0).step;
-        history.failures.record_failure(&create, s.now, "exceeded quota: pods=4");
-        history.record_observation(&s);
-        assert!(history.failures.held_back(&create, s.now).is_some());
-        s.kubernetes.pods.pop_last();
-        history.record_observation(&s);
-        assert_eq!(history.failures.held_back(&create, s.now), None);
+        history.record_observation(&snapshot);
+        let create = plan(&snapshot, &history.failures).steps.remove(0).step;
+        history.failures.record_failure(&create, snapshot.now, "exceeded quota: pods=4");
+        history.record_observation(&snapshot);
+        assert!(history.failures.held_back(&create, snapshot.now).is_some());
+        snapshot.kubernetes.pods.pop_last();
+        history.record_observation(&snapshot);
+        assert_eq!(history.failures.held_back(&create, snapshot.now), None);
     }
 }

@@ -18,7 +18,7 @@ use crate::valkey::protocol::error::ValkeyError;
 use crate::valkey::{ConnectOptions, Connector};
 
 /// Maximum number of primaries queried concurrently.
-const PARALLEL: usize = 8;
+const CONCURRENCY: usize = 8;
 
 /// Measurement settings and targets, updated by each pass.
 #[derive(Clone, Debug)]
@@ -51,8 +51,8 @@ impl LoadWatch {
 
     /// Whether this watch uses the metric and window that `settings` specifies.
     pub fn matches_settings(&self, settings: &BalanceSettings) -> bool {
-        let own = self.config.borrow().settings;
-        (own.by, own.window_ms) == (settings.by, settings.window_ms)
+        let current = self.config.borrow().settings;
+        (current.by, current.window_ms) == (settings.by, settings.window_ms)
     }
 
     /// Updates the configuration for future samples and returns the latest result.
@@ -95,8 +95,8 @@ async fn sample_primaries(
     let needs_sizes = window.needs_key_sizes(&config.settings, now) && !config.primaries.is_empty();
     let reads =
         config.primaries.values().map(|addr| read_primary(config, connector, *addr, needs_sizes).boxed());
-    let read = parallel::join_limited(reads.collect(), PARALLEL).await;
-    let (readings, sizes): (Vec<_>, Vec<_>) = read.into_iter().collect::<Result<_, _>>()?;
+    let results = parallel::join_limited(reads.collect(), CONCURRENCY).await;
+    let (readings, sizes): (Vec<_>, Vec<_>) = results.into_iter().collect::<Result<_, _>>()?;
     if needs_sizes {
         window.record_key_sizes(sizes.into_iter().flatten().collect(), now);
     }

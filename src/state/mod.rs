@@ -147,10 +147,10 @@ impl LastPublished {
     /// cached status also wins if it is further along in a rewind, since repeating a phase could
     /// discard new writes.
     pub fn last_status<'a>(&'a self, cluster: &'a ValkeyCluster) -> Option<&'a ValkeyClusterStatus> {
-        let watched = cluster.status.as_ref();
-        let Some(own) = &self.status else { return watched };
-        match watched.and_then(|status| status.rewind.as_ref()) {
-            Some(rewind) if rewind.supersedes(own.rewind.as_ref()) => watched,
+        let cached = cluster.status.as_ref();
+        let Some(own) = &self.status else { return cached };
+        match cached.and_then(|status| status.rewind.as_ref()) {
+            Some(rewind) if rewind.supersedes(own.rewind.as_ref()) => cached,
             Some(_) | None => Some(own),
         }
     }
@@ -164,8 +164,8 @@ impl LastPublished {
     /// Carries the most recent data loss over into `status`. A loss detected in this pass always wins,
     /// even if clock skew gave an earlier loss a later timestamp.
     pub fn keep_last_loss(&mut self, cluster: &ValkeyCluster, status: &mut ValkeyClusterStatus) {
-        let before = self.last_status(cluster).and_then(|before| before.last_loss.as_ref());
-        if status.last_loss.as_ref() == before || status.last_loss.is_none() {
+        let previous = self.last_status(cluster).and_then(|previous| previous.last_loss.as_ref());
+        if status.last_loss.as_ref() == previous || status.last_loss.is_none() {
             status.last_loss = self.last_loss(cluster).cloned();
         }
         self.loss.clone_from(&status.last_loss);
@@ -230,7 +230,7 @@ pub struct OperatorMemory {
     clusters: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<ClusterMemory>>>>,
     shared: Mutex<BTreeMap<String, SharedAccess>>,
     loads: Mutex<BTreeMap<String, Arc<LoadFacts>>>,
-    reserved: Mutex<BTreeMap<String, usize>>,
+    low_timeout_grants: Mutex<BTreeMap<String, usize>>,
 }
 
 impl OperatorMemory {
@@ -290,16 +290,16 @@ impl OperatorMemory {
     /// Requests the minimum node timeout for `members` nodes. Returns `members` if granted, or 0 if
     /// that would exceed the shared [`MAX_LOW_TIMEOUT_NODES`] budget.
     pub fn reserve_low_timeout(&self, uid: &str, members: usize) -> usize {
-        let mut reserved = lock(&self.reserved);
-        let others: usize = reserved.iter().filter(|(u, _)| *u != uid).map(|(_, n)| n).sum();
+        let mut low_timeout_grants = lock(&self.low_timeout_grants);
+        let others: usize = low_timeout_grants.iter().filter(|(u, _)| *u != uid).map(|(_, n)| n).sum();
         let granted = if others + members <= MAX_LOW_TIMEOUT_NODES { members } else { 0 };
-        reserved.insert(uid.to_owned(), granted);
+        low_timeout_grants.insert(uid.to_owned(), granted);
         granted
     }
 
     /// Releases a cluster's share of the [`MAX_LOW_TIMEOUT_NODES`] budget.
     pub fn release_low_timeout(&self, uid: &str) {
-        lock(&self.reserved).remove(uid);
+        lock(&self.low_timeout_grants).remove(uid);
     }
 }
 
@@ -323,12 +323,12 @@ mod tests {
 
     #[test]
     fn clusters_share_low_timeout_budget() {
-        let all = OperatorMemory::default();
-        assert_eq!(all.reserve_low_timeout("a", 30), 30);
-        assert_eq!(all.reserve_low_timeout("b", 12), 0);
-        assert_eq!(all.reserve_low_timeout("a", 30), 30);
-        all.release_low_timeout("a");
-        assert_eq!(all.reserve_low_timeout("b", 12), 12);
-        assert_eq!(all.reserve_low_timeout("c", 41), 0);
+        let memory = OperatorMemory::default();
+        assert_eq!(memory.reserve_low_timeout("a", 30), 30);
+        assert_eq!(memory.reserve_low_timeout("b", 12), 0);
+        assert_eq!(memory.reserve_low_timeout("a", 30), 30);
+        memory.release_low_timeout("a");
+        assert_eq!(memory.reserve_low_timeout("b", 12), 12);
+        assert_eq!(memory.reserve_low_timeout("c", 41), 0);
     }
 }

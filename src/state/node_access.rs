@@ -108,11 +108,11 @@ impl CertificateState {
 
     /// Returns all known certificates.
     pub fn known_certificates(&self) -> CertificateStore {
-        let mut all = self.node_secret.as_ref().map(|r| r.cert_store.clone()).unwrap_or_default();
+        let mut store = self.node_secret.as_ref().map(|r| r.cert_store.clone()).unwrap_or_default();
         if let Some((cert_store, _)) = self.source.as_ref().and_then(|s| s.contents.as_ref().ok()) {
-            all.extend(cert_store);
+            store.extend(cert_store);
         }
-        all
+        store
     }
 
     /// Returns the last known version of the nodes' Secret; `None` if there is none.
@@ -135,9 +135,9 @@ impl CertificateState {
             },
             // The nodes still have the previous certificates.
             Err(why) => {
-                let before = self.node_secret.take();
+                let previous = self.node_secret.take();
                 let (published_certs, cert_store) =
-                    before.map(|b| (b.published_certs, b.cert_store)).unwrap_or_default();
+                    previous.map(|b| (b.published_certs, b.cert_store)).unwrap_or_default();
                 NodeSecret {
                     version,
                     published_certs,
@@ -192,15 +192,15 @@ impl CertificateState {
     /// Records whether the desired certificate lacks the external domain's names. If the published
     /// certificate has them, the desired certificate is rejected, because it would lock out external
     /// clients.
-    pub(crate) fn with_external_names(&self, facts: Certificates, domain: &str) -> Certificates {
+    pub(crate) fn with_external_names(&self, observed: Certificates, domain: &str) -> Certificates {
         let cert_store = self.known_certificates();
         let missing_names =
             |set: &CertificateSet| certificates::check_external_names(&cert_store, &set.leaf, domain).err();
-        match facts.wanted.as_ref().ok().and_then(missing_names) {
-            Some(why) if facts.published.as_ref().is_some_and(|p| missing_names(&p.current).is_none()) => {
-                Certificates { wanted: Err(why), ..facts }
+        match observed.wanted.as_ref().ok().and_then(missing_names) {
+            Some(why) if observed.published.as_ref().is_some_and(|p| missing_names(&p.current).is_none()) => {
+                Certificates { wanted: Err(why), ..observed }
             }
-            uncovered_external_names => Certificates { uncovered_external_names, ..facts },
+            uncovered_external_names => Certificates { uncovered_external_names, ..observed },
         }
     }
 
@@ -355,20 +355,20 @@ mod tests {
     fn renewal_must_keep_external_names() {
         let (ca, mut store) = (Ca::new("nodes").unwrap(), CertificateStore::default());
         let authorities = store.add_authorities(&ca.pem).unwrap();
-        let [with, without] = ["*.example.com", "*.example.org"].map(|name| {
+        let [covering, not_covering] = ["*.example.com", "*.example.org"].map(|name| {
             let issued = ca.issue(&request("valkey-c", &[name.to_owned()]).unwrap()).unwrap();
             let leaf = store.add_leaf(&issued.pem, &issued.key).unwrap();
             CertificateSet { authorities: authorities.clone(), leaf }
         });
-        let source = Some(source(Ok((store, without.clone())), BTreeSet::new()));
+        let source = Some(source(Ok((store, not_covering.clone())), BTreeSet::new()));
         let state = CertificateState { source, ..CertificateState::default() };
-        let after = |current| {
+        let after_publishing = |current| {
             let published = Some(PublishedCertificates { current, previous: None });
             state.with_external_names(Certificates { published, ..state.observed(None) }, "example.com")
         };
-        assert!(after(with).wanted.unwrap_err().contains("is missing the DNS name *.example.com"));
-        let never_covered = after(without.clone());
-        assert_eq!(never_covered.wanted, Ok(without));
+        assert!(after_publishing(covering).wanted.unwrap_err().contains("is missing the DNS name *.example.com"));
+        let never_covered = after_publishing(not_covering.clone());
+        assert_eq!(never_covered.wanted, Ok(not_covering));
         assert!(never_covered.uncovered_external_names.is_some());
     }
 }

@@ -58,9 +58,9 @@ async fn read_page<T: DeserializeOwned>(address: SocketAddr, path: &str) -> anyh
     let socket = TokioIo::new(TcpStream::connect(address).await?);
     let (mut sender, connection) = hyper::client::conn::http1::handshake(socket).await?;
     let request = Request::get(path).header("host", address.to_string()).body(Empty::<Bytes>::new())?;
-    let read = async move {
+    let read_body = async move {
         let body = Limited::new(sender.send_request(request).await?.into_body(), MAX_REPLY_BYTES);
         Ok(serde_json::from_slice(&body.collect().await.map_err(anyhow::Error::from_boxed)?.to_bytes())?)
     };
-    tokio::join!(read, connection).0
+    tokio::join!(read_body, connection).0
 }

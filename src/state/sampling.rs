@@ -48,10 +48,10 @@ impl Default for Sampling {
 pub struct ReportSampler {
     rotation: usize,
     now: Moment,
-    known: BTreeMap<PodUid, CachedReport>,
+    last_reports: BTreeMap<PodUid, CachedReport>,
     /// Recently sampled peer lists, keyed by cluster counters. Older lists are kept because changes
     /// take a moment to reach all nodes.
-    lists: VecDeque<(ClusterCounters, PeerEntries)>,
+    recent_peer_lists: VecDeque<(ClusterCounters, PeerEntries)>,
 }
 
 /// Maximum number of recent peer lists to keep.
@@ -100,28 +100,28 @@ impl ReportSampler {
             *self = Self::default();
             return None;
         }
-        self.known.retain(|uid, _| uids.contains(uid));
+        self.last_reports.retain(|uid, _| uids.contains(uid));
         self.rotation = self.rotation.wrapping_add(1);
         self.now = now;
-        let settled = |uid: &&PodUid| self.known.get(*uid).is_some_and(|k| !k.is_due);
-        let owns = |uid: &&PodUid| self.owns_slots(uid);
-        let owners: Vec<&PodUid> = uids.iter().filter(settled).filter(owns).collect();
+        let is_known_settled = |uid: &&PodUid| self.last_reports.get(*uid).is_some_and(|k| !k.is_due);
+        let is_owner = |uid: &&PodUid| self.owns_slots(uid);
+        let owners: Vec<&PodUid> = uids.iter().filter(is_known_settled).filter(is_owner).collect();
         let sample: BTreeSet<PodUid> = self.next_in_rotation(&owners, sampling.owners).cloned().collect();
-        let all: Vec<&PodUid> = uids.iter().collect();
-        let unsettled = uids.iter().filter(|uid| !settled(uid));
+        let all_uids: Vec<&PodUid> = uids.iter().collect();
+        let unsettled = uids.iter().filter(|uid| !is_known_settled(uid));
         let needs_full_report =
-            unsettled.chain(self.next_in_rotation(&all, sampling.others)).chain(&sample).cloned().collect();
+            unsettled.chain(self.next_in_rotation(&all_uids, sampling.others)).chain(&sample).cloned().collect();
         Some(FirstRound { sample, needs_full_report })
     }
 
     /// Returns the next `count` nodes of the rotation.
     fn next_in_rotation<'u>(
         &self,
-        all: &[&'u PodUid],
+        candidates: &[&'u PodUid],
         count: usize,
     ) -> impl Iterator<Item = &'u PodUid> + use<'u> {
-        let start = self.rotation.wrapping_mul(count).checked_rem(all.len()).unwrap_or(0);
-        let next: Vec<&PodUid> = all.iter().cycle().skip(start).take(count.min(all.len())).copied().collect();
+        let start = self.rotation.wrapping_mul(count).checked_rem(candidates.len()).unwrap_or(0);
+        let next: Vec<&PodUid> = candidates.iter().cycle().skip(start).take(count.min(candidates.len())).copied().collect();
         next.into_iter()
     }
 
@@ -130,11 +130,11 @@ impl ReportSampler {
     pub fn second_round(
         &mut self,
         first_round: &FirstRound,
-        answers: &BTreeMap<PodUid, ProbeResult>,
+        replies: &BTreeMap<PodUid, ProbeResult>,
         shards: &ShardMembership,
         is_long_unreachable: impl Fn(&PodUid) -> bool,
     ) -> SecondRound {
-        let sampled: Vec<(ClusterCounters, PeerEntries)> = answers
+        let sampled: Vec<(ClusterCounters, PeerEntries)> = replies
             .iter()
             .filter(|(uid, _)| first_round.sample.contains(*uid))
             .filter_map(|(_, reply)| match reply {
@@ -144,14 +144,14 @@ impl ReportSampler {
                 ProbeResult::Full(..) | ProbeResult::Summary(_) | ProbeResult::Silent(_) => None,
             })
             .collect();
-        let lists = self.merge_peer_lists(&sampled);
+        let peer_lists = self.merge_peer_lists(&sampled);
         let (mut inferred, mut unconfirmed) = (BTreeMap::new(), BTreeSet::new());
-        for (uid, reply) in answers {
+        for (uid, reply) in replies {
             let report = match reply {
                 ProbeResult::Full(n, _) if is_settled(n) => continue,
-                ProbeResult::Summary(summary) => self.known.get(uid).and_then(|known| {
-                    let age_ms = self.now.since(known.at);
-                    summary.infer_report(&known.report, age_ms, lists.get(&summary.counters)?)
+                ProbeResult::Summary(summary) => self.last_reports.get(uid).and_then(|cached| {
+                    let age_ms = self.now.since(cached.at);
+                    summary.infer_report(&cached.report, age_ms, peer_lists.get(&summary.counters)?)
                 }),
                 ProbeResult::Full(..) | ProbeResult::Silent(_) => None,
             };
@@ -161,8 +161,8 @@ impl ReportSampler {
             }
         }
         let unsettled_shards: BTreeSet<Shard> = unconfirmed.iter().filter_map(|uid| shards.of(uid)).collect();
-        let is_summary = |uid: &&PodUid| matches!(answers.get(*uid), Some(ProbeResult::Summary(_)));
-        let mut needs_full_report: BTreeSet<PodUid> = answers
+        let is_summary = |uid: &&PodUid| matches!(replies.get(*uid), Some(ProbeResult::Summary(_)));
+        let mut needs_full_report: BTreeSet<PodUid> = replies
             .keys()
             .filter(is_summary)
             .filter(|uid| {
@@ -172,7 +172,7 @@ impl ReportSampler {
             })
             .cloned()
             .collect();
-        if must_prove_death(&sampled, answers, shards, is_long_unreachable) {
+        if must_prove_death(&sampled, replies, shards, is_long_unreachable) {
             needs_full_report.extend(majority_of_owners(&sampled, &inferred));
         }
         inferred.retain(|uid, _| !needs_full_report.contains(uid));
@@ -185,23 +185,23 @@ impl ReportSampler {
         &mut self,
         sampled: &[(ClusterCounters, PeerEntries)],
     ) -> BTreeMap<ClusterCounters, PeerEntries> {
-        let mut now: BTreeMap<ClusterCounters, PeerEntries> = BTreeMap::new();
+        let mut current: BTreeMap<ClusterCounters, PeerEntries> = BTreeMap::new();
         for (counters, lines) in sampled {
             let lines = without_suspicion(lines);
-            now.entry(*counters).and_modify(|all| *all = common_entries(all, &lines)).or_insert(lines);
+            current.entry(*counters).and_modify(|merged| *merged = common_entries(merged, &lines)).or_insert(lines);
         }
-        if now.is_empty() {
-            return now;
+        if current.is_empty() {
+            return current;
         }
-        self.lists.retain(|(counters, _)| !now.contains_key(counters));
-        let before = self.lists.iter().map(|(counters, lines)| {
-            (*counters, now.values().fold(Arc::clone(lines), |all, lines| common_entries(&all, lines)))
+        self.recent_peer_lists.retain(|(counters, _)| !current.contains_key(counters));
+        let earlier = self.recent_peer_lists.iter().map(|(counters, lines)| {
+            (*counters, current.values().fold(Arc::clone(lines), |merged, lines| common_entries(&merged, lines)))
         });
-        let all = before.chain(now.clone()).collect();
-        self.lists.extend(now);
-        let excess = self.lists.len().saturating_sub(MAX_RECENT_LISTS);
-        self.lists.drain(..excess);
-        all
+        let merged = earlier.chain(current.clone()).collect();
+        self.recent_peer_lists.extend(current);
+        let excess = self.recent_peer_lists.len().saturating_sub(MAX_RECENT_LISTS);
+        self.recent_peer_lists.drain(..excess);
+        merged
     }
 
     /// Returns the reports of the observation. `second_replies` contains the full reports of the second
@@ -229,14 +229,14 @@ impl ReportSampler {
 
     /// Returns whether the node owned slots in its last full report.
     pub fn owns_slots(&self, uid: &PodUid) -> bool {
-        self.known.get(uid).is_some_and(|known| !known.report.slots().is_empty())
+        self.last_reports.get(uid).is_some_and(|cached| !cached.report.slots().is_empty())
     }
 
     /// Stores a full report.
     fn store_report(&mut self, uid: &PodUid, report: &NodeReport) {
         let report = NodeReport { peers: Peers::default(), ..report.clone() };
         let is_due = !is_settled(&report);
-        self.known.insert(uid.clone(), CachedReport { report, at: self.now, is_due });
+        self.last_reports.insert(uid.clone(), CachedReport { report, at: self.now, is_due });
     }
 
     /// Requests full reports from shards that a step changed or that the plan is waiting for.
@@ -250,8 +250,8 @@ impl ReportSampler {
         let awaited: BTreeSet<Shard> =
             waiting.iter().filter_map(|w| w.shard).take(MAX_AWAITED_SHARDS).collect();
         let requested: BTreeSet<Shard> = changed.chain(awaited).collect();
-        for (uid, known) in &mut self.known {
-            known.is_due |= shards.of(uid).is_some_and(|s| requested.contains(&s));
+        for (uid, cached) in &mut self.last_reports {
+            cached.is_due |= shards.of(uid).is_some_and(|s| requested.contains(&s));
         }
     }
 }
@@ -276,8 +276,8 @@ fn majority_of_owners(
     sampled: &[(ClusterCounters, PeerEntries)],
     inferred: &BTreeMap<PodUid, NodeReport>,
 ) -> Vec<PodUid> {
-    let listed = sampled.iter().flat_map(|(_, lines)| lines.iter()).filter(|(_, p)| !p.slots.is_empty());
-    let voters: BTreeSet<&NodeId> = listed.map(|(id, _)| id).collect();
+    let listed_owners = sampled.iter().flat_map(|(_, lines)| lines.iter()).filter(|(_, p)| !p.slots.is_empty());
+    let voters: BTreeSet<&NodeId> = listed_owners.map(|(id, _)| id).collect();
     let owners = inferred.iter().filter(|(_, n)| !n.slots().is_empty());
     owners.map(|(uid, _)| uid.clone()).take(voters.len() / 2 + 1).collect()
 }
@@ -286,11 +286,11 @@ fn majority_of_owners(
 /// first-hand lists from a majority.
 fn must_prove_death(
     sampled: &[(ClusterCounters, PeerEntries)],
-    answers: &BTreeMap<PodUid, ProbeResult>,
+    replies: &BTreeMap<PodUid, ProbeResult>,
     shards: &ShardMembership,
     is_long_unreachable: impl Fn(&PodUid) -> bool,
 ) -> bool {
-    let responsive: BTreeSet<&NodeId> = answers
+    let responsive: BTreeSet<&NodeId> = replies
         .values()
         .filter_map(|reply| match reply {
             ProbeResult::Full(n, _) => Some(&n.id),
@@ -304,7 +304,7 @@ fn must_prove_death(
         !peer.slots.is_empty() && is_unresponsive && !responsive.contains(id)
     });
     is_owner_suspected
-        || answers.iter().any(|(uid, reply)| {
+        || replies.iter().any(|(uid, reply)| {
             matches!(reply, ProbeResult::Silent(ProbeFailure::Timeout))
                 && is_long_unreachable(uid)
                 && sampled.iter().any(|(_, lines)| !lists_as_alive(lines, shards.addresses.get(uid)))
@@ -313,7 +313,7 @@ fn must_prove_death(
 
 /// Whether the peer list has a node at this address that is not marked as failed.
 fn lists_as_alive(lines: &PeerEntries, address: Option<&IpAddr>) -> bool {
-    address.is_some_and(|at| lines.values().any(|peer| peer.ip == Some(*at) && !peer.failed))
+    address.is_some_and(|ip| lines.values().any(|peer| peer.ip == Some(*ip) && !peer.failed))
 }
 
 /// Maps Pods to shards, and tracks unsettled shards, which have the wrong member count or a Pod that is

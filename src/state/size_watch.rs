@@ -14,7 +14,7 @@ use crate::valkey::protocol::error::ValkeyError;
 use crate::valkey::{ConnectOptions, Connector};
 
 /// Maximum number of primaries queried concurrently.
-const PARALLEL: usize = 8;
+const CONCURRENCY: usize = 8;
 
 /// A primary's counters, and the mean size in bytes of a few sampled keys per slot.
 type Sample = (Reading, Vec<(u16, u64)>);
@@ -32,7 +32,7 @@ impl SizeWatch {
     /// port.
     pub fn renew(
         &mut self,
-        s: &Snapshot,
+        snapshot: &Snapshot,
         connector: &Arc<dyn Connector>,
         port: u16,
         access: &ConnectOptions,
@@ -43,12 +43,12 @@ impl SizeWatch {
                 Err(why) => tracing::warn!(%why, "failed to measure slot sizes"),
             }
         }
-        let due = if self.running.is_empty() { self.survey.take_due(s) } else { Vec::new() };
+        let due = if self.running.is_empty() { self.survey.take_due(snapshot) } else { Vec::new() };
         if !due.is_empty() {
             let primaries = due.into_iter().map(|ip| SocketAddr::new(ip, port)).collect();
             self.running.spawn(measure(primaries, Arc::clone(connector), access.clone()));
         }
-        self.survey.observe(s)
+        self.survey.observe(snapshot)
     }
 }
 
@@ -58,7 +58,7 @@ async fn measure(
     access: ConnectOptions,
 ) -> Vec<Result<Sample, ValkeyError>> {
     let reads = primaries.iter().map(|addr| read_primary(connector.as_ref(), *addr, &access).boxed());
-    parallel::join_limited(reads.collect(), PARALLEL).await
+    parallel::join_limited(reads.collect(), CONCURRENCY).await
 }
 
 async fn read_primary(

@@ -56,10 +56,10 @@ impl StatusQueue {
 
     /// Returns the resource version for the next write. The cache often lags behind the last write, so
     /// using its version would cause a conflict.
-    pub fn latest_version(&self, watched: &ObjectMeta) -> Option<String> {
+    pub fn latest_version(&self, cached: &ObjectMeta) -> Option<String> {
         match &*lock(&self.version) {
-            Some((generation, version)) if watched.generation == Some(*generation) => Some(version.clone()),
-            _ => watched.resource_version.clone(),
+            Some((generation, version)) if cached.generation == Some(*generation) => Some(version.clone()),
+            _ => cached.resource_version.clone(),
         }
     }
 }

@@ -55,14 +55,14 @@ impl ConvertedWorkers {
         let matches_template =
             |c: &Arc<Conversion>| c.scheduling == template.scheduling && c.resources == template.resources;
         // Release the lock while converting, so that passes do not block each other.
-        let known = lock(&self.0).iter().find(|c| matches_template(c)).cloned();
-        if let Some(known) = known.as_ref().filter(|known| known.was_built_from(nodes)) {
-            lock(&self.0).sort_by_key(|c| Arc::ptr_eq(c, known));
-            return Arc::clone(&known.by_name);
+        let previous = lock(&self.0).iter().find(|c| matches_template(c)).cloned();
+        if let Some(previous) = previous.as_ref().filter(|previous| previous.was_built_from(nodes)) {
+            lock(&self.0).sort_by_key(|c| Arc::ptr_eq(c, previous));
+            return Arc::clone(&previous.by_name);
         }
         let current = nodes.iter().filter(|node| runs_linux(node)).map(|node| {
             let address = Arc::as_ptr(node).addr();
-            let cached = known.as_ref().and_then(|known| known.workers.get(&address)).cloned();
+            let cached = previous.as_ref().and_then(|previous| previous.workers.get(&address)).cloned();
             (address, cached.unwrap_or_else(|| Arc::new(convert(node, template))))
         });
         let workers: BTreeMap<_, _> = current.collect();

@@ -36,25 +36,25 @@ const API_SERVICE: &str = "kubernetes.default.svc";
 
 /// Runs the due probes and records the results in the snapshot's history. Skipped during an urgent
 /// failover.
-pub(crate) async fn add_probes(ctx: &Ctx, s: &mut Snapshot, memory: &ClusterMemory, is_urgent: bool) {
-    let due = select_probes(s);
-    let has_work = !due.is_empty() || !s.history.clients.activity.is_empty();
+pub(crate) async fn add_probes(ctx: &Ctx, snapshot: &mut Snapshot, memory: &ClusterMemory, is_urgent: bool) {
+    let due = select_probes(snapshot);
+    let has_work = !due.is_empty() || !snapshot.history.clients.activity.is_empty();
     let Some(access) = memory.access().filter(|_| has_work && !is_urgent) else { return };
     let limits = CommandTimeouts { connect: TIMEOUT, reply: TIMEOUT, ..access.limits };
     let (results, samples) = {
         let access = ConnectOptions { limits, ..access };
-        let prober = Prober { ctx, view: ClusterView::new(s), access, has_dns: OnceCell::new() };
+        let prober = Prober { ctx, view: ClusterView::new(snapshot), access, has_dns: OnceCell::new() };
         tokio::join!(
             join_all(due.iter().map(|probe| prober.run(probe))),
-            join_all(s.history.clients.activity.keys().map(|node| prober.sample_clients(node))),
+            join_all(snapshot.history.clients.activity.keys().map(|node| prober.sample_clients(node))),
         )
     };
     for (probe, result) in due.into_iter().zip(results) {
-        s.history.clients.probes.record(probe, result, s.now);
+        snapshot.history.clients.probes.record(probe, result, snapshot.now);
     }
-    for (activity, sample) in s.history.clients.activity.values_mut().zip(samples) {
+    for (activity, sample) in snapshot.history.clients.activity.values_mut().zip(samples) {
         if let Some(sample) = sample {
-            activity.record(sample, s.now);
+            activity.record(sample, snapshot.now);
         }
     }
 }
@@ -70,26 +70,26 @@ struct Prober<'a> {
 impl Prober<'_> {
     /// Returns whether the probe succeeded, or `None` if it was inconclusive.
     async fn run(&self, probe: &Probe) -> Option<bool> {
-        let s = self.view.snapshot;
+        let snapshot = self.view.snapshot;
         match probe {
             Probe::Route(service, node) => {
                 let count =
-                    if s.history.clients.probes.has_regressed(probe) { CONNECTIONS_AFTER_FAULT } else { 1 };
-                self.try_route(*service, node, count).await
+                    if snapshot.history.clients.probes.has_regressed(probe) { CONNECTIONS_AFTER_FAULT } else { 1 };
+                self.probe_route(*service, node, count).await
             }
             // Cluster DNS is not available outside a Pod.
             Probe::Name(..) if !self.ctx.is_in_pod => {
-                Some(!s.kubernetes.outdated_objects.contains(&Object::Endpoints))
+                Some(!snapshot.kubernetes.outdated_objects.contains(&Object::Endpoints))
             }
             Probe::Domain(_) if !self.ctx.is_in_pod => Some(true),
-            Probe::Name(shard, index) => self.try_name(*shard, *index).await,
+            Probe::Name(shard, index) => self.probe_hostname(*shard, *index).await,
             Probe::Domain(domain) => {
                 Some(!self.resolve(&format!("{API_SERVICE}.{domain}.")).await?.is_empty())
             }
         }
     }
 
-    async fn try_route(&self, service: IpAddr, node: &NodeId, count: usize) -> Option<bool> {
+    async fn probe_route(&self, service: IpAddr, node: &NodeId, count: usize) -> Option<bool> {
         let pod = self.pod_address(node)?;
         for _ in 0..count {
             match self.node_at(service, pod).await {
@@ -113,38 +113,38 @@ impl Prober<'_> {
         None
     }
 
-    async fn try_name(&self, shard: Shard, index: u16) -> Option<bool> {
-        let (s, target) = (self.view.snapshot, ServiceTarget::Member(shard, index));
-        let host = format!("{}.{}.", service_name(&s.desired.key.name, target), probe_domain(&self.view)?);
-        let found = self.resolve(&host).await?;
-        if s.desired.access.has_stable_addresses() {
-            return Some(found.contains(&s.kubernetes.service(target)?.ip?));
+    async fn probe_hostname(&self, shard: Shard, index: u16) -> Option<bool> {
+        let (snapshot, target) = (self.view.snapshot, ServiceTarget::Member(shard, index));
+        let host = format!("{}.{}.", service_name(&snapshot.desired.key.name, target), probe_domain(&self.view)?);
+        let addresses = self.resolve(&host).await?;
+        if snapshot.desired.access.has_stable_addresses() {
+            return Some(addresses.contains(&snapshot.kubernetes.service(target)?.ip?));
         }
-        Some(!found.is_empty())
+        Some(!addresses.is_empty())
     }
 
     /// Returns the addresses of a host, or `None` if DNS does not answer.
     async fn resolve(&self, host: &str) -> Option<Vec<IpAddr>> {
-        let control = || async { look_up(API_SERVICE).await.is_some_and(|found| !found.is_empty()) };
-        if *self.has_dns.get_or_init(control).await { look_up(host).await } else { None }
+        let dns_works = || async { look_up(API_SERVICE).await.is_some_and(|addresses| !addresses.is_empty()) };
+        if *self.has_dns.get_or_init(dns_works).await { look_up(host).await } else { None }
     }
 
     async fn sample_clients(&self, id: &NodeId) -> Option<ClientSample> {
         let node = self.ctx.connector.connect(self.pod_address(id)?, &self.access).await.ok()?;
         let info = commands::info(node.as_ref(), &["errorstats", "commandstats"]).await.ok()?;
         let errors: u64 = ["MOVED", "NOAUTH", "WRONGPASS"].into_iter().map(|code| info.errors(code)).sum();
-        let mut newest = None;
+        let mut newest_client = None;
         let is_listed = is_departing(self.view.by_id(id)?);
         if is_listed {
             let clients = commands::applications(node.as_ref()).await.ok()?;
-            newest = clients.iter().map(|client| (client.id, client.source)).max();
+            newest_client = clients.iter().map(|client| (client.id, client.source)).max();
         }
         Some(ClientSample {
             // The preStop hook pings without a password.
             rejections: errors.saturating_sub(info.command_count("ping", "rejected_calls")),
             readers: info.command_count("readonly", "calls"),
             kills: info.command_count("client|kill", "calls"),
-            newest,
+            newest: newest_client,
             is_listed,
         })
     }
@@ -155,6 +155,6 @@ impl Prober<'_> {
 }
 
 async fn look_up(host: &str) -> Option<Vec<IpAddr>> {
-    let found = tokio::time::timeout(TIMEOUT, tokio::net::lookup_host((host, 0))).await.ok()?;
-    Some(found.into_iter().flatten().map(|address| address.ip()).collect())
+    let addresses = tokio::time::timeout(TIMEOUT, tokio::net::lookup_host((host, 0))).await.ok()?;
+    Some(addresses.into_iter().flatten().map(|address| address.ip()).collect())
 }

@@ -41,20 +41,20 @@ pub(crate) fn observe_services(
 
 /// Records in the snapshot whether the names for the next batch of missing Services are available. This
 /// queries the API server, because the cache only holds objects with the operator's label.
-pub(crate) async fn add_missing_services(ctx: &Ctx, s: &mut Snapshot) {
-    let targets = desired_targets(&ClusterView::new(s)).into_iter();
+pub(crate) async fn add_missing_services(ctx: &Ctx, snapshot: &mut Snapshot) {
+    let targets = desired_targets(&ClusterView::new(snapshot)).into_iter();
     let missing: Vec<ServiceTarget> = targets
-        .filter(|target| !s.kubernetes.services.contains_key(target))
+        .filter(|target| !snapshot.kubernetes.services.contains_key(target))
         .take(MAX_SERVICES_PER_PASS)
         .collect();
-    let key = &s.desired.key;
+    let key = &snapshot.desired.key;
     let api: Api<Service> = Api::namespaced(ctx.clients.api.clone(), &key.namespace);
     for target in missing {
         let name = service_name(&key.name, target);
         let live = match api.get_metadata_opt(&name).await {
             Ok(live) => live,
             Err(error) => {
-                s.kubernetes.failed_reads.push(failed_read(ctx, &format!("Service {name}"), error));
+                snapshot.kubernetes.failed_reads.push(failed_read(ctx, &format!("Service {name}"), error));
                 return;
             }
         };
@@ -62,6 +62,6 @@ pub(crate) async fn add_missing_services(ctx: &Ctx, s: &mut Snapshot) {
             ownership::other_cluster_conflict("Service", &live.metadata, &key.name)
                 .or_else(|| ownership::ownership_conflict("Service", &live.metadata, &key.uid))
         });
-        s.kubernetes.services.insert(target, conflict.map_or(ServiceState::Absent, ServiceState::Foreign));
+        snapshot.kubernetes.services.insert(target, conflict.map_or(ServiceState::Absent, ServiceState::Foreign));
     }
 }

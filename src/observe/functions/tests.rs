@@ -16,7 +16,7 @@ use crate::valkey::FredConnector;
 use crate::valkey::testing::{REAL_PORTS, start_server};
 
 /// Two primaries with half of the slots each. They need not be joined into a cluster.
-struct Pair {
+struct TwoPrimaries {
     servers: [Server; 2],
     _subnet: Subnet,
     access: ConnectOptions,
@@ -24,7 +24,7 @@ struct Pair {
     agreed: Libraries,
 }
 
-impl Pair {
+impl TwoPrimaries {
     async fn new(program: &str) -> Self {
         let mut subnet = Subnet::claim(PORT);
         let credentials = Credentials::new("operator00000000", "replication00000", "exporter00000000");
@@ -73,20 +73,20 @@ impl Pair {
         let owners: Vec<_> = observed.iter().map(|(ip, n)| (*ip, n)).collect();
         let options =
             OwnerAccess { access: &self.access, connector: &FredConnector, port: REAL_PORTS.client };
-        let found =
+        let functions =
             observe_libraries(&owners, self.agreed.clone(), Moment(ms), &options, &mut self.cache).await;
-        self.agreed = found.agreement();
-        found
+        self.agreed = functions.agreement();
+        functions
     }
 
     /// Returns the total number of `FUNCTION LIST` calls.
-    async fn reads(&self) -> u64 {
-        let mut reads = 0;
+    async fn list_calls(&self) -> u64 {
+        let mut list_calls = 0;
         for i in 0..2 {
             let stats = self.call(i, &["INFO", "commandstats"]).await;
-            reads += crate::valkey::protocol::Info::parse(&stats).unwrap().calls("function|list");
+            list_calls += crate::valkey::protocol::Info::parse(&stats).unwrap().calls("function|list");
         }
-        reads
+        list_calls
     }
 }
 
@@ -94,7 +94,7 @@ fn library(reply: &str) -> String {
     format!("#!lua name=lib\nserver.register_function('f', function(keys) return '{reply}' end)")
 }
 
-fn changes(f: &Functions) -> Vec<(&str, NewestLibrary<'_>)> {
+fn mismatches(f: &Functions) -> Vec<(&str, NewestLibrary<'_>)> {
     f.differing().collect()
 }
 
@@ -102,27 +102,27 @@ fn changes(f: &Functions) -> Vec<(&str, NewestLibrary<'_>)> {
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn detects_library_changes_on_real_servers() {
     for program in server_binaries() {
-        let mut pair = Pair::new(&program).await;
+        let mut pair = TwoPrimaries::new(&program).await;
         assert_eq!(pair.observe_at(0).await, Functions::default());
-        assert_eq!(pair.reads().await, 0, "a cluster without functions should not be queried");
+        assert_eq!(pair.list_calls().await, 0, "a cluster without functions should not be queried");
 
         let [one, two] = ["one", "two"].map(|reply| library_digest(library(reply).as_bytes()));
         pair.load(0, "one").await;
         pair.load(1, "one").await;
         pair.observe_at(10_000).await;
         assert_eq!(pair.agreed, Libraries::from([("lib".to_owned(), one.clone())]));
-        let reads = pair.reads().await;
+        let list_calls = pair.list_calls().await;
         for ms in [11_000, 12_000, 40_000] {
-            assert!(changes(&pair.observe_at(ms).await).is_empty());
+            assert!(mismatches(&pair.observe_at(ms).await).is_empty());
         }
-        assert_eq!(pair.reads().await, reads, "unchanged libraries should not be read again");
+        assert_eq!(pair.list_calls().await, list_calls, "unchanged libraries should not be read again");
 
         // On one node, replace the library with different code of the same length.
         pair.load(0, "two").await;
         for (ms, settled) in [(50_000, false), (54_999, false), (56_000, true)] {
             let observed = pair.observe_at(ms).await;
             assert_eq!(
-                (changes(&observed), observed.settled),
+                (mismatches(&observed), observed.settled),
                 (vec![("lib", NewestLibrary::Is(&two))], settled),
                 "{ms}"
             );
@@ -130,14 +130,14 @@ async fn detects_library_changes_on_real_servers() {
         // A restarted operator waits again, and knows from the status which library is newer.
         pair.cache = LibraryWatch::default();
         let observed = pair.observe_at(60_000).await;
-        assert_eq!((changes(&observed), observed.settled), (vec![("lib", NewestLibrary::Is(&two))], false));
+        assert_eq!((mismatches(&observed), observed.settled), (vec![("lib", NewestLibrary::Is(&two))], false));
 
         // The client updates the second node, then deletes the library from it.
         pair.load(1, "two").await;
         pair.observe_at(70_000).await;
         assert_eq!(pair.agreed["lib"], two);
         pair.call(1, &["FUNCTION", "DELETE", "lib"]).await;
-        assert_eq!(changes(&pair.observe_at(80_000).await), [("lib", NewestLibrary::Deleted)]);
+        assert_eq!(mismatches(&pair.observe_at(80_000).await), [("lib", NewestLibrary::Deleted)]);
         pair.call(0, &["FUNCTION", "FLUSH"]).await;
         pair.observe_at(90_000).await;
         assert!(pair.agreed.is_empty());

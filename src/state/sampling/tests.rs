@@ -127,14 +127,14 @@ impl Cluster {
         is_long_unreachable: bool,
     ) -> (BTreeSet<PodUid>, BTreeSet<PodUid>, Vec<NodeReport>) {
         let first = self.sampler.first_round(&all(), SAMPLING, Moment(0)).unwrap();
-        let numbered = |n: u16| (uid(n), self.probe_result(n, first.needs_full_report.contains(&uid(n))));
-        let answers = (0..SHARDS * COPIES).map(numbered).collect();
+        let probe_node = |n: u16| (uid(n), self.probe_result(n, first.needs_full_report.contains(&uid(n))));
+        let replies = (0..SHARDS * COPIES).map(probe_node).collect();
         let shards = Self::shards();
-        let second = self.sampler.second_round(&first, &answers, &shards, |_| is_long_unreachable);
+        let second = self.sampler.second_round(&first, &replies, &shards, |_| is_long_unreachable);
         let queried = (0..SHARDS * COPIES).filter(|n| second.needs_full_report.contains(&uid(*n)));
         let follow_up = queried.map(|n| (uid(n), self.probe_result(n, true))).collect();
         let second_round_nodes = second.needs_full_report.clone();
-        let reports = self.sampler.finish(second, answers, follow_up);
+        let reports = self.sampler.finish(second, replies, follow_up);
         assert_eq!(reports.len(), usize::from(SHARDS * COPIES));
         (
             first.needs_full_report,
@@ -152,12 +152,12 @@ fn small_cluster_is_not_sampled() {
 
 #[test]
 fn queries_all_nodes_then_rotates() {
-    let mut c = Cluster::new();
-    let (first, follow_up, _) = c.observe(false);
+    let mut cluster = Cluster::new();
+    let (first, follow_up, _) = cluster.observe(false);
     assert_eq!((first, follow_up.len()), (all(), 0));
     let mut needs_full_report = BTreeSet::new();
     for _ in 0..60 {
-        let (first, follow_up, reports) = c.observe(false);
+        let (first, follow_up, reports) = cluster.observe(false);
         assert!(first.len() <= 4 && follow_up.is_empty(), "{first:?} {follow_up:?}");
         assert!(reports.iter().all(|n| n.peers.len() == 59), "every peer list should be complete");
         assert_eq!(reports.iter().filter(|n| n.peers.is_inferred()).count(), 60 - first.len());
@@ -168,27 +168,27 @@ fn queries_all_nodes_then_rotates() {
 
 #[test]
 fn unreachable_member_triggers_full_shard_reports() {
-    let mut c = Cluster::new();
-    c.observe(false);
-    c.silent.insert(21);
-    let (_, follow_up, reports) = c.observe(false);
+    let mut cluster = Cluster::new();
+    cluster.observe(false);
+    cluster.silent.insert(21);
+    let (_, follow_up, reports) = cluster.observe(false);
     assert_eq!(follow_up, BTreeSet::from([uid(20)]));
     assert!(reports.iter().any(|n| n.id == id(20) && !n.peers.is_inferred()));
 }
 
 #[test]
 fn only_unknown_counters_need_full_report() {
-    let mut c = Cluster::new();
-    c.observe(false);
-    let before = c.shared_counters;
-    c.observe(false);
+    let mut cluster = Cluster::new();
+    cluster.observe(false);
+    let before = cluster.shared_counters;
+    cluster.observe(false);
     // All nodes except three have forgotten node 59. One of the three has counters that were never
     // seen before.
-    c.lines.remove(&id(59));
-    c.shared_counters.known_nodes = 59;
-    c.lagging = BTreeMap::from([(30, before), (34, before), (38, ClusterCounters { size: 3, ..before })]);
-    c.silent.insert(59);
-    let (first, follow_up, reports) = c.observe(false);
+    cluster.lines.remove(&id(59));
+    cluster.shared_counters.known_nodes = 59;
+    cluster.lagging = BTreeMap::from([(30, before), (34, before), (38, ClusterCounters { size: 3, ..before })]);
+    cluster.silent.insert(59);
+    let (first, follow_up, reports) = cluster.observe(false);
     assert!(!first.contains(&uid(30)) && !first.contains(&uid(38)), "{first:?}");
     assert_eq!(follow_up, BTreeSet::from([uid(38), uid(39), uid(58)]));
     let lagging = reports.iter().find(|n| n.id == id(30)).unwrap();
@@ -200,28 +200,28 @@ fn only_unknown_counters_need_full_report() {
 
 #[test]
 fn suspected_death_queries_majority() {
-    let mut c = Cluster::new();
-    c.observe(false);
-    c.silent.insert(40);
-    c.lines.get_mut(&id(40)).unwrap().suspected = true;
-    let (_, _, reports) = c.observe(false);
+    let mut cluster = Cluster::new();
+    cluster.observe(false);
+    cluster.silent.insert(40);
+    cluster.lines.get_mut(&id(40)).unwrap().suspected = true;
+    let (_, _, reports) = cluster.observe(false);
     let first_hand = reports.iter().filter(|n| !n.slots().is_empty() && !n.peers.is_inferred());
     assert!(first_hand.count() > 15, "a majority of the 30 slot owners should give full reports");
     let inferred = reports.iter().filter(|n| n.peers.is_inferred());
     assert!(inferred.into_iter().all(|n| n.peers.get(&id(40)).is_some_and(|p| !p.suspected)));
     // A failed replica only needs to be proven dead once it has been unreachable for a long time.
-    let mut c = Cluster::new();
-    c.observe(false);
-    c.silent.insert(41);
-    c.lines.get_mut(&id(41)).unwrap().failed = true;
-    assert_eq!(c.observe(false).1.len(), 1);
-    assert!(c.observe(true).1.len() > 13);
+    let mut cluster = Cluster::new();
+    cluster.observe(false);
+    cluster.silent.insert(41);
+    cluster.lines.get_mut(&id(41)).unwrap().failed = true;
+    assert_eq!(cluster.observe(false).1.len(), 1);
+    assert!(cluster.observe(true).1.len() > 13);
 }
 
 #[test]
 fn changed_and_awaited_shards_give_full_reports() {
-    let mut c = Cluster::new();
-    c.observe(false);
+    let mut cluster = Cluster::new();
+    cluster.observe(false);
     let on = |n: u16| Target {
         pod: PodName::new("p"),
         uid: uid(n),
@@ -235,23 +235,23 @@ fn changed_and_awaited_shards_give_full_reports() {
         Step::Node(NodeStep::Configure { on: on(50), settings: BTreeMap::new(), only_empty: false }),
     ];
     let waiting = [Waiting { shard: Some(Shard(0)), stage: Stage::Syncing, message: String::new() }];
-    c.sampler.request_full_reports(steps.iter(), &waiting, &Cluster::shards());
-    let (first, ..) = c.observe(false);
+    cluster.sampler.request_full_reports(steps.iter(), &waiting, &Cluster::shards());
+    let (first, ..) = cluster.observe(false);
     let expected: BTreeSet<PodUid> = [0, 1, 10, 11, 20, 21, 30, 31].into_iter().map(uid).collect();
     assert!(first.is_superset(&expected) && first.len() <= expected.len() + 4, "{first:?}");
-    assert!(c.observe(false).0.len() <= 4, "the request should apply to one observation only");
+    assert!(cluster.observe(false).0.len() <= 4, "the request should apply to one observation only");
 }
 
 #[test]
 fn unsettled_shards_give_full_reports() {
     let mut shards = Cluster::shards();
     shards.unsettled_shards.insert(Shard(5));
-    let mut c = Cluster::new();
-    c.observe(false);
-    let first = c.sampler.first_round(&all(), SAMPLING, Moment(0)).unwrap();
+    let mut cluster = Cluster::new();
+    cluster.observe(false);
+    let first = cluster.sampler.first_round(&all(), SAMPLING, Moment(0)).unwrap();
     let answers: BTreeMap<PodUid, ProbeResult> = (0..SHARDS * COPIES)
-        .map(|n| (uid(n), c.probe_result(n, first.needs_full_report.contains(&uid(n)))))
+        .map(|n| (uid(n), cluster.probe_result(n, first.needs_full_report.contains(&uid(n)))))
         .collect();
-    let second = c.sampler.second_round(&first, &answers, &shards, |_| false);
+    let second = cluster.sampler.second_round(&first, &answers, &shards, |_| false);
     assert_eq!(second.needs_full_report, BTreeSet::from([uid(10), uid(11)]));
 }

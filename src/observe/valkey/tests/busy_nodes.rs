@@ -59,18 +59,18 @@ async fn client(server: &Server) -> Box<dyn Connection> {
 async fn observes_dumping_and_loading_nodes_on_real_servers() {
     for program in server_binaries() {
         let mut subnet = Subnet::claim(PORT);
-        let socket = ["--unixsocket", "socket", "--repl-diskless-sync-delay", "60"];
-        let dumped = start_server(&program, &mut subnet, &credentials(), &socket);
-        wait_until(&dumped, "the server starts", |_| true).await;
+        let socket_args = ["--unixsocket", "socket", "--repl-diskless-sync-delay", "60"];
+        let dumping_server = start_server(&program, &mut subnet, &credentials(), &socket_args);
+        wait_until(&dumping_server, "the server starts", |_| true).await;
         // The first command of `valkey-cli -s SOCKET --rdb FILE`.
-        let mut dump = UnixStream::connect(dumped.dir().join("socket")).await.unwrap();
-        dump.write_all(b"SYNC\r\n").await.unwrap();
-        let admin = client(&dumped).await;
+        let mut dump_client = UnixStream::connect(dumping_server.dir().join("socket")).await.unwrap();
+        dump_client.write_all(b"SYNC\r\n").await.unwrap();
+        let admin = client(&dumping_server).await;
         let start_time = Instant::now();
         while !admin.call(&["INFO", "replication"]).await.unwrap().text().unwrap().contains("slave0:") {
             assert!(start_time.elapsed() < Duration::from_secs(5), "the client is not listed");
         }
-        assert!(wait_until(&dumped, "the server responds", |_| true).await.online_replicas.is_empty());
+        assert!(wait_until(&dumping_server, "the server responds", |_| true).await.online_replicas.is_empty());
 
         let primary = start_server(&program, &mut subnet, &credentials(), &[]);
         let replica = start_server(&program, &mut subnet, &credentials(), &SLOW_LOADING_ARGS);
@@ -101,9 +101,9 @@ fn start_on_ipv6(program: &str) -> (Server, u16) {
     let sockets = [(); 2].map(|()| TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).unwrap());
     let [client, bus] = sockets.map(|socket| socket.local_addr().unwrap().port());
     let settings = ["--cluster-port", &bus.to_string()];
-    let at = SocketAddr::from((Ipv6Addr::LOCALHOST, client));
+    let addr = SocketAddr::from((Ipv6Addr::LOCALHOST, client));
     let config = Config::system_users(&credentials()).with_arguments(&settings);
-    (Server::start(Command::new(program), at, &config), bus)
+    (Server::start(Command::new(program), addr, &config), bus)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -112,22 +112,22 @@ async fn replicates_over_ipv6_on_real_servers() {
     for program in server_binaries() {
         let ((primary, bus), (replica, _)) = (start_on_ipv6(&program), start_on_ipv6(&program));
         let id = wait_until(&primary, "the primary starts", |_| true).await.id;
-        let other = wait_until(&replica, "the replica starts", |_| true).await.id;
+        let replica_id = wait_until(&replica, "the replica starts", |_| true).await.id;
         let (primary_client, replica_client) = (client(&primary).await, client(&replica).await);
         primary_client.call(&["ACL", "SETUSER", REPLICATION_USER, "on"]).await.unwrap();
         primary_client.call(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]).await.unwrap().ok().unwrap();
         commands::cluster_meet(replica_client.as_ref(), primary.ip, primary.addr().port(), bus)
             .await
             .unwrap();
-        let known =
+        let replica_report =
             wait_until(&replica, "the replica knows the primary", |n| n.peers.contains_key(&id)).await;
-        assert_eq!(known.peers.get(&id).unwrap().ip, Some(primary.ip));
+        assert_eq!(replica_report.peers.get(&id).unwrap().ip, Some(primary.ip));
         commands::cluster_replicate(replica_client.as_ref(), &id).await.unwrap();
         let in_sync = |n: &NodeReport| matches!(n.role, Role::Replica { link, .. } if link.in_sync());
         wait_until(&replica, "the replica is in sync", in_sync).await;
-        let listed = |n: &NodeReport| n.peers.get(&other).is_some_and(|p| p.replica_of.as_ref() == Some(&id));
+        let lists_replica = |n: &NodeReport| n.peers.get(&replica_id).is_some_and(|p| p.replica_of.as_ref() == Some(&id));
         let synced = wait_until(&primary, "the primary lists the replica", |n| {
-            listed(n) && !n.online_replicas.is_empty()
+            lists_replica(n) && !n.online_replicas.is_empty()
         });
         assert_eq!(synced.await.online_replicas, [replica.ip].into());
         let info = replica_client.call(&["INFO", "replication"]).await.unwrap();

@@ -13,22 +13,22 @@ use crate::valkey::testing::{VERSIONS, recorded};
 /// Returns a handler that answers the observation pipeline with replies recorded from the given release
 /// line.
 fn recorded_server(
-    line: &'static str,
+    version: &'static str,
     nodes: &'static str,
     cluster: &'static str,
     info: &'static str,
 ) -> impl Fn(&[String]) -> Option<String> + Send + Sync + 'static {
     move |argv| match argv.join(" ").as_str() {
-        "CLUSTER NODES" => Some(bulk(&recorded(line, nodes))),
-        "CLUSTER INFO" => Some(bulk(&recorded(line, cluster))),
+        "CLUSTER NODES" => Some(bulk(&recorded(version, nodes))),
+        "CLUSTER INFO" => Some(bulk(&recorded(version, cluster))),
         "INFO server clients persistence replication keyspace memory errorstats stats modules" => {
-            Some(bulk(&recorded(line, info)))
+            Some(bulk(&recorded(version, info)))
         }
         "ACL GETUSER _replication" => Some(
             "%3\r\n+flags\r\n*1\r\n+on\r\n+passwords\r\n*0\r\n+commands\r\n+-@all +cluster|syncslots\r\n"
                 .to_owned(),
         ),
-        "CLUSTER GETSLOTMIGRATIONS" if line.starts_with('8') => {
+        "CLUSTER GETSLOTMIGRATIONS" if version.starts_with('8') => {
             Some("-ERR unknown subcommand 'GETSLOTMIGRATIONS'. Try CLUSTER HELP.\r\n".to_owned())
         }
         "CLUSTER GETSLOTMIGRATIONS" => Some("*0\r\n".to_owned()),
@@ -55,13 +55,13 @@ fn report_of<'a>(reports: &'a BTreeMap<PodUid, Observed<NodeReport>>, uid: &str)
 
 #[tokio::test]
 async fn parses_recorded_primary() {
-    for line in VERSIONS {
+    for version in VERSIONS {
         let primary =
-            MockServer::start(recorded_server(line, "nodes-formed", "cluster-info-formed", "info-primary"))
+            MockServer::start(recorded_server(version, "nodes-formed", "cluster-info-formed", "info-primary"))
                 .await;
         let reports = observe(&[("p", primary.addr)]).await;
         let p = report_of(&reports, "p");
-        assert_eq!(p.slots().to_string(), "0-5460", "{line}");
+        assert_eq!(p.slots().to_string(), "0-5460", "{version}");
         assert_eq!((p.peers.len(), p.keys, p.epoch, p.state_ok), (5, 32, 1, true));
         assert!(p.replication_enabled && !p.loading && p.uptime_ms > 0 && p.open_slots.is_empty());
         assert_eq!(p.online_replicas.len(), 1);
@@ -91,19 +91,19 @@ async fn loading_node_reports_no_migrations() {
 
 #[tokio::test]
 async fn parses_peer_flags_and_open_slots() {
-    for line in VERSIONS {
+    for version in VERSIONS {
         let info = ("cluster-info-lost-shard", "info-primary");
-        let server = MockServer::start(recorded_server(line, "nodes-noaddr", info.0, info.1)).await;
+        let server = MockServer::start(recorded_server(version, "nodes-noaddr", info.0, info.1)).await;
         let reports = observe(&[("p", server.addr)]).await;
         let peers = &report_of(&reports, "p").peers;
-        assert_eq!(peers.values().filter(|p| p.ip.is_none()).count(), 1, "{line}");
+        assert_eq!(peers.values().filter(|p| p.ip.is_none()).count(), 1, "{version}");
         assert!(peers.values().filter(|p| p.failed).count() >= 2);
 
-        let server = MockServer::start(recorded_server(line, "nodes-handshake", info.0, info.1)).await;
+        let server = MockServer::start(recorded_server(version, "nodes-handshake", info.0, info.1)).await;
         let reports = observe(&[("p", server.addr)]).await;
         assert_eq!(report_of(&reports, "p").peers.values().filter(|p| p.handshake).count(), 1);
 
-        let server = MockServer::start(recorded_server(line, "nodes-open-source", info.0, info.1)).await;
+        let server = MockServer::start(recorded_server(version, "nodes-open-source", info.0, info.1)).await;
         let reports = observe(&[("p", server.addr)]).await;
         let open = &report_of(&reports, "p").open_slots;
         assert!(open.incoming.is_empty());
@@ -129,13 +129,13 @@ async fn classifies_failures_within_timeout() {
     let good =
         MockServer::start(recorded_server("9.1", "nodes-formed", "cluster-info-formed", "info-primary"))
             .await;
-    let unused = "127.0.0.1:1".parse().unwrap();
+    let closed_addr = "127.0.0.1:1".parse().unwrap();
 
     let start_time = Instant::now();
     let reports = observe(&[
         ("auth", auth.addr),
         ("busy", busy.addr),
-        ("closed", unused),
+        ("closed", closed_addr),
         ("garbled", garbled.addr),
         ("good", good.addr),
         ("mute", mute.addr),
@@ -173,11 +173,11 @@ async fn reused_address_means_podless_node_is_gone() {
     let server = MockServer::start(script).await;
     let own = recorded("9.1", "nodes-formed");
     let own = own.lines().find(|l| l.contains("myself")).unwrap().split(' ').next().unwrap();
-    let (itself, other) = (NodeId::new(own), NodeId::new("0".repeat(40)));
-    let addresses = BTreeMap::from([(itself.clone(), server.addr), (other.clone(), server.addr)]);
+    let (own_id, other_id) = (NodeId::new(own), NodeId::new("0".repeat(40)));
+    let addresses = BTreeMap::from([(own_id.clone(), server.addr), (other_id.clone(), server.addr)]);
     let reports = observe_podless_nodes(&addresses, &access(), &FredConnector, &ProbeLimits::default()).await;
-    assert!(reports[&itself].reported().is_some());
-    assert_eq!(reports[&other], Observed::Unreachable(ProbeFailure::Refused));
+    assert!(reports[&own_id].reported().is_some());
+    assert_eq!(reports[&other_id], Observed::Unreachable(ProbeFailure::Refused));
 }
 
 #[test]
