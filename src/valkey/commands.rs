@@ -110,7 +110,7 @@ pub async fn config_set(
 /// reconnects; peers learn the new port within a second.
 pub async fn switch_tls_mode(node: &dyn Connection, to: TlsMode) -> Result<(), ValkeyError> {
     let settings = to.settings();
-    let set =
+    let config_set =
         ["CONFIG", "SET"].into_iter().chain(settings.iter().flat_map(|(key, value)| [*key, value.as_str()]));
     let mut pipeline = match to {
         TlsMode::Plain => Vec::new(),
@@ -118,10 +118,10 @@ pub async fn switch_tls_mode(node: &dyn Connection, to: TlsMode) -> Result<(), V
             vec![vec!["CLIENT", "KILL", "TYPE", "normal"], vec!["CLIENT", "KILL", "TYPE", "pubsub"]]
         }
     };
-    pipeline.push(set.collect());
+    pipeline.push(config_set.collect());
     let mut responses = node.call_many(&pipeline).await;
     responses.pop().unwrap_or(Err(ValkeyError::Reset))?.ok()?;
-    responses.into_iter().try_for_each(|killed| killed?.int().map(|_| ()))
+    responses.into_iter().try_for_each(|reply| reply?.int().map(|_| ()))
 }
 
 /// `ACL SETUSER`. Adds to the user's existing rules, unless the first rule is `reset`.
@@ -250,15 +250,15 @@ pub async fn disconnect_replicas(
     let list = list.lossy_text()?;
     let address =
         |line| client_field(line, "addr=")?.parse().ok().map(|addr: SocketAddr| addr.ip().to_canonical());
-    let chosen = list
+    let ids = list
         .lines()
         .filter(|line| should_disconnect(address(line)))
         .filter_map(|line| client_field(line, "id="));
-    let pipeline: Vec<Vec<&str>> = chosen.map(|id| vec!["CLIENT", "KILL", "ID", id]).collect();
+    let pipeline: Vec<Vec<&str>> = ids.map(|id| vec!["CLIENT", "KILL", "ID", id]).collect();
     if pipeline.is_empty() {
         return Ok(());
     }
-    node.call_many(&pipeline).await.into_iter().try_for_each(|killed| killed.map(|_| ()))
+    node.call_many(&pipeline).await.into_iter().try_for_each(|reply| reply.map(|_| ()))
 }
 
 /// Closes these users' connections, except replication connections.
@@ -268,7 +268,7 @@ pub async fn disconnect_users<'a>(
 ) -> Result<(), ValkeyError> {
     let kill = |user| ["normal", "pubsub"].map(|kind| vec!["CLIENT", "KILL", "USER", user, "TYPE", kind]);
     let pipeline: Vec<Vec<&str>> = users.flat_map(kill).collect();
-    node.call_many(&pipeline).await.into_iter().try_for_each(|killed| killed.map(|_| ()))
+    node.call_many(&pipeline).await.into_iter().try_for_each(|reply| reply.map(|_| ()))
 }
 
 /// `CLIENT LIST`, filtered to application connections.
@@ -279,7 +279,7 @@ pub async fn applications(node: &dyn Connection) -> Result<Vec<Application>, Val
 /// Pipelines `CLIENT KILL ID` for each ID.
 pub async fn disconnect_ids(node: &dyn Connection, ids: &[String]) -> Result<(), ValkeyError> {
     let pipeline: Vec<Vec<&str>> = ids.iter().map(|id| vec!["CLIENT", "KILL", "ID", id]).collect();
-    node.call_many(&pipeline).await.into_iter().try_for_each(|killed| killed.map(|_| ()))
+    node.call_many(&pipeline).await.into_iter().try_for_each(|reply| reply.map(|_| ()))
 }
 
 /// The slot state to set with `CLUSTER SETSLOT`.
@@ -302,15 +302,15 @@ pub async fn set_slots(
     slots: &[u16],
     state: SlotState<'_>,
 ) -> Result<(), ValkeyError> {
-    let (word, id) = match state {
+    let (state_arg, id) = match state {
         SlotState::Importing(id) => ("IMPORTING", Some(id)),
         SlotState::Migrating(id) => ("MIGRATING", Some(id)),
         SlotState::Node(id) => ("NODE", Some(id)),
         SlotState::Stable => ("STABLE", None),
     };
     let slots: Vec<String> = slots.iter().map(u16::to_string).collect();
-    let words = |slot| ["CLUSTER", "SETSLOT", slot, word].into_iter().chain(id.map(NodeId::as_str));
-    let pipeline: Vec<Vec<&str>> = slots.iter().map(|slot| words(slot.as_str()).collect()).collect();
+    let command_for = |slot| ["CLUSTER", "SETSLOT", slot, state_arg].into_iter().chain(id.map(NodeId::as_str));
+    let pipeline: Vec<Vec<&str>> = slots.iter().map(|slot| command_for(slot.as_str()).collect()).collect();
     node.call_many(&pipeline).await.into_iter().try_for_each(|response| response?.ok())
 }
 
@@ -326,13 +326,13 @@ async fn in_database(
     if database == 0 {
         return Ok(node.call_many_bytes(&commands).await);
     }
-    let number = database.to_string();
-    let select = |number| vec![&b"SELECT"[..], number];
+    let database_arg = database.to_string();
+    let select = |database_arg| vec![&b"SELECT"[..], database_arg];
     let pipeline: Vec<Vec<&[u8]>> =
-        [select(number.as_bytes())].into_iter().chain(commands).chain([select(&b"0"[..])]).collect();
+        [select(database_arg.as_bytes())].into_iter().chain(commands).chain([select(&b"0"[..])]).collect();
     let mut responses = node.call_many_bytes(&pipeline).await.into_iter();
-    for selected in [responses.next(), responses.next_back()] {
-        selected.unwrap_or(Err(ValkeyError::Reset))?.ok()?;
+    for select_reply in [responses.next(), responses.next_back()] {
+        select_reply.unwrap_or(Err(ValkeyError::Reset))?.ok()?;
     }
     Ok(responses.collect())
 }
@@ -363,12 +363,12 @@ pub async fn keys_in_slots(
     }
     pipeline.extend([vec![&b"INFO"[..], &b"keyspace"[..]], vec![&b"ROLE"[..]]]);
     let mut responses = in_database(node, database, pipeline).await?;
-    let mut last = || responses.pop().unwrap_or(Err(ValkeyError::Reset));
-    let is_primary = match last()? {
+    let mut pop_reply = || responses.pop().unwrap_or(Err(ValkeyError::Reset));
+    let is_primary = match pop_reply()? {
         Reply::List(role) => matches!(role.first(), Some(Reply::Text(t)) if t == "master"),
         _ => return Err(ValkeyError::Protocol("ROLE did not return a list".to_owned())),
     };
-    let databases = Info::parse(&last()?.lossy_text()?)?.used_databases();
+    let databases = Info::parse(&pop_reply()?.lossy_text()?)?.used_databases();
     let listed = responses.into_iter().map(|response| match response? {
         Reply::List(keys) => keys.iter().map(Reply::bytes).collect(),
         _ => Err(ValkeyError::Protocol("GETKEYSINSLOT did not return a list".to_owned())),
@@ -382,13 +382,13 @@ pub async fn keys_in_all_databases(
     slots: &[u16],
     count: usize,
 ) -> Result<BTreeMap<u32, Vec<Vec<Key>>>, ValkeyError> {
-    let (mut all, mut next) = (BTreeMap::new(), Some(0));
-    while let Some(database) = next {
+    let (mut by_database, mut next_database) = (BTreeMap::new(), Some(0));
+    while let Some(database) = next_database {
         let listed = keys_in_slots(node, database, slots, count).await?;
-        next = listed.databases.range(database + 1..).next().copied();
-        all.insert(database, listed.keys);
+        next_database = listed.databases.range(database + 1..).next().copied();
+        by_database.insert(database, listed.keys);
     }
-    Ok(all)
+    Ok(by_database)
 }
 
 /// Pipelines `CLUSTER COUNTKEYSINSLOT` for each slot. Only counts keys in database 0.
@@ -417,7 +417,7 @@ pub async fn memory_usage(
 }
 
 /// Pipelines `MIGRATE … REPLACE AUTH2 … KEYS …` for each slot's keys. The keys keep their database
-/// number, and `limit` is the total timeout for all slots.
+/// number, and `total_timeout` is the total timeout for all slots.
 ///
 /// An earlier attempt that timed out may have left a key on both nodes. The source's copy wins, because
 /// clients have been using it. Keys that no longer exist are skipped.
@@ -425,15 +425,15 @@ pub async fn migrate_keys(
     node: &dyn Connection,
     (host, port): (&str, &str),
     (user, password): (&str, &str),
-    limit: Duration,
+    total_timeout: Duration,
     (database, slots): (u32, &[Vec<Key>]),
 ) -> Result<(), ValkeyError> {
-    let timeout = (limit.as_millis() / slots.len().max(1) as u128).to_string();
-    let number = database.to_string();
-    let words = ["MIGRATE", host, port, "", &number, &timeout, "REPLACE", "AUTH2", user, password, "KEYS"];
-    let lines =
-        slots.iter().map(|keys| words.iter().map(|w| w.as_bytes()).chain(keys.iter().map(Vec::as_slice)));
-    let pipeline: Vec<Vec<&[u8]>> = lines.map(Iterator::collect).collect();
+    let timeout = (total_timeout.as_millis() / slots.len().max(1) as u128).to_string();
+    let database_arg = database.to_string();
+    let fixed_args = ["MIGRATE", host, port, "", &database_arg, &timeout, "REPLACE", "AUTH2", user, password, "KEYS"];
+    let commands =
+        slots.iter().map(|keys| fixed_args.iter().map(|arg| arg.as_bytes()).chain(keys.iter().map(Vec::as_slice)));
+    let pipeline: Vec<Vec<&[u8]>> = commands.map(Iterator::collect).collect();
     in_database(node, database, pipeline).await?.into_iter().try_for_each(|response| {
         match response?.text()? {
             "OK" | "NOKEY" => Ok(()),
@@ -465,11 +465,11 @@ pub async fn shut_down(node: &dyn Connection, user: &str) -> Result<(), ValkeyEr
 
 /// `CLUSTER RESET`. A primary that holds keys rejects it, while a replica flushes its data.
 pub async fn cluster_reset(node: &dyn Connection, kind: Reset) -> Result<(), ValkeyError> {
-    let word = match kind {
+    let mode = match kind {
         Reset::Soft => "SOFT",
         Reset::Hard => "HARD",
     };
-    node.call(&["CLUSTER", "RESET", word]).await?.ok()
+    node.call(&["CLUSTER", "RESET", mode]).await?.ok()
 }
 
 /// `DBSIZE`: the number of keys in database 0.

@@ -47,7 +47,7 @@ pub trait Connection: Send + Sync {
 
 /// Returns a command in the form that [`Connection::call_many_bytes`] takes.
 pub fn words<'a>(command: &[&'a str]) -> Vec<&'a [u8]> {
-    command.iter().map(|word| word.as_bytes()).collect()
+    command.iter().map(|arg| arg.as_bytes()).collect()
 }
 
 /// Opens connections.
@@ -180,9 +180,9 @@ impl CommandTimeouts {
     /// `CLUSTER RESET` and `CLUSTER REPLICATE` may flush the dataset, `CLUSTER SETSLOT` waits up to 2 s
     /// for replicas, and `CONFIG SET maxmemory` may evict keys.
     pub fn of(&self, argv: &[&str]) -> Duration {
-        let word = |i: usize| argv.get(i).copied().unwrap_or_default().to_ascii_uppercase();
-        match (word(0).as_str(), word(1).as_str()) {
-            ("CLUSTER", change) if TOPOLOGY_COMMANDS.contains(&change) => self.long_reply,
+        let arg = |i: usize| argv.get(i).copied().unwrap_or_default().to_ascii_uppercase();
+        match (arg(0).as_str(), arg(1).as_str()) {
+            ("CLUSTER", subcommand) if TOPOLOGY_COMMANDS.contains(&subcommand) => self.long_reply,
             ("CONFIG", "SET" | "REWRITE") | ("WAIT" | "MIGRATE", _) => self.long_reply,
             _ => self.reply,
         }
@@ -190,12 +190,12 @@ impl CommandTimeouts {
 
     /// Returns the longest timeout among these commands.
     pub(super) fn for_pipeline(&self, commands: &[Vec<&[u8]>]) -> Duration {
-        let limits = commands.iter().map(|argv| {
+        let timeouts = commands.iter().map(|argv| {
             let name: Vec<&str> =
-                argv.iter().take(2).map(|word| str::from_utf8(word).unwrap_or_default()).collect();
+                argv.iter().take(2).map(|arg| str::from_utf8(arg).unwrap_or_default()).collect();
             self.of(&name)
         });
-        limits.max().unwrap_or(self.reply)
+        timeouts.max().unwrap_or(self.reply)
     }
 }
 

@@ -103,13 +103,13 @@ impl Login for FredNode {
     ) -> Result<Self, ValkeyError> {
         let client = build_client(addr, access, tls.map(Arc::as_ref)).map_err(|e| from_fred(&e))?;
         let listener = client.clone();
-        let mut open = Box::pin(async move { listener.wait_for_connect().await });
+        let mut connected = Box::pin(async move { listener.wait_for_connect().await });
         // Poll once to subscribe to the connect event before it can fire.
-        let _ = futures::poll!(&mut open);
+        let _ = futures::poll!(&mut connected);
         // Take ownership of the task before the first await, so that cancellation frees the socket.
         let running = client.connect();
         let task = running.abort_handle();
-        let exit_reason = |end| match end {
+        let exit_reason = |task_result| match task_result {
             Ok(Err(error)) => from_fred(&error),
             Ok(Ok(())) | Err(_) => ValkeyError::Reset,
         };
@@ -118,7 +118,7 @@ impl Login for FredNode {
         // Allow one connect timeout for TCP and another for the handshake.
         with_timeout(access.limits.connect * 2 + TIMEOUT_MARGIN, async {
             tokio::select! {
-                open = open => open.map_err(|e| from_fred(&e)),
+                connected = connected => connected.map_err(|e| from_fred(&e)),
                 why = this.ended.clone() => Err(why),
             }
         })
@@ -168,14 +168,14 @@ impl FredNode {
             // This only adds the command to the pipeline; its reply comes from `try_all`.
             pipeline.custom::<Value, _>(name, rest).await.map_err(|e| from_fred(&e))?;
         }
-        let trailer = async {
+        let trailing_ping = async {
             if commands.len() >= LONG_PIPELINE {
                 drop(Box::pin(self.call_one(&["PING"])).await);
             }
         };
-        let sent = futures::future::join(pipeline.try_all::<Value>(), trailer);
+        let sent = futures::future::join(pipeline.try_all::<Value>(), trailing_ping);
         let (responses, ()) = with_timeout(limit, Box::pin(sent).map(Ok)).await?;
-        Ok(responses.into_iter().map(|a| a.map(from_value).map_err(|e| from_fred(&e))).collect())
+        Ok(responses.into_iter().map(|reply| reply.map(from_value).map_err(|e| from_fred(&e))).collect())
     }
 }
 
@@ -287,8 +287,8 @@ fn from_value(value: Value) -> Reply {
 /// output of a `std::io::Error`.
 fn from_fred(error: &Error) -> ValkeyError {
     let text = error.details();
-    let first = text.split_whitespace().next().unwrap_or_default();
-    if first.len() > 1 && first.bytes().all(|b| b.is_ascii_uppercase()) {
+    let first_word = text.split_whitespace().next().unwrap_or_default();
+    if first_word.len() > 1 && first_word.bytes().all(|b| b.is_ascii_uppercase()) {
         return ValkeyError::from_error_reply(text);
     }
     match error.kind() {

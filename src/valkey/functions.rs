@@ -70,8 +70,8 @@ mod tests {
         let code = Reply::Bytes(b"#!lua name=a\n-- \xff".to_vec());
         let library =
             vec![text("library_name"), text("a"), text("engine"), text("LUA"), text("library_code"), code];
-        let read = parse_sources(&Reply::List(vec![Reply::List(library)])).unwrap();
-        assert_eq!(read, Sources::from([("a".to_owned(), b"#!lua name=a\n-- \xff".to_vec())]));
+        let parsed = parse_sources(&Reply::List(vec![Reply::List(library)])).unwrap();
+        assert_eq!(parsed, Sources::from([("a".to_owned(), b"#!lua name=a\n-- \xff".to_vec())]));
         assert!(parse_sources(&Reply::Nil).is_err());
         assert!(
             parse_sources(&Reply::List(vec![Reply::List(vec![text("library_name"), text("a")])])).is_err()

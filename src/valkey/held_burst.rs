@@ -21,7 +21,7 @@ use super::protocol::reply::Reply;
 pub const HOLD: [&str; 3] = ["WAIT", "1000000", "0"];
 
 /// How often to check whether the node has received all commands.
-const POLL: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// A connection dedicated to held bursts.
 pub struct BurstConnection {
@@ -29,7 +29,7 @@ pub struct BurstConnection {
     /// The connection's `CLIENT ID`.
     id: String,
     /// The connection's expected `tot-net-in` byte count once the latest burst has fully arrived.
-    sent: usize,
+    expected_bytes: usize,
 }
 
 /// Commands queued behind a blocking `WAIT`.
@@ -42,8 +42,8 @@ impl BurstConnection {
     /// Wraps `connection`. `control` is a second connection to the same node.
     pub async fn new(connection: Box<dyn Connection>, control: &dyn Connection) -> Result<Self, ValkeyError> {
         let id = commands::client_id(connection.as_ref()).await?;
-        let sent = received_bytes(control, &id).await?;
-        Ok(Self { connection, id, sent })
+        let expected_bytes = received_bytes(control, &id).await?;
+        Ok(Self { connection, id, expected_bytes })
     }
 
     /// Returns the connection's `CLIENT ID`.
@@ -59,7 +59,7 @@ impl BurstConnection {
     /// Prepares the next burst, which must be sent exactly once.
     pub fn hold<'a>(&'a mut self, commands: Vec<Vec<&'a [u8]>>) -> HeldBurst<'a> {
         let commands: Vec<_> = [words(&HOLD)].into_iter().chain(commands).collect();
-        self.sent += commands.iter().map(|words| encoded_bytes(words)).sum::<usize>();
+        self.expected_bytes += commands.iter().map(|args| encoded_bytes(args)).sum::<usize>();
         HeldBurst { burst_connection: self, commands }
     }
 }
@@ -72,7 +72,7 @@ impl HeldBurst<'_> {
 
     /// Whether the node has received the entire burst.
     pub async fn has_arrived(&self, control: &dyn Connection) -> Result<bool, ValkeyError> {
-        Ok(received_bytes(control, &self.burst_connection.id).await? >= self.burst_connection.sent)
+        Ok(received_bytes(control, &self.burst_connection.id).await? >= self.burst_connection.expected_bytes)
     }
 
     /// Unblocks the burst, so that the node runs it.
@@ -100,7 +100,7 @@ pub async fn run_atomically<F: Future<Output = Result<(), ValkeyError>>>(
     let release = async {
         while !burst.has_arrived(control).await? {
             while_waiting().await?;
-            sleep(POLL).await;
+            sleep(POLL_INTERVAL).await;
         }
         permit.await?;
         burst.unblock(control).await
@@ -122,10 +122,10 @@ async fn received_bytes(node: &dyn Connection, id: &str) -> Result<usize, Valkey
 }
 
 /// Returns the length of a command in RESP: an array of bulk strings.
-fn encoded_bytes(words: &[&[u8]]) -> usize {
+fn encoded_bytes(args: &[&[u8]]) -> usize {
     let header = |count: usize| "*\r\n".len() + count.to_string().len();
-    header(words.len())
-        + words.iter().map(|word| header(word.len()) + word.len() + "\r\n".len()).sum::<usize>()
+    header(args.len())
+        + args.iter().map(|arg| header(arg.len()) + arg.len() + "\r\n".len()).sum::<usize>()
 }
 
 #[cfg(test)]

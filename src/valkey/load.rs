@@ -68,17 +68,17 @@ pub async fn sample_key_sizes(
     node: &dyn Connection,
     reading: &Reading,
 ) -> Result<Vec<(u16, u64)>, ValkeyError> {
-    let filled: Vec<u16> =
+    let non_empty_slots: Vec<u16> =
         reading.slots.iter().filter(|stats| stats.keys > 0).map(|stats| stats.slot).collect();
-    let mut means = Vec::with_capacity(filled.len());
-    for slots in filled.chunks(SLOTS_PER_PIPELINE) {
+    let mut means = Vec::with_capacity(non_empty_slots.len());
+    for slots in non_empty_slots.chunks(SLOTS_PER_PIPELINE) {
         let listed = commands::keys_in_slots(node, 0, slots, SAMPLED_KEYS).await?.keys;
         let keys: Vec<&Key> = listed.iter().flatten().collect();
         let mut sizes = commands::memory_usage(node, 0, &keys).await?.into_iter();
         for (slot, keys) in slots.iter().zip(&listed) {
-            let found = sizes.by_ref().take(keys.len()).filter(|bytes| *bytes > 0);
+            let existing_sizes = sizes.by_ref().take(keys.len()).filter(|bytes| *bytes > 0);
             let (sum, count) =
-                found.fold((0_u64, 0), |(sum, count), bytes| (sum.saturating_add(bytes), count + 1));
+                existing_sizes.fold((0_u64, 0), |(sum, count), bytes| (sum.saturating_add(bytes), count + 1));
             means.push((*slot, mul_div(sum, 1, count)));
         }
     }

@@ -9,7 +9,7 @@ use super::protocol::guard_commands::{self, Burst};
 /// Pipelines the commands. Only the last one has to succeed.
 pub async fn send(node: &dyn Connection, burst: &Burst) -> Result<(), ValkeyError> {
     let burst: Vec<Vec<&str>> =
-        burst.iter().map(|words| words.iter().map(String::as_str).collect()).collect();
+        burst.iter().map(|args| args.iter().map(String::as_str).collect()).collect();
     node.call_many(&burst).await.pop().ok_or(ValkeyError::Reset)??.ok()
 }
 

@@ -60,8 +60,8 @@ impl ConnectionPool {
     }
 
     fn take(&self, addr: SocketAddr, access: &ConnectOptions) -> Option<Box<dyn Connection>> {
-        let mut all = lock(&self.0);
-        let connections = all.get_mut(&addr)?;
+        let mut by_address = lock(&self.0);
+        let connections = by_address.get_mut(&addr)?;
         connections
             .retain(|idle| idle.node.closed().now_or_never().is_none() && can_reuse(&idle.access, access));
         connections.pop().map(|idle| idle.node)

@@ -34,7 +34,7 @@ impl Connector for FallbackConnector {
                 other => return other,
             };
             match self.reserve.get(&addr) {
-                Some(open) if open.closed().now_or_never().is_none() => Ok(Box::new(open.clone())),
+                Some(fallback) if fallback.closed().now_or_never().is_none() => Ok(Box::new(fallback.clone())),
                 _ => Err(refusal),
             }
         })

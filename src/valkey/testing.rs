@@ -46,17 +46,17 @@ impl MockServer {
     ) -> Self {
         let listener = TcpListener::bind(addr).await.unwrap();
         let addr = listener.local_addr().unwrap();
-        let (count, open) = watch::channel(0);
+        let (open_count, open) = watch::channel(0);
         let script: Arc<Script> = Arc::new(script);
         let task = tokio::spawn(async move {
             let mut connections = tokio::task::JoinSet::new();
             loop {
                 tokio::select! {
                     Ok((stream, _)) = listener.accept() => {
-                        count.send_modify(|n| *n += 1);
+                        open_count.send_modify(|n| *n += 1);
                         connections.spawn(serve(stream, Arc::clone(&script)));
                     }
-                    Some(_) = connections.join_next() => count.send_modify(|n| *n -= 1),
+                    Some(_) = connections.join_next() => open_count.send_modify(|n| *n -= 1),
                 }
             }
         });
@@ -74,18 +74,18 @@ impl MockServer {
 }
 
 async fn serve(stream: TcpStream, script: Arc<Script>) {
-    let (read, mut write) = stream.into_split();
-    let mut read = BufReader::new(read);
-    while let Some(argv) = command(&mut read).await {
-        let answer = script(&argv).or_else(|| default_reply(&argv));
-        match answer {
+    let (reader, mut writer) = stream.into_split();
+    let mut reader = BufReader::new(reader);
+    while let Some(argv) = command(&mut reader).await {
+        let reply = script(&argv).or_else(|| default_reply(&argv));
+        match reply {
             Some(text) if text == CLOSE => return,
             Some(text) if text == SILENCE => {
-                let _ = read.read_to_end(&mut Vec::new()).await;
+                let _ = reader.read_to_end(&mut Vec::new()).await;
                 return;
             }
-            Some(text) => write.write_all(text.as_bytes()).await.unwrap_or(()),
-            None => write.write_all(b"-ERR unknown command\r\n").await.unwrap_or(()),
+            Some(text) => writer.write_all(text.as_bytes()).await.unwrap_or(()),
+            None => writer.write_all(b"-ERR unknown command\r\n").await.unwrap_or(()),
         }
     }
 }
@@ -158,8 +158,8 @@ pub(crate) const VERSIONS: [&str; 3] = ["8.0", "8.1", "9.1"];
 
 /// Returns a reply recorded from a real server, stored in
 /// `core/src/protocol/testdata/<line>-<what>.txt`.
-pub(crate) fn recorded(line: &str, what: &str) -> String {
-    let path = format!("{}/core/src/protocol/testdata/{line}-{what}.txt", env!("CARGO_MANIFEST_DIR"));
+pub(crate) fn recorded(version: &str, fixture: &str) -> String {
+    let path = format!("{}/core/src/protocol/testdata/{version}-{fixture}.txt", env!("CARGO_MANIFEST_DIR"));
     std::fs::read_to_string(&path).unwrap_or_else(|e| panic!("{path}: {e}"))
 }
 

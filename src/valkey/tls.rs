@@ -105,9 +105,9 @@ impl Tls {
     /// Returns a copy for a single node, which uses only `config` and resumes that node's sessions.
     pub(super) fn with_resumption(&self, config: &ClientConfig) -> Self {
         /// The size of the session cache. A node sends two tickets for each connection.
-        const SESSIONS: usize = 32;
+        const SESSION_CACHE_SIZE: usize = 32;
         let mut config = config.clone();
-        config.resumption = Resumption::in_memory_sessions(SESSIONS);
+        config.resumption = Resumption::in_memory_sessions(SESSION_CACHE_SIZE);
         Self {
             id: self.id.clone(),
             config: Arc::new(config),
@@ -118,9 +118,9 @@ impl Tls {
 
     /// Returns the configurations to try for a connection, starting with [`Self::config`].
     pub(super) fn attempts(&self) -> Vec<&Arc<ClientConfig>> {
-        let mut all: Vec<_> = self.identities().collect();
-        all.rotate_left(self.accepted.load(Ordering::Relaxed));
-        all
+        let mut configs: Vec<_> = self.identities().collect();
+        configs.rotate_left(self.accepted.load(Ordering::Relaxed));
+        configs
     }
 
     /// Records that a node has accepted this configuration.
@@ -149,14 +149,14 @@ fn with_client_certificate(
 
 /// Whether the chain's leaf is a currently valid server certificate issued by this CA.
 pub fn is_issued_by(chain: &[CertificateDer<'_>], authority: &CertificateDer<'_>) -> bool {
-    let Some((end, intermediates)) = chain.split_first() else { return false };
+    let Some((leaf, intermediates)) = chain.split_first() else { return false };
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates([authority.clone()]);
     let algorithms = ring::default_provider().signature_verification_algorithms.all;
-    let verify = |end| {
-        verify_server_cert_signed_by_trust_anchor(&end, &roots, intermediates, UnixTime::now(), algorithms)
+    let verify = |leaf| {
+        verify_server_cert_signed_by_trust_anchor(&leaf, &roots, intermediates, UnixTime::now(), algorithms)
     };
-    ParsedCertificate::try_from(end).and_then(verify).is_ok()
+    ParsedCertificate::try_from(leaf).and_then(verify).is_ok()
 }
 
 /// Returns an arbitrary name that matches a wildcard. Other names are returned unchanged.
@@ -252,7 +252,7 @@ mod tests {
         certificates::request(name, &[format!("{name}.ns.svc")]).unwrap()
     }
 
-    fn end(ca: &Ca, name: &str) -> Identity {
+    fn issue_for(ca: &Ca, name: &str) -> Identity {
         issued(ca, &request(name))
     }
 
@@ -274,7 +274,7 @@ mod tests {
 
     #[test]
     fn recognizes_issuing_ca() {
-        let [node, client] = ["nodes", "clients"].map(|name| end(&Ca::new(name).unwrap(), name));
+        let [node, client] = ["nodes", "clients"].map(|name| issue_for(&Ca::new(name).unwrap(), name));
         assert!(is_issued_by(std::slice::from_ref(&node.leaf), &node.ca));
         assert!(!is_issued_by(&[node.leaf], &client.ca));
     }
@@ -305,10 +305,10 @@ mod tests {
     #[test]
     fn verifies_by_pin_or_ca_and_name() {
         let (ca, foreign_ca) = (Ca::new("ca").unwrap(), Ca::new("stranger").unwrap());
-        let client_identity = end(&ca, "valkey-c");
+        let client_identity = issue_for(&ca, "valkey-c");
         let tls = operator(&client_identity, &["valkey-c.ns.svc"]);
         handshake(&tls, &client_identity).unwrap();
-        let renewed = end(&ca, "valkey-c");
+        let renewed = issue_for(&ca, "valkey-c");
         handshake(&tls, &renewed).unwrap();
         // A pinned certificate is accepted even if it has expired. Other certificates are not.
         let mut until_2000 = request("valkey-c");
@@ -316,9 +316,9 @@ mod tests {
         let expired = issued(&ca, &until_2000);
         handshake(&operator(&expired, &["valkey-c.ns.svc"]), &expired).unwrap();
         handshake(&tls, &expired).expect_err("an expired, unpinned certificate should be rejected");
-        handshake(&tls, &end(&ca, "valkey-other"))
+        handshake(&tls, &issue_for(&ca, "valkey-other"))
             .expect_err("another cluster's certificate should be rejected");
-        handshake(&tls, &end(&foreign_ca, "valkey-c"))
+        handshake(&tls, &issue_for(&foreign_ca, "valkey-c"))
             .expect_err("a certificate from an untrusted CA should be rejected");
         let leaf = std::slice::from_ref(&client_identity.leaf);
         let pinned_only = Tls::new(&[], leaf, &[], (leaf, &client_identity.key)).unwrap();
@@ -333,7 +333,7 @@ mod tests {
     fn plaintext_only_for_members_without_certificates() {
         use crate::valkey::{ConnectOptions, TransportExceptions};
         let ca = Ca::new("ca").unwrap();
-        let tls = operator(&end(&ca, "valkey-c"), &["x"]);
+        let tls = operator(&issue_for(&ca, "valkey-c"), &["x"]);
         let [plain, switching, other] = ["10.0.0.1:6379", "10.0.0.2:6379", "10.0.0.3:6379"]
             .map(|text| text.parse::<std::net::SocketAddr>().unwrap());
         let exceptions = TransportExceptions {
@@ -355,7 +355,7 @@ mod tests {
     #[test]
     fn equality_compares_certificates_and_names() {
         let ca = Ca::new("ca").unwrap();
-        let (a, b) = (end(&ca, "valkey-c"), end(&ca, "valkey-c"));
+        let (a, b) = (issue_for(&ca, "valkey-c"), issue_for(&ca, "valkey-c"));
         assert_eq!(operator(&a, &["x"]), operator(&a, &["x"]));
         assert_ne!(operator(&a, &["x"]), operator(&a, &["y"]));
         assert_ne!(operator(&a, &["x"]), operator(&b, &["x"]));

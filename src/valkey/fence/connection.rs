@@ -82,18 +82,18 @@ impl FenceConnection {
         if !(renewal.permit)() {
             bail!("this process may no longer renew it");
         }
-        let arm = match self.commands.take() {
-            Some((cached, arm)) if cached == renewal.fence => arm,
+        let arm_commands = match self.commands.take() {
+            Some((cached, arm_commands)) if cached == renewal.fence => arm_commands,
             _ => encode(fence_commands::arm(&renewal.fence)),
         };
-        let disarm = fence_commands::disarm(self.armed.as_ref().map(|old| old.client));
+        let disarm_commands = fence_commands::disarm(self.armed.as_ref().map(|old| old.client));
         // The old fence may have tripped since the last pass. Reset it now, because the next pass may
         // be seconds away and clients would be blocked until then.
         let is_late = self.armed.as_ref().is_some_and(|old| old.opened_at.elapsed() >= LATE_RENEWAL_AGE);
         let reset_commands = if is_late { fence_commands::open(&renewal.fence) } else { Burst::new() };
-        let mut packet = encode(disarm.iter().chain(&reset_commands));
-        packet.extend(&arm);
-        self.commands = Some((renewal.fence, arm));
+        let mut packet = encode(disarm_commands.iter().chain(&reset_commands));
+        packet.extend(&arm_commands);
+        self.commands = Some((renewal.fence, arm_commands));
         session.socket.send(&packet).await?;
         let confirmation = timeout(CONFIRMATION_TIMEOUT, session.socket.receive()).await??;
         confirmation?;
@@ -124,7 +124,7 @@ impl Login for Session {
         if auth.is_some() {
             socket.receive().await??;
         }
-        let client = socket.receive().await??.int()?.unsigned_abs();
-        Ok(Self { socket, client, opened_at })
+        let client_id = socket.receive().await??.int()?.unsigned_abs();
+        Ok(Self { socket, client: client_id, opened_at })
     }
 }

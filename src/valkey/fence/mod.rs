@@ -45,19 +45,19 @@ impl std::fmt::Debug for Fences {
 impl Fences {
     /// Renews the fence of each Pod mapped to `Some`, lets the fence trip for Pods mapped to `None`,
     /// and disarms all other fences.
-    pub fn update(&mut self, orders: BTreeMap<PodUid, Option<Renewal>>) {
-        self.0.retain(|pod, _| orders.contains_key(pod));
-        for (pod, order) in orders {
+    pub fn update(&mut self, updates: BTreeMap<PodUid, Option<Renewal>>) {
+        self.0.retain(|pod, _| updates.contains_key(pod));
+        for (pod, requested) in updates {
             if let Some(task) = self.0.get(&pod) {
                 // A changed fence wakes the task immediately. Other changes wait for the next renewal.
-                task.renewal.send_if_modified(|known| {
-                    let has_changed = known.as_ref().map(|r| r.fence) != order.as_ref().map(|r| r.fence);
-                    *known = order;
+                task.renewal.send_if_modified(|current| {
+                    let has_changed = current.as_ref().map(|r| r.fence) != requested.as_ref().map(|r| r.fence);
+                    *current = requested;
                     has_changed
                 });
-            } else if order.is_some() {
-                let (renewal, orders) = watch::channel(order);
-                let running = AbortOnDropHandle::new(tokio::spawn(renew(orders)));
+            } else if requested.is_some() {
+                let (renewal, updates) = watch::channel(requested);
+                let running = AbortOnDropHandle::new(tokio::spawn(renew(updates)));
                 self.0.insert(pod, Task { renewal, _running: running });
             }
         }
@@ -66,12 +66,12 @@ impl Fences {
 
 /// Keeps renewing one fence while renewal is requested and permitted. When renewals stop, the last
 /// connection stays open, because closing it would disarm the fence.
-async fn renew(mut orders: watch::Receiver<Option<Renewal>>) {
+async fn renew(mut updates: watch::Receiver<Option<Renewal>>) {
     let mut connection = FenceConnection::default();
     loop {
         let began = last_tick(*FIRST_TICK, TICK);
-        let order = orders.borrow_and_update().clone();
-        let next = match order {
+        let requested = updates.borrow_and_update().clone();
+        let next_attempt = match requested {
             None => None,
             Some(renewal) if !(renewal.permit)() => Some(began + RETRY_DELAY),
             Some(renewal) => match connection.renew(&renewal).await {
@@ -82,9 +82,9 @@ async fn renew(mut orders: watch::Receiver<Option<Renewal>>) {
                 }
             },
         };
-        let changed = match next {
-            Some(next) => timeout_at(next, orders.changed()).await.unwrap_or(Ok(())),
-            None => orders.changed().await,
+        let changed = match next_attempt {
+            Some(next_attempt) => timeout_at(next_attempt, updates.changed()).await.unwrap_or(Ok(())),
+            None => updates.changed().await,
         };
         if changed.is_err() {
             return;

@@ -77,7 +77,7 @@ fn fence() -> Fence {
     Fence { open: UNFENCED, tripped: UNFENCED.tripped(1), expires_after_ms: None, replicated_slot: None }
 }
 
-fn always() -> Permit {
+fn always_permitted() -> Permit {
     Arc::new(|| true)
 }
 
@@ -115,7 +115,7 @@ async fn on_each_version(test: impl AsyncFn(Node, Node)) {
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn stall_and_operator_exit_never_trip_fence() {
     on_each_version(async |mut primary, mut replica| {
-        let fences = primary.arm(fence(), always()).await;
+        let fences = primary.arm(fence(), always_permitted()).await;
         replica.server.kill();
         primary.server.signal("STOP");
         sleep(PAST_TRIP_TIME).await;
@@ -157,12 +157,12 @@ async fn tripped_fence_requires_responsive_replica() {
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn expiring_fence_resets_itself() {
     on_each_version(async |primary, _replica| {
-        let mut fences = primary.arm(Fence { expires_after_ms: Some(2000), ..fence() }, always()).await;
+        let mut fences = primary.arm(Fence { expires_after_ms: Some(2000), ..fence() }, always_permitted()).await;
         fences.update([(pod(), None)].into());
-        let has_run_both = async || {
+        let has_tripped_and_reset = async || {
             primary.info().await.get("cmdstat_config|set").is_some_and(|s| s.starts_with("calls=2,"))
         };
-        wait_until("the fence has tripped and reset", has_run_both).await;
+        wait_until("the fence has tripped and reset", has_tripped_and_reset).await;
         assert!(!primary.has_tripped().await);
     })
     .await;
@@ -172,10 +172,10 @@ async fn expiring_fence_resets_itself() {
 #[ignore = "needs VALKEY_SERVERS: a colon-separated list of valkey-server programs"]
 async fn fenced_replica_rejects_writes_after_promotion() {
     on_each_version(async |primary, mut replica| {
-        let is_ok =
+        let serves_reads =
             async || replica.client.call(&["READONLY"]).and(replica.client.call(&["GET", "key"])).is_ok();
-        wait_until("the replica serves reads", is_ok).await;
-        let mut fences = replica.arm(Fence { replicated_slot: Some(7), ..fence() }, always()).await;
+        wait_until("the replica serves reads", serves_reads).await;
+        let mut fences = replica.arm(Fence { replicated_slot: Some(7), ..fence() }, always_permitted()).await;
         sleep(PAST_TRIP_TIME).await;
         assert!(!replica.has_tripped().await);
 

@@ -51,8 +51,8 @@ impl ForkGuards {
     pub fn states(&self) -> BTreeMap<PodUid, GuardState> {
         let mut guards = lock(&self.0);
         guards.retain(|_, guard| {
-            let (state, changed) = *lock(&guard.shared.state);
-            state.is_running || (state.failure.is_some() && changed.elapsed() < FAILURE_RETENTION)
+            let (state, changed_at) = *lock(&guard.shared.state);
+            state.is_running || (state.failure.is_some() && changed_at.elapsed() < FAILURE_RETENTION)
         });
         guards.iter().map(|(uid, guard)| (uid.clone(), guard.shared.current_state())).collect()
     }
@@ -61,10 +61,10 @@ impl ForkGuards {
     ///
     /// # Errors
     /// If no guard is running, or there is not enough memory for the fork.
-    pub async fn renew(&self, target: &PodUid, order: Order) -> Result<(), Refusal> {
+    pub async fn renew(&self, target: &PodUid, request: Order) -> Result<(), Refusal> {
         let (reply, response) = oneshot::channel();
         let requests = lock(&self.0).get(target).map(|guard| guard.requests.clone()).ok_or(Refusal::Ended)?;
-        requests.send((order, reply)).map_err(|_| Refusal::Ended)?;
+        requests.send((request, reply)).map_err(|_| Refusal::Ended)?;
         response.await.map_err(|_| Refusal::Ended)?.map_err(Refusal::Failed)
     }
 
@@ -72,7 +72,7 @@ impl ForkGuards {
     ///
     /// # Errors
     /// If the node is unresponsive or not a primary, or there is not enough memory for the fork.
-    pub async fn start(&self, target: &Target, primary: Primary, order: Order) -> Result<(), Refusal> {
+    pub async fn start(&self, target: &Target, primary: Primary, request: Order) -> Result<(), Refusal> {
         let (requests, inbox) = mpsc::unbounded_channel();
         let (reply, response) = oneshot::channel();
         // Keep reporting the last failure until a fork completes successfully.
@@ -88,7 +88,7 @@ impl ForkGuards {
         let shared =
             Arc::new(Shared { state, unpause_lock: Arc::default(), is_stopping: AtomicBool::new(false) });
         lock(&self.0).insert(target.uid.clone(), Guard { requests, shared: Arc::clone(&shared) });
-        tokio::spawn(task::run_fork_guard(target.pod.clone(), primary, shared, (order, reply), inbox));
+        tokio::spawn(task::run_fork_guard(target.pod.clone(), primary, shared, (request, reply), inbox));
         response.await.map_err(|_| Refusal::Ended)?.map_err(Refusal::Failed)
     }
 
@@ -107,8 +107,8 @@ impl ForkGuards {
     /// `None` if no guard is running.
     pub async fn suspend(&self, target: &PodUid) -> Option<OwnedMutexGuard<()>> {
         let shared = lock(&self.0).get(target).map(|guard| Arc::clone(&guard.shared))?;
-        let held = Arc::clone(&shared.unpause_lock).lock_owned().await;
-        if shared.current_state().is_running { Some(held) } else { None }
+        let unpause_guard = Arc::clone(&shared.unpause_lock).lock_owned().await;
+        if shared.current_state().is_running { Some(unpause_guard) } else { None }
     }
 }
 

@@ -85,7 +85,7 @@ pub(super) async fn run_fork_guard(
     pod: PodName,
     primary: Primary,
     shared: Arc<Shared>,
-    (order, reply): Request,
+    (request, reply): Request,
     mut inbox: mpsc::UnboundedReceiver<Request>,
 ) {
     let settings = commands::config_get(primary.node.as_ref(), &[GUARD_MARK]).await;
@@ -96,7 +96,7 @@ pub(super) async fn run_fork_guard(
         switch: None,
         is_switch_renewed: false,
         shared,
-        guard: ForkGuard::new(Owner::Operator, order, is_marked),
+        guard: ForkGuard::new(Owner::Operator, request, is_marked),
         reply: Some(reply),
         reading: Reading::default(),
         began: Instant::now(),
@@ -139,9 +139,9 @@ impl Task {
     async fn guard(&mut self, inbox: &mut mpsc::UnboundedReceiver<Request>) -> Result<(), ValkeyError> {
         while !self.guard.has_ended() {
             if self.guard.takes_orders()
-                && let Ok((order, reply)) = inbox.try_recv()
+                && let Ok((request, reply)) = inbox.try_recv()
             {
-                self.guard.renew(order);
+                self.guard.renew(request);
                 self.reply = Some(reply);
             }
             self.reading = self.read().await?;
@@ -225,7 +225,7 @@ impl Task {
     async fn admit_batch(&mut self, pause_ms: u64) -> Result<(), ValkeyError> {
         let Primary { node, connector, addr, access } = &self.primary;
         let mut releaser = match self.releaser.take().filter(Releaser::is_open) {
-            Some(open) => open,
+            Some(existing) => existing,
             None => Releaser::connect(node.as_ref(), connector.as_ref(), *addr, access).await?,
         };
         releaser.release(node.as_ref(), pause_ms).await?;
@@ -245,7 +245,7 @@ impl Task {
         let node = node
             .inspect_err(|error| tracing::debug!(%addr, %error, "failed to arm the dead man's switch"))
             .ok()?;
-        let wait = async move { drop(pause::send(node.as_ref(), &guard_commands::operator_switch()).await) };
-        Some(AbortOnDropHandle::new(tokio::spawn(wait)))
+        let hold_switch = async move { drop(pause::send(node.as_ref(), &guard_commands::operator_switch()).await) };
+        Some(AbortOnDropHandle::new(tokio::spawn(hold_switch)))
     }
 }

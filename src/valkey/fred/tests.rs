@@ -105,8 +105,8 @@ async fn command_timeout_closes_connection() {
     tokio::time::timeout(Duration::from_millis(200), node.closed()).await.unwrap();
 
     let node = connect(server.addr).await.unwrap();
-    let late = [Err(ValkeyError::Timeout), Err(ValkeyError::Timeout)];
-    assert_eq!(node.call_many(&[vec!["PING"], vec!["STOP"]]).await, late);
+    let timeouts = [Err(ValkeyError::Timeout), Err(ValkeyError::Timeout)];
+    assert_eq!(node.call_many(&[vec!["PING"], vec!["STOP"]]).await, timeouts);
     assert_eq!(code(node.call(&["PING"]).await), "Reset");
 }
 

@@ -131,10 +131,10 @@ impl LatencyWindow {
     /// Records a reply. Returns the new value of `is_slow` if it changed.
     fn record(&mut self, slow: bool) -> Option<bool> {
         self.slow = (self.slow << 1 | u16::from(slow)) & ((1 << Self::WINDOW_SIZE) - 1);
-        let before = self.is_slow;
+        let was_slow = self.is_slow;
         let slow_count = self.slow.count_ones();
-        self.is_slow = slow_count >= Self::SLOW_THRESHOLD || before && slow_count > Self::RECOVERY_THRESHOLD;
-        (self.is_slow != before).then_some(self.is_slow)
+        self.is_slow = slow_count >= Self::SLOW_THRESHOLD || was_slow && slow_count > Self::RECOVERY_THRESHOLD;
+        (self.is_slow != was_slow).then_some(self.is_slow)
     }
 }
 
@@ -211,7 +211,7 @@ impl HealthMonitor {
                 return Ok(());
             }
             node.idle_until(next).await?;
-            check(node, &PING).await?;
+            health_check(node, &PING).await?;
         }
     }
 
@@ -225,8 +225,8 @@ impl HealthMonitor {
         let mut previous = None;
         let mut due = Instant::now();
         loop {
-            let next = self.last_tick() + self.settings.interval;
-            let reply = check(node, &INFO).await?;
+            let next_poll = self.last_tick() + self.settings.interval;
+            let reply = health_check(node, &INFO).await?;
             let info = HealthInfo::parse(&reply.lossy_text().unwrap_or_default());
             drop(reply);
             lock(&self.contact).record_reply(&info, Instant::now());
@@ -236,7 +236,7 @@ impl HealthMonitor {
             if let Some(slow) = latency.record(due.elapsed() >= self.settings.slow) {
                 report(Change::Slow(slow));
             }
-            due = next.max(Instant::now());
+            due = next_poll.max(Instant::now());
             if info.has_replica {
                 self.send_heartbeats(node, due).await?;
             }
@@ -247,7 +247,7 @@ impl HealthMonitor {
 }
 
 /// Returns the reply to a health check, or `Nil` if the node rejects it. `LOADING` and `BUSY` show that it is alive.
-async fn check(node: &mut Session, command: &[u8]) -> Result<Reply, ValkeyError> {
+async fn health_check(node: &mut Session, command: &[u8]) -> Result<Reply, ValkeyError> {
     match node.call(command).await? {
         Err(why) if !why.is_connection_error() => Ok(Reply::Nil),
         response => response,
@@ -260,17 +260,17 @@ mod tests {
 
     #[test]
     fn reconnect_backoff_has_two_caps() {
-        let s = MonitorSettings::default();
-        let ms = |attempt, trying_s| s.retry_delay(attempt, Duration::from_secs(trying_s)).as_millis();
-        assert_eq!([ms(0, 0), ms(1, 0), ms(2, 0), ms(3, 0), ms(40, 1)], [20, 40, 80, 100, 100]);
-        assert_eq!([ms(5, 20), ms(7, 20), ms(4_000_000_000, 60)], [640, 2000, 2000]);
+        let settings = MonitorSettings::default();
+        let delay_ms = |attempt, trying_s| settings.retry_delay(attempt, Duration::from_secs(trying_s)).as_millis();
+        assert_eq!([delay_ms(0, 0), delay_ms(1, 0), delay_ms(2, 0), delay_ms(3, 0), delay_ms(40, 1)], [20, 40, 80, 100, 100]);
+        assert_eq!([delay_ms(5, 20), delay_ms(7, 20), delay_ms(4_000_000_000, 60)], [640, 2000, 2000]);
     }
 
     #[test]
     fn slow_detection_has_hysteresis() {
         let mut latency = LatencyWindow::default();
-        let mut record = |answers: &str| {
-            let changes = answers.chars().map(|c| match latency.record(c == 's') {
+        let mut record = |replies: &str| {
+            let changes = replies.chars().map(|c| match latency.record(c == 's') {
                 None => '-',
                 Some(true) => 'S',
                 Some(false) => 'F',

@@ -20,7 +20,7 @@ impl ContactLog {
     /// Records a reply.
     pub(super) fn record_reply(&mut self, info: &HealthInfo, now: Instant) {
         let Some(changes) = info.changes else { return };
-        if self.renewals.replace(info.renewals.clone()).is_some_and(|before| before != info.renewals) {
+        if self.renewals.replace(info.renewals.clone()).is_some_and(|previous| previous != info.renewals) {
             self.renewed_at = Some(now);
         }
         let is_renewed = self.renewed_at.is_some_and(|at| now - at < Duration::from_millis(TRIPS_AFTER_MS));

@@ -114,8 +114,8 @@ where
     /// and restarts any whose address changed. New credentials only apply on the next reconnect,
     /// because the node might reject a new connection.
     pub fn set_members(&self, cluster: &C, members: &[(M, SocketAddr)], access: &ConnectOptions) {
-        let mut all = lock(&self.handles);
-        let links = all.entry(cluster.clone()).or_default();
+        let mut clusters = lock(&self.handles);
+        let links = clusters.entry(cluster.clone()).or_default();
         links.retain(|member, handle| members.iter().any(|(m, addr)| m == member && *addr == handle.addr));
         // A cluster's monitors stay in one batch, so that they notice a lost worker at the same time.
         let first_tick = links
@@ -131,14 +131,14 @@ where
             }
         }
         if links.is_empty() {
-            all.remove(cluster);
+            clusters.remove(cluster);
         }
     }
 
     /// Returns the connections to the members of this cluster.
     pub fn shared_connections(&self, cluster: &C) -> BTreeMap<SocketAddr, SharedConnection> {
-        let all = lock(&self.handles);
-        let monitors = all.get(cluster).into_iter().flat_map(BTreeMap::values);
+        let clusters = lock(&self.handles);
+        let monitors = clusters.get(cluster).into_iter().flat_map(BTreeMap::values);
         monitors.filter_map(|handle| Some((handle.addr, lock(&handle.link).connection.clone()?))).collect()
     }
 
@@ -158,8 +158,8 @@ where
     where
         C: Sync,
     {
-        let (losses, cluster, before) = (Arc::clone(&self.losses), cluster.clone(), self.losses(cluster));
-        Arc::new(move || lock(&losses).get(&cluster).copied().unwrap_or(0) != before)
+        let (losses, cluster, initial_losses) = (Arc::clone(&self.losses), cluster.clone(), self.losses(cluster));
+        Arc::new(move || lock(&losses).get(&cluster).copied().unwrap_or(0) != initial_losses)
     }
 
     /// Whether the connection to this member is up.
@@ -173,8 +173,8 @@ where
     /// Returns the cluster's slow members. Returns none if at least half are slow, because the cause
     /// could then be the network or the operator itself.
     pub fn slow(&self, cluster: &C) -> BTreeSet<M> {
-        let all = lock(&self.handles);
-        let Some(links) = all.get(cluster) else { return BTreeSet::new() };
+        let clusters = lock(&self.handles);
+        let Some(links) = clusters.get(cluster) else { return BTreeSet::new() };
         let slow = links.iter().filter(|(_, handle)| *lock(&handle.state) == State::Slow);
         let slow: BTreeSet<M> = slow.map(|(member, _)| member.clone()).collect();
         if 2 * slow.len() < links.len() { slow } else { BTreeSet::new() }
@@ -183,8 +183,8 @@ where
     /// Returns the members whose hosts have stopped acknowledging TCP packets. Nodes that are merely
     /// busy are not included.
     pub fn unacknowledged(&self, cluster: &C) -> BTreeSet<M> {
-        let all = lock(&self.handles);
-        let links = all.get(cluster).into_iter().flatten();
+        let clusters = lock(&self.handles);
+        let links = clusters.get(cluster).into_iter().flatten();
         let lost = links.filter(|(_, handle)| *lock(&handle.state) == State::Unacknowledged);
         lost.map(|(member, _)| member.clone()).collect()
     }
@@ -192,23 +192,23 @@ where
     /// Returns a predicate that is true while any member not in `known` has a host that is not
     /// acknowledging packets.
     pub fn interrupt_on_new_host_loss(&self, cluster: &C, known: &BTreeSet<M>) -> Interrupt {
-        let all = lock(&self.handles);
-        let others = all.get(cluster).into_iter().flatten().filter(|(member, _)| !known.contains(member));
+        let clusters = lock(&self.handles);
+        let others = clusters.get(cluster).into_iter().flatten().filter(|(member, _)| !known.contains(member));
         let states: Vec<_> = others.map(|(_, handle)| Arc::clone(&handle.state)).collect();
         Arc::new(move || states.iter().any(|state| *lock(state) == State::Unacknowledged))
     }
 
     /// Returns the last monitored state of each disconnected member.
     pub fn last_contacts(&self, cluster: &C) -> BTreeMap<M, LastContact> {
-        let all = lock(&self.handles);
-        let lost = all.get(cluster).into_iter().flatten().filter(|(_, handle)| !lock(&handle.state).is_up());
+        let clusters = lock(&self.handles);
+        let lost = clusters.get(cluster).into_iter().flatten().filter(|(_, handle)| !lock(&handle.state).is_up());
         lost.filter_map(|(member, handle)| Some((member.clone(), lock(&handle.contact).last?))).collect()
     }
 
     /// Returns the current connection counts.
     pub fn counts(&self) -> LinkCounts {
-        let all = lock(&self.handles);
-        let links = || all.values().flat_map(BTreeMap::values);
+        let clusters = lock(&self.handles);
+        let links = || clusters.values().flat_map(BTreeMap::values);
         let lost = lock(&self.counts).lost.clone();
         LinkCounts {
             monitored: links().count(),

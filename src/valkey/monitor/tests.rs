@@ -23,7 +23,7 @@ fn is_poll(argv: &[String]) -> bool {
     argv.contains(&"replication".to_owned())
 }
 
-async fn next(events: &mut Events) -> Event<&'static str, u8> {
+async fn next_event(events: &mut Events) -> Event<&'static str, u8> {
     tokio::time::timeout(Duration::from_secs(5), events.recv()).await.expect("no event within 5 s").unwrap()
 }
 
@@ -36,21 +36,21 @@ async fn detects_exit_and_restart_without_polling() {
     let server = MockServer::start(|_| None).await;
     let addr = server.addr;
     monitors.set_members(&"a", &[(1, addr)], &access());
-    let up = next(&mut events).await;
+    let up = next_event(&mut events).await;
     assert_eq!((up.cluster, up.member, up.change), ("a", 1, Change::Up));
     assert!(monitors.is_up(&"a", &1));
     let (lost_here, lost_elsewhere) = (monitors.interrupt_on_loss(&"a"), monitors.interrupt_on_loss(&"b"));
     assert!(!lost_here());
 
     drop(server);
-    let lost = next(&mut events).await;
+    let lost = next_event(&mut events).await;
     assert_eq!(lost.change, Change::Lost(ValkeyError::Reset));
     let counts = monitors.counts();
     assert_eq!((counts.monitored, counts.up, counts.lost), (1, 0, BTreeMap::from([("Reset", 1)])));
     assert!(lost_here() && !lost_elsewhere() && !monitors.interrupt_on_loss(&"a")());
 
-    let _again = MockServer::start_at(addr, |_| None).await;
-    assert_eq!(next(&mut events).await.change, Change::Up);
+    let _restarted = MockServer::start_at(addr, |_| None).await;
+    assert_eq!(next_event(&mut events).await.change, Change::Up);
     assert_eq!(monitors.counts().up, 1);
 }
 
@@ -67,14 +67,14 @@ async fn unresponsive_node_is_lost_after_timeout() {
     };
     let server = MockServer::start(script).await;
     monitors.set_members(&"a", &[(1, server.addr)], &access());
-    assert_eq!(next(&mut events).await.change, Change::Up);
+    assert_eq!(next_event(&mut events).await.change, Change::Up);
     is_hung.store(true, std::sync::atomic::Ordering::SeqCst);
     let stuck = Instant::now();
-    let lost = next(&mut events).await;
+    let lost = next_event(&mut events).await;
     assert_eq!(lost.change, Change::Lost(ValkeyError::Timeout));
     assert!(monitors.unacknowledged(&"a").is_empty(), "a hung node's host should not count as lost");
-    let after = lost.at - stuck;
-    assert!(after >= Duration::from_millis(150) && after < Duration::from_secs(1), "{after:?}");
+    let detection_time = lost.at - stuck;
+    assert!(detection_time >= Duration::from_millis(150) && detection_time < Duration::from_secs(1), "{detection_time:?}");
 }
 
 #[tokio::test]
@@ -112,7 +112,7 @@ async fn loading_server_counts_as_up() {
     let loading = |argv: &[String]| is_poll(argv).then(|| "-LOADING wait\r\n".to_owned());
     let server = MockServer::start(loading).await;
     monitors.set_members(&"a", &[(1, server.addr)], &access());
-    assert_eq!(next(&mut events).await.change, Change::Up);
+    assert_eq!(next_event(&mut events).await.change, Change::Up);
     // Wait for several polling intervals.
     tokio::time::sleep(Duration::from_millis(300)).await;
     assert!(monitors.is_up(&"a", &1) && events.try_recv().is_err());
@@ -125,7 +125,7 @@ async fn closes_only_obsolete_connections() {
     monitors.set_members(&"a", &[(1, one.addr), (2, two.addr)], &access());
     monitors.set_members(&"b", &[(1, two.addr)], &access());
     for _ in 0..3 {
-        assert_eq!(next(&mut events).await.change, Change::Up);
+        assert_eq!(next_event(&mut events).await.change, Change::Up);
     }
     monitors.set_members(&"a", &[(1, one.addr)], &access());
     two.wait_for_connections(1).await;
@@ -134,10 +134,10 @@ async fn closes_only_obsolete_connections() {
 
     // A new address causes a reconnect, but new credentials do not.
     monitors.set_members(&"a", &[(1, two.addr)], &access());
-    assert_eq!(next(&mut events).await.member, 1);
+    assert_eq!(next_event(&mut events).await.member, 1);
     one.wait_for_connections(0).await;
-    let other = ConnectOptions { password: Some("new".to_owned()), ..access() };
-    monitors.set_members(&"a", &[(1, two.addr)], &other);
+    let new_credentials = ConnectOptions { password: Some("new".to_owned()), ..access() };
+    monitors.set_members(&"a", &[(1, two.addr)], &new_credentials);
     assert!(monitors.is_up(&"a", &1));
 
     monitors.forget(&"a");
@@ -163,9 +163,9 @@ async fn reports_only_slow_minority() {
     let third = MockServer::start(|_| None).await;
     monitors.set_members(&"a", &[(1, servers[0].addr), (2, servers[1].addr), (3, third.addr)], &access());
     for _ in 0..3 {
-        assert_eq!(next(&mut events).await.change, Change::Up);
+        assert_eq!(next_event(&mut events).await.change, Change::Up);
     }
-    let event = next(&mut events).await;
+    let event = next_event(&mut events).await;
     assert_eq!((event.member, event.change), (1, Change::Slow(true)));
     assert_eq!(monitors.slow(&"a"), BTreeSet::from([1]));
     assert!(monitors.is_up(&"a", &1), "a slow node should count as up");
@@ -187,8 +187,8 @@ async fn reports_waiting_sync_once() {
     };
     let server = MockServer::start(waiting_sync_script).await;
     monitors.set_members(&"a", &[(1, server.addr)], &access());
-    assert_eq!(next(&mut events).await.change, Change::Up);
-    assert_eq!(next(&mut events).await.change, Change::Unsettled);
+    assert_eq!(next_event(&mut events).await.change, Change::Up);
+    assert_eq!(next_event(&mut events).await.change, Change::Unsettled);
     let _three_replies = polls.acquire_many(3).await.unwrap();
     assert!(events.try_recv().is_err());
 }
@@ -197,16 +197,16 @@ async fn reports_waiting_sync_once() {
 async fn reports_command_run_by_hand() {
     let (monitors, mut events) = monitors();
     let replies = std::sync::atomic::AtomicUsize::new(0);
-    let changes = move |argv: &[String]| {
+    let config_set_script = move |argv: &[String]| {
         is_poll(argv).then(|| {
             let calls = replies.fetch_add(1, std::sync::atomic::Ordering::Relaxed).min(1);
             bulk(&format!("cmdstat_config|set:calls={calls}\r\n"))
         })
     };
-    let server = MockServer::start(changes).await;
+    let server = MockServer::start(config_set_script).await;
     monitors.set_members(&"a", &[(1, server.addr)], &access());
-    assert_eq!(next(&mut events).await.change, Change::Up);
-    assert_eq!(next(&mut events).await.change, Change::Unsettled);
+    assert_eq!(next_event(&mut events).await.change, Change::Up);
+    assert_eq!(next_event(&mut events).await.change, Change::Unsettled);
 }
 
 #[tokio::test]
@@ -216,14 +216,14 @@ async fn shared_connection_keeps_replies_in_order() {
         MockServer::start(scripted_replies(&[("A", ":1\r\n"), ("B", "-BUSY script\r\n"), ("STOP", SILENCE)]))
             .await;
     monitors.set_members(&"a", &[(1, server.addr)], &access());
-    assert_eq!(next(&mut events).await.change, Change::Up);
+    assert_eq!(next_event(&mut events).await.change, Change::Up);
     let shared = monitors.shared_connections(&"a").remove(&server.addr).unwrap();
     // A command that is cancelled while it is queued must not be sent.
     assert!(futures::poll!(shared.call(&["STOP"])).is_pending());
     assert_eq!(shared.call_many(&[vec!["B"], vec!["A"]]).await, [Err(ValkeyError::Busy), Ok(Reply::Int(1))]);
 
     assert_eq!(shared.call(&["STOP"]).await, Err(ValkeyError::Timeout));
-    assert_eq!(next(&mut events).await.change, Change::Lost(ValkeyError::Timeout));
+    assert_eq!(next_event(&mut events).await.change, Change::Lost(ValkeyError::Timeout));
     assert_eq!(shared.call(&["A"]).await, Err(ValkeyError::Reset));
 }
 
@@ -234,5 +234,5 @@ async fn logs_in_with_previous_password() {
         MockServer::start(|argv| argv.contains(&"new".into()).then(|| "-WRONGPASS no\r\n".into())).await;
     let rotating = ConnectOptions { password: Some("new".into()), former: Some("old".into()), ..access() };
     monitors.set_members(&"a", &[(1, server.addr)], &rotating);
-    assert_eq!(next(&mut events).await.change, Change::Up);
+    assert_eq!(next_event(&mut events).await.change, Change::Up);
 }

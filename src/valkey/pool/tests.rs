@@ -25,9 +25,9 @@ async fn call_pooled(
     pool: &ConnectionPool,
     addr: SocketAddr,
     access: &ConnectOptions,
-    word: &str,
+    command: &str,
 ) -> Result<Reply, ValkeyError> {
-    pool.connector(&FredConnector).connect(addr, access).await?.call(&[word]).await
+    pool.connector(&FredConnector).connect(addr, access).await?.call(&[command]).await
 }
 
 #[tokio::test]

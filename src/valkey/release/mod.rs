@@ -66,11 +66,11 @@ impl Releaser {
         let unpauser = self
             .unpauser
             .hold(vec![words(&["CLIENT", "UNPAUSE"]), words(&["CLIENT", "UNBLOCK", &pauser_id])]);
-        let begin = async {
+        let start_release = async {
             tokio::try_join!(wait_until_received(&pauser, node), wait_until_received(&unpauser, node))?;
             pauser.unblock(node).await
         };
-        tokio::try_join!(send(&pauser), send(&unpauser), begin).map(drop)
+        tokio::try_join!(send(&pauser), send(&unpauser), start_release).map(drop)
     }
 }
 

@@ -16,7 +16,7 @@ use crate::valkey::pause::pause_writes;
 use crate::valkey::{CommandTimeouts, FredConnector};
 
 /// A pause that no test outlasts, in milliseconds.
-const LONG_MS: u64 = 600_000;
+const LONG_PAUSE_MS: u64 = 600_000;
 
 /// A standalone server, where `FAILOVER` pauses writes just as a planned failover does in a cluster.
 struct Node {
@@ -42,8 +42,8 @@ impl Node {
 
     async fn wait_for(&self, field: &str, count: u64) {
         let read = async || commands::info(self.admin.as_ref(), &["clients", "replication"]).await.unwrap();
-        let seen = async { while read().await.count(field) != count {} };
-        tokio::time::timeout(Duration::from_secs(20), seen).await.expect(field);
+        let poll_until_count = async { while read().await.count(field) != count {} };
+        tokio::time::timeout(Duration::from_secs(20), poll_until_count).await.expect(field);
     }
 
     /// Resets the counter, pauses the node, and returns a client that is blocked on incrementing the
@@ -51,7 +51,7 @@ impl Node {
     async fn paused_writer(&self) -> TcpStream {
         self.call(&["CLIENT", "UNPAUSE"]).await;
         self.call(&["SET", "count", "0"]).await;
-        pause_writes(self.admin.as_ref(), LONG_MS).await.unwrap();
+        pause_writes(self.admin.as_ref(), LONG_PAUSE_MS).await.unwrap();
         let mut writer = TcpStream::connect(self.server.addr()).await.unwrap();
         self.increment(&mut writer).await;
         writer
@@ -66,11 +66,11 @@ impl Node {
 }
 
 fn operator_access() -> ConnectOptions {
-    let long = Duration::from_secs(20);
+    let timeout = Duration::from_secs(20);
     ConnectOptions {
         username: Some(OPERATOR_USER.to_owned()),
         password: Some("password".to_owned()),
-        limits: CommandTimeouts { connect: long, reply: long, long_reply: long },
+        limits: CommandTimeouts { connect: timeout, reply: timeout, long_reply: timeout },
         ..ConnectOptions::default()
     }
 }
@@ -90,22 +90,22 @@ impl Guard {
     }
 }
 
-/// Proxies a guard's three connections until `segments` TCP segments have been sent to the server, then
+/// Proxies a guard's three connections until `segments_left` TCP segments have been sent to the server, then
 /// closes them. The server is frozen for the last segment, so that it sees that segment and the three
 /// closes at once.
-async fn relay_until_killed(listener: TcpListener, server: &Server, segments: Arc<AtomicI64>) {
+async fn relay_until_killed(listener: TcpListener, server: &Server, segments_left: Arc<AtomicI64>) {
     let mut links = JoinSet::new();
     for _ in 0..3 {
         let (downstream, _) = listener.accept().await.unwrap();
         links.spawn(forward(
             downstream,
             TcpStream::connect(server.addr()).await.unwrap(),
-            Arc::clone(&segments),
+            Arc::clone(&segments_left),
         ));
     }
-    let (mut upstream, last) = links.join_next().await.unwrap().unwrap();
+    let (mut upstream, last_segment) = links.join_next().await.unwrap().unwrap();
     server.signal("STOP");
-    upstream.write_all(&last).await.unwrap();
+    upstream.write_all(&last_segment).await.unwrap();
     drop(upstream);
     links.shutdown().await;
     server.signal("CONT");
@@ -116,14 +116,14 @@ async fn relay_until_killed(listener: TcpListener, server: &Server, segments: Ar
 async fn forward(
     mut downstream: TcpStream,
     mut upstream: TcpStream,
-    segments: Arc<AtomicI64>,
+    segments_left: Arc<AtomicI64>,
 ) -> (TcpStream, Vec<u8>) {
     downstream.set_nodelay(true).and(upstream.set_nodelay(true)).unwrap();
     loop {
         let (mut request, mut reply) = (Vec::with_capacity(4096), Vec::with_capacity(4096));
         tokio::select! {
             _ = downstream.read_buf(&mut request) => {
-                if segments.fetch_sub(1, Ordering::Relaxed) <= 1 {
+                if segments_left.fetch_sub(1, Ordering::Relaxed) <= 1 {
                     return (upstream, request);
                 }
                 upstream.write_all(&request).await.unwrap();
@@ -141,17 +141,17 @@ async fn interrupted_release_keeps_pause_on_real_servers() {
         for last_segment in 1.. {
             let mut writer = node.paused_writer().await;
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-            let (addr, segments) = (listener.local_addr().unwrap(), Arc::new(AtomicI64::new(i64::MAX)));
+            let (addr, segments_left) = (listener.local_addr().unwrap(), Arc::new(AtomicI64::new(i64::MAX)));
             let release_until_killed = async {
                 let mut guard = Guard::connect(addr).await;
-                segments.store(last_segment, Ordering::Relaxed);
+                segments_left.store(last_segment, Ordering::Relaxed);
                 let mut releases = 0;
-                while guard.release(LONG_MS).await.is_ok() {
+                while guard.release(LONG_PAUSE_MS).await.is_ok() {
                     releases += 1;
                 }
                 releases
             };
-            let relay = relay_until_killed(listener, &node.server, Arc::clone(&segments));
+            let relay = relay_until_killed(listener, &node.server, Arc::clone(&segments_left));
             let (releases, ()) = tokio::join!(release_until_killed, relay);
             node.wait_for("connected_clients", 2).await;
             assert!(node.increment(&mut writer).await <= 1, "{program}, segment {last_segment}");
@@ -175,7 +175,7 @@ async fn releases_writes_with_old_acl_on_real_servers() {
         let mut writer = node.paused_writer().await;
         let mut guard = Guard::connect(node.server.addr()).await;
         for count in 1..=100 {
-            guard.release(LONG_MS).await.unwrap();
+            guard.release(LONG_PAUSE_MS).await.unwrap();
             assert_eq!(node.increment(&mut writer).await, count, "{program}");
         }
     }
@@ -193,10 +193,10 @@ async fn release_during_failover_keeps_pause_on_real_servers() {
         let mut writer = node.paused_writer().await;
         let mut guard = Guard::connect(node.server.addr()).await;
         node.call(&["FAILOVER"]).await;
-        guard.release(LONG_MS).await.unwrap();
+        guard.release(LONG_PAUSE_MS).await.unwrap();
         node.call(&["FAILOVER", "ABORT"]).await;
         assert_eq!(node.admin.call(&["GET", "count"]).await.unwrap().text(), Ok("0"), "{program}");
-        guard.release(LONG_MS).await.unwrap();
+        guard.release(LONG_PAUSE_MS).await.unwrap();
         assert_eq!(node.increment(&mut writer).await, 1, "{program}");
     }
 }
@@ -207,7 +207,7 @@ async fn shortens_pause_despite_noreplicas_on_real_servers() {
     for program in server_binaries() {
         let node = Node::start(&program).await;
         node.call(&["CONFIG", "SET", "min-replicas-to-write", "1"]).await;
-        pause_writes(node.admin.as_ref(), LONG_MS).await.unwrap();
+        pause_writes(node.admin.as_ref(), LONG_PAUSE_MS).await.unwrap();
         Guard::connect(node.server.addr()).await.release(100).await.unwrap();
         node.call(&["CONFIG", "SET", "min-replicas-to-write", "0"]).await;
         node.call(&["SET", "count", "0"]).await;

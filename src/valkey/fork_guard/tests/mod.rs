@@ -16,12 +16,12 @@ use crate::valkey::{Connector, FredConnector};
 const MIB: u64 = 1 << 20;
 const SYNC_WAITING: &str = "slave0:ip=10.0.0.2,port=6379,state=wait_bgsave,offset=0,lag=0\r\n";
 const FORKED: &str = "rdb_bgsave_in_progress:1\r\n";
-const ALLOW: &str = "CONFIG SET rdbcompression no repl-diskless-sync-delay 0";
-const FORBID: &str = "CONFIG SET rdbcompression no repl-diskless-sync-delay 2147483647";
+const ALLOW_SYNC: &str = "CONFIG SET rdbcompression no repl-diskless-sync-delay 0";
+const FORBID_SYNC: &str = "CONFIG SET rdbcompression no repl-diskless-sync-delay 2147483647";
 const PAUSE: &str = "CLIENT PAUSE 82000 WRITE";
 const MARK: &str = "CONFIG SET repl-diskless-sync-max-replicas 2147483647";
 const UNMARK: &str = "CONFIG SET repl-diskless-sync-max-replicas 0";
-const LIFT: &str = "CLIENT UNPAUSE";
+const UNPAUSE: &str = "CLIENT UNPAUSE";
 
 /// A mock primary with a 128 MiB memory limit, and its guard.
 struct Primary {
@@ -53,9 +53,9 @@ impl Primary {
             }
             // The dead man's switch never fires.
             line if line == "WAIT 1000000 1000" => Some(SILENCE.to_owned()),
-            line if ["CONFIG SET", "CLIENT P", LIFT, "CLIENT K"]
+            line if ["CONFIG SET", "CLIENT P", UNPAUSE, "CLIENT K"]
                 .iter()
-                .any(|word| line.starts_with(word)) =>
+                .any(|prefix| line.starts_with(prefix)) =>
             {
                 lock(&log).push(line);
                 Some("+OK\r\n".to_owned())
@@ -70,13 +70,13 @@ impl Primary {
         let (pod, uid, node) = (PodName::new("p"), PodUid::new("u"), NodeId::new("n"));
         let on = Target { pod, uid, shard: Shard(0), node, ip: self.server.addr.ip() };
         let limits = ForkLimits { memory: 128 * MIB, replica_buffer: 15 * MIB, copy: 0, cautious: false };
-        let order = Order {
+        let request = Order {
             limits,
             sync: SyncPermission::AllowOne { excluded: except.iter().copied().map(IpAddr::from).collect() },
         };
         let (addr, connector) = (self.server.addr, Arc::new(FredConnector));
         let node = connector.connect(addr, &access()).await.unwrap();
-        self.guards.start(&on, super::Primary { node, connector, addr, access: access() }, order).await
+        self.guards.start(&on, super::Primary { node, connector, addr, access: access() }, request).await
     }
 
     fn set_info(&self, lines: &str) {
@@ -92,9 +92,9 @@ impl Primary {
     /// Waits until the guard's state satisfies the predicate. `None` means that the guard exited
     /// successfully.
     async fn wait_for_state(&self, is_reached: impl Fn(Option<GuardState>) -> bool) {
-        let until = Instant::now() + Duration::from_secs(10);
+        let deadline = Instant::now() + Duration::from_secs(10);
         while !is_reached(self.guards.states().into_values().next()) {
-            assert!(Instant::now() < until, "{:?}", self.guards.states());
+            assert!(Instant::now() < deadline, "{:?}", self.guards.states());
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     }
@@ -104,11 +104,11 @@ impl Primary {
 async fn throttles_full_primary_throughout_fork() {
     let primary = Primary::start(83, SYNC_WAITING).await;
     primary.guard(&[]).await.unwrap();
-    let mut before: Vec<String> =
-        lock(&primary.commands).iter().take_while(|command| *command != ALLOW).cloned().collect();
+    let mut before_sync: Vec<String> =
+        lock(&primary.commands).iter().take_while(|command| *command != ALLOW_SYNC).cloned().collect();
     // Each release sends its unpause and pause on separate connections, so their order varies.
-    before[2..].chunks_mut(2).for_each(<[String]>::sort);
-    assert_eq!(before, [MARK, PAUSE, PAUSE, LIFT, PAUSE, LIFT]);
+    before_sync[2..].chunks_mut(2).for_each(<[String]>::sort);
+    assert_eq!(before_sync, [MARK, PAUSE, PAUSE, UNPAUSE, PAUSE, UNPAUSE]);
     primary.set_info(&[SYNC_WAITING, FORKED].concat());
     primary.wait_for_state(|state| state.is_some_and(|state| state.is_running && !state.allows_sync)).await;
     primary.set_info("");
@@ -117,8 +117,8 @@ async fn throttles_full_primary_throughout_fork() {
     let mut settings: Vec<&String> =
         commands.iter().filter(|command| command.starts_with("CONFIG")).collect();
     settings.dedup();
-    assert_eq!(settings, [MARK, ALLOW, FORBID, UNMARK]);
-    assert_eq!(commands[commands.len() - 2..], [LIFT, UNMARK]);
+    assert_eq!(settings, [MARK, ALLOW_SYNC, FORBID_SYNC, UNMARK]);
+    assert_eq!(commands[commands.len() - 2..], [UNPAUSE, UNMARK]);
 }
 
 #[tokio::test]
@@ -127,7 +127,7 @@ async fn skips_pause_if_small_or_already_paused() {
         let primary = Primary::start(used_mib, lines).await;
         primary.guard(&[]).await.unwrap();
         primary.wait_for_state(|state| state.is_none()).await;
-        assert_eq!(primary.commands(), [ALLOW, FORBID]);
+        assert_eq!(primary.commands(), [ALLOW_SYNC, FORBID_SYNC]);
     }
 }
 
@@ -136,7 +136,7 @@ async fn excluded_replica_blocks_sync() {
     let primary = Primary::start(10, SYNC_WAITING).await;
     primary.guard(&[[10, 0, 0, 2]]).await.unwrap();
     primary.wait_for_state(|state| state.is_none()).await;
-    assert!(!primary.commands().contains(&ALLOW.to_owned()), "{:?}", primary.commands());
+    assert!(!primary.commands().contains(&ALLOW_SYNC.to_owned()), "{:?}", primary.commands());
 }
 
 #[tokio::test]
@@ -146,7 +146,7 @@ async fn low_memory_prevents_or_aborts_fork() {
     assert!(primary.commands().is_empty());
     let primary = Primary::start(83, &[SYNC_WAITING, FORKED, "current_cow_size:50000000\r\n"].concat()).await;
     assert_eq!(primary.guard(&[]).await, Err(Refusal::Failed(GuardFailure::NoRoom)));
-    assert_eq!(primary.commands(), [FORBID, "CLIENT KILL ID 4"]);
+    assert_eq!(primary.commands(), [FORBID_SYNC, "CLIENT KILL ID 4"]);
 }
 
 #[tokio::test]

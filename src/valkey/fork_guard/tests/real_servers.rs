@@ -52,7 +52,7 @@ impl Process {
 }
 
 /// Starts a TCP proxy to a server.
-fn network(to: SocketAddr) -> (SocketAddr, Process) {
+fn start_proxy(to: SocketAddr) -> (SocketAddr, Process) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let addr = listener.local_addr().unwrap();
     listener.set_nonblocking(true).unwrap();
@@ -67,27 +67,27 @@ fn network(to: SocketAddr) -> (SocketAddr, Process) {
     (addr, Process::start(forward))
 }
 
-fn operator(guards: ForkGuards, addr: SocketAddr, order: Order) -> Process {
+fn start_operator(guards: ForkGuards, addr: SocketAddr, request: Order) -> Process {
     Process::start(async move {
-        let long = Duration::from_secs(10);
+        let timeout = Duration::from_secs(10);
         let access = ConnectOptions {
             username: Some(OPERATOR_USER.to_owned()),
             password: Some("password".to_owned()),
-            limits: CommandTimeouts { connect: long, reply: long, long_reply: long },
+            limits: CommandTimeouts { connect: timeout, reply: timeout, long_reply: timeout },
             ..ConnectOptions::default()
         };
         let node = FredConnector.connect(addr, &access).await.unwrap();
         let (pod, uid) = (PodName::new("p"), PodUid::new("u"));
         let on = Target { pod, uid, shard: Shard(0), node: NodeId::new("n"), ip: addr.ip() };
         let primary = Primary { node, connector: Arc::new(FredConnector), addr, access };
-        guards.start(&on, primary, order).await.unwrap();
+        guards.start(&on, primary, request).await.unwrap();
     })
 }
 
 #[track_caller]
-fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
+fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     let began = std::time::Instant::now();
-    while !holds() {
+    while !condition() {
         assert!(began.elapsed() < Duration::from_mins(1), "timed out waiting until {what}");
         std::thread::sleep(Duration::from_millis(20));
     }
@@ -120,52 +120,52 @@ fn assert_survives(program: &str, fault: Fault) {
     std::io::Read::read_exact(&mut replica, &mut [0; 5]).unwrap();
     replica.write_all(b"PSYNC ? -1\r\n").unwrap();
     std::thread::spawn(move || std::io::copy(&mut replica, &mut std::io::sink()));
-    let mut counter = Client::open(&server.addr().to_string(), &Access::default()).unwrap();
-    let count_up = move || {
-        while counter.call(&["INCR", "count"]).is_ok() {
+    let mut writer = Client::open(&server.addr().to_string(), &Access::default()).unwrap();
+    let increment_forever = move || {
+        while writer.call(&["INCR", "count"]).is_ok() {
             std::thread::sleep(Duration::from_millis(1));
         }
     };
-    std::thread::spawn(count_up);
+    std::thread::spawn(increment_forever);
     // Returns the write count, and whether the fork was still running after the count was read.
-    let mut state = || {
+    let mut writes_and_fork = || {
         let writes: u64 = client.call(&["GET", "count"]).unwrap().text().parse().unwrap();
         (writes, client.info(&["persistence"]).unwrap().full_syncs().is_forked)
     };
 
-    let (guards, (addr, network)) = (ForkGuards::default(), network(server.addr()));
-    let first = operator(
+    let (guards, (addr, proxy)) = (ForkGuards::default(), start_proxy(server.addr()));
+    let first_operator = start_operator(
         guards.clone(),
         addr,
         Order { limits, sync: SyncPermission::AllowOne { excluded: BTreeSet::new() } },
     );
-    wait_until("the primary forks", || state().1);
-    let at_fork = state().0;
-    wait_until("writers are admitted during the fork", || state().0 > at_fork + 50);
+    wait_until("the primary forks", || writes_and_fork().1);
+    let writes_at_fork = writes_and_fork().0;
+    wait_until("writers are admitted during the fork", || writes_and_fork().0 > writes_at_fork + 50);
     let mut frozen = Vec::new();
     match fault {
-        Fault::Frozen => frozen.push(first.freeze()),
-        Fault::Partitioned => frozen.push(network.freeze()),
-        Fault::Killed => drop(first.freeze()),
+        Fault::Frozen => frozen.push(first_operator.freeze()),
+        Fault::Partitioned => frozen.push(proxy.freeze()),
+        Fault::Killed => drop(first_operator.freeze()),
         Fault::Terminated => Builder::new_current_thread().build().unwrap().block_on(guards.stop()),
     }
-    let (stopped, (at_fault, is_forked)) = (std::time::Instant::now(), state());
+    let (fault_time, (writes_at_fault, is_forked)) = (std::time::Instant::now(), writes_and_fork());
     assert_eq!(is_forked, fault != Fault::Terminated, "{program}, {fault:?}");
     wait_until("the fork ends", || {
-        let (writes, is_forked) = state();
+        let (writes, is_forked) = writes_and_fork();
         // Allow for one release that was already in flight.
-        assert!(!is_forked || writes <= at_fault + 1, "{program}, {fault:?}: unpaused during the fork");
+        assert!(!is_forked || writes <= writes_at_fault + 1, "{program}, {fault:?}: unpaused during the fork");
         !is_forked
     });
-    let (fork_ended, at_end) = (stopped.elapsed(), state().0);
-    let order = Order { limits, sync: SyncPermission::GuardOnly };
-    let _next = (fault == Fault::Killed).then(|| operator(ForkGuards::default(), server.addr(), order));
-    wait_until("writes resume", || state().0 > at_end + 10);
+    let (fork_ended, writes_at_end) = (fault_time.elapsed(), writes_and_fork().0);
+    let request = Order { limits, sync: SyncPermission::GuardOnly };
+    let _next_operator = (fault == Fault::Killed).then(|| start_operator(ForkGuards::default(), server.addr(), request));
+    wait_until("writes resume", || writes_and_fork().0 > writes_at_end + 10);
     println!(
         "{program}, {fault:?}: fork ended after {fork_ended:.1?}, writes after {:.1?}",
-        stopped.elapsed()
+        fault_time.elapsed()
     );
-    wait_until("writes are unthrottled", || state().0 > at_end + 1000);
+    wait_until("writes are unthrottled", || writes_and_fork().0 > writes_at_end + 1000);
     // The full sync only completes if the operator was killed. The other faults abort it.
     let replicas = client.info(&["replication"]).unwrap().count("connected_slaves");
     assert_eq!(replicas, u64::from(fault == Fault::Killed), "{program}, {fault:?}");
