@@ -207,8 +207,8 @@ impl TypedValueParser for NodeAddressParser {
         _: Option<&Arg>,
         value: &OsStr,
     ) -> Result<NodeAddress, clap::Error> {
-        value.to_string_lossy().parse().map_err(|why: String| {
-            let message = format!("invalid address in --redis.addr or REDIS_ADDR: {why}\n");
+        value.to_string_lossy().parse().map_err(|reason: String| {
+            let message = format!("invalid address in --redis.addr or REDIS_ADDR: {reason}\n");
             clap::Error::raw(ErrorKind::ValueValidation, message).with_cmd(command)
         })
     }

@@ -86,10 +86,10 @@ mod tests {
 
     #[test]
     fn maps_errors_to_metric_labels() {
-        let api = |code| Error::from(kube::Error::Api(Box::new(Status::failure("no", "No").with_code(code))));
-        assert_eq!(api(409).reason(), "api_conflict");
-        assert_eq!(api(503).reason(), "api_server");
-        assert_eq!(api(418).reason(), "api_other");
+        let api_error = |code| Error::from(kube::Error::Api(Box::new(Status::failure("no", "No").with_code(code))));
+        assert_eq!(api_error(409).reason(), "api_conflict");
+        assert_eq!(api_error(503).reason(), "api_server");
+        assert_eq!(api_error(418).reason(), "api_other");
         assert_eq!(Error::from(kube::Error::Service("connect".into())).reason(), "api_unreachable");
         assert_eq!(Error::valkey("closed").reason(), "valkey");
         assert_eq!(Error::from(anyhow::anyhow!("x").context("y")).to_string(), "y: x");

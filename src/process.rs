@@ -46,7 +46,7 @@ const GUARD_STOP_TIMEOUT: Duration = Duration::from_secs(4);
 /// Runs the operator or the selected subcommand, and returns the exit code.
 pub fn run() -> ExitCode {
     let flags = Flags::parse();
-    let ended = match &flags.command {
+    let result = match &flags.command {
         None => start_runtime(&flags),
         Some(Command::Exporter(node)) => {
             run_until_signal(&flags, |stop| exporter::run(node, stop)).map(|()| ExitCode::SUCCESS)
@@ -56,10 +56,10 @@ pub fn run() -> ExitCode {
                 raise_open_files_limit();
                 transfer::run(stop)
             };
-            run_until_signal(&flags, run).map(|is_done| u8::from(!is_done).into())
+            run_until_signal(&flags, run).map(|succeeded| u8::from(!succeeded).into())
         }
     };
-    match ended {
+    match result {
         Ok(code) => code,
         Err(error) => {
             // Print the error even if logging does not work.
@@ -134,7 +134,7 @@ async fn run_operator(flags: &Flags, runtimes: Runtimes) -> anyhow::Result<ExitC
     let stop_serving = CancellationToken::new();
     let (listener, node_pages) = (http::bind_listen_address(flags.listen).await?, DeferredPages::default());
     let (served_metrics, pages) = (metrics.clone(), node_pages.clone());
-    let running_task =
+    let http_server =
         tokio::spawn(http::serve_with(listener, served_metrics, ready.clone(), pages, stop_serving.clone()));
 
     let config = client::infer_config().await?;
@@ -160,13 +160,13 @@ async fn run_operator(flags: &Flags, runtimes: Runtimes) -> anyhow::Result<ExitC
     let ctx = Arc::new(Ctx { runtimes, network_defaults, ..ctx });
     let inventory = OperatorInventory { ctx: Arc::clone(&ctx), ready };
     node_pages.set(Arc::new(NodePages::new(inventory, flags.node_metrics.detail())));
-    let code = supervise_controllers(flags, Arc::clone(&ctx), election, watch_task, &mut signals).await;
+    let exit_code = supervise_controllers(flags, Arc::clone(&ctx), election, watch_task, &mut signals).await;
     last_pass::reset_fences(&ctx).await;
     stop_serving.cancel();
     // The server enforces its own shutdown timeout.
-    let _ = running_task.await;
+    let _ = http_server.await;
     tracing::info!("stopped");
-    code
+    exit_code
 }
 
 /// The leader election task and its cancellation token.

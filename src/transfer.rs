@@ -55,9 +55,9 @@ pub async fn run(stop: CancellationToken) -> anyhow::Result<bool> {
     let grace = if is_journal { JOURNAL_GRACE } else { Duration::ZERO };
     // The thread is detached, so that the process can exit mid-task after a signal.
     let ((sender, result), process) = (oneshot::channel(), Arc::new(ThisProcess::default()));
-    let shared = Arc::clone(&process);
+    let thread_process = Arc::clone(&process);
     std::thread::spawn(move || {
-        drop(sender.send(task.and_then(|task| run_task(&task, &mounts, shared, &progress))));
+        drop(sender.send(task.and_then(|task| run_task(&task, &mounts, thread_process, &progress))));
     });
     let stopped = async {
         stop.cancelled().await;

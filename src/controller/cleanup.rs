@@ -88,7 +88,7 @@ async fn reconcile_secret(secret: &SecretMeta, ctx: &Arc<Ctx>) -> Result<Action>
     }
     // The caches may be stale, so confirm with a live read.
     let clusters = Api::<ValkeyCluster>::namespaced(ctx.clients.api.clone(), &cluster.namespace);
-    let live_uid = clusters.get_metadata_opt(&cluster.name).await?.and_then(|found| found.uid());
+    let live_uid = clusters.get_metadata_opt(&cluster.name).await?.and_then(|live| live.uid());
     if live_uid.as_ref() != Some(&cluster.uid) {
         let pods = Api::<Pod>::namespaced(ctx.clients.api.clone(), &cluster.namespace);
         let by_cluster_uid =
@@ -118,7 +118,7 @@ fn pods_of_deleted_cluster(cluster: &ClusterKey, ctx: &Ctx) -> Vec<Arc<Pod>> {
     ctx.stores.pods.state_filter(|p| {
         is_terminating_member(p)
             && !has_active_owner(p)
-            && observe::kubernetes::observed_pod(p).is_some_and(|m| m.phase == Phase::Running)
+            && observe::kubernetes::observed_pod(p).is_some_and(|pod| pod.phase == Phase::Running)
     })
 }
 
@@ -155,19 +155,19 @@ fn holds_passwords(secret: &SecretMeta, cluster: &ClusterKey) -> bool {
 /// Releases the Pods. The release marker includes the Pod UID, so it cannot release another Pod that
 /// has reused the address.
 async fn release_pods(pods: &[Arc<Pod>], credentials: &Credentials, tls: Option<&Tls>, ctx: &Ctx) {
-    let (plain, encrypted) =
+    let (plain_options, tls_options) =
         (operator_access(credentials, None), tls.map(|tls| operator_access(credentials, Some(tls.clone()))));
-    let waiting: Vec<_> = pods.iter().filter_map(|p| observe::kubernetes::observed_pod(p)).collect();
-    let encrypted = encrypted.map(|access| {
-        let separate_port_first = waiting.iter().filter_map(|p| Some((p.ip?, false))).collect();
+    let waiting_pods: Vec<_> = pods.iter().filter_map(|p| observe::kubernetes::observed_pod(p)).collect();
+    let tls_options = tls_options.map(|access| {
+        let separate_port_first = waiting_pods.iter().filter_map(|p| Some((p.ip?, false))).collect();
         ConnectOptions {
             exceptions: TransportExceptions { separate_port_first, ..TransportExceptions::default() },
             ..access
         }
     });
-    let mut releases: Vec<BoxFuture<'_, ()>> = Vec::with_capacity(waiting.len());
-    for pod in &waiting {
-        let Some(access) = (if pod.has_certificates { encrypted.as_ref() } else { Some(&plain) }) else {
+    let mut releases: Vec<BoxFuture<'_, ()>> = Vec::with_capacity(waiting_pods.len());
+    for pod in &waiting_pods {
+        let Some(access) = (if pod.has_certificates { tls_options.as_ref() } else { Some(&plain_options) }) else {
             continue;
         };
         releases.push(

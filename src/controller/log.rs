@@ -65,10 +65,10 @@ mod tests {
     use super::*;
     use crate::model::{ApiStep, BlockReason, PodName, PodRef, PodUid, Proposal, Reason, Shard};
 
-    fn capture_logs(work: impl FnOnce()) -> Vec<Value> {
+    fn capture_logs(emit_logs: impl FnOnce()) -> Vec<Value> {
         let (reader, writer) = std::io::pipe().unwrap();
         let subscriber = tracing_subscriber::fmt().json().with_writer(Mutex::new(writer)).finish();
-        tracing::subscriber::with_default(subscriber, work);
+        tracing::subscriber::with_default(subscriber, emit_logs);
         let text = std::io::read_to_string(reader).unwrap();
         text.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()["fields"].take()).collect()
     }
@@ -87,14 +87,14 @@ mod tests {
             }
             log_result(&StepResult { proposal, outcome: Outcome::Failed("forbidden".to_owned()) });
         });
-        let step = |message: &str, field: &str, text: &str| {
+        let step_line = |message: &str, field: &str, text: &str| {
             json!({ "message": message, "step": "SetGate", "pod": "valkey-a-2-0", "shard": 2,
                 "reason": "Report", "action": "gate valkey-a-2-0 true", field: text })
         };
         let blocked = json!({ "message": "step blocked", "shard": 1, "reason": "NoWorker", "detail": "all are cordoned" });
         assert_eq!(
             lines,
-            [step("step planned", "detail", "in sync"), blocked, step("step failed", "error", "forbidden")]
+            [step_line("step planned", "detail", "in sync"), blocked, step_line("step failed", "error", "forbidden")]
         );
     }
 }

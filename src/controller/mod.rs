@@ -81,18 +81,18 @@ where
                 Err(error) => tracing::warn!(%error, "controller error"),
             }
         });
-    let forget = async {
+    let forget_deleted = async {
         while let Some(key) = deleted_clusters.next().await {
             ctx.forget(&key);
         }
     };
     tokio::select! {
         () = passes => {}
-        () = forget => {}
+        () = forget_deleted => {}
     }
     ctx.status_writers.close();
-    let written = async { tokio::join!(ctx.status_writers.wait(), ctx.recorder.flush()) };
-    if tokio::time::timeout(FLUSH_TIMEOUT, written).await.is_err() {
+    let flush_writes = async { tokio::join!(ctx.status_writers.wait(), ctx.recorder.flush()) };
+    if tokio::time::timeout(FLUSH_TIMEOUT, flush_writes).await.is_err() {
         tracing::warn!(timeout = ?FLUSH_TIMEOUT, "not all events and statuses were written");
     }
 }
@@ -148,7 +148,7 @@ fn run_instrumented_pass(
     let (namespace, name) = (cluster.namespace().unwrap_or_default(), cluster.name_any());
     let span =
         tracing::info_span!("pass", namespace, cluster = name, generation = cluster.metadata.generation);
-    let wrapped = async move {
+    let timed_pass = async move {
         let began = Instant::now();
         let result = AssertUnwindSafe(pass)
             .catch_unwind()
@@ -165,7 +165,7 @@ fn run_instrumented_pass(
         result
     };
     // Box this large future to keep it off every caller's stack.
-    wrapped.instrument(span).boxed()
+    timed_pass.instrument(span).boxed()
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "the signature is kube's")]

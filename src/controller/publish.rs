@@ -34,11 +34,11 @@ pub(super) async fn publish(
         publish_result(ctx, cr, result);
     }
     let (namespace, name) = (cr.namespace().unwrap_or_default(), cr.name_any());
-    let tripped = report.gauges.tripped_fences;
+    let tripped_fences = report.gauges.tripped_fences;
     ctx.metrics.set_tripped_fences(
         &namespace,
         &name,
-        (tripped > 0 || publishes_metrics(ctx)).then_some(tripped),
+        (tripped_fences > 0 || publishes_metrics(ctx)).then_some(tripped_fences),
     );
     if publishes_metrics(ctx) {
         ctx.metrics.set_cluster_gauges(&namespace, &name, &cluster_gauges(plan, &report));
@@ -94,12 +94,12 @@ fn count_notable_step(ctx: &Ctx, cr: &ValkeyCluster, step: &Step) {
 }
 
 fn cluster_gauges(plan: &Plan, report: &Report) -> ClusterGauges {
-    let mut blocked = BTreeMap::new();
+    let mut blocked_counts = BTreeMap::new();
     for b in &plan.blocked {
-        *blocked.entry(format!("{:?}", b.code)).or_default() += 1;
+        *blocked_counts.entry(format!("{:?}", b.code)).or_default() += 1;
     }
     ClusterGauges {
-        blocked,
+        blocked: blocked_counts,
         shards: report.gauges.shards.clone(),
         members: report.gauges.members.clone(),
         worker_spread: report.gauges.worker_spread,
@@ -149,9 +149,9 @@ fn queue_event(ctx: &Ctx, cr: &ValkeyCluster, note: &EventNote) {
 }
 
 /// Updates the slot migration counters with the progress since the previous observation.
-pub(super) fn count_slot_moves(ctx: &Ctx, s: &Snapshot, memory: &mut ClusterMemory) {
-    let moved = memory.traffic.record_snapshot(s);
+pub(super) fn count_slot_moves(ctx: &Ctx, snapshot: &Snapshot, memory: &mut ClusterMemory) {
+    let progress = memory.traffic.record_snapshot(snapshot);
     if publishes_metrics(ctx) {
-        ctx.metrics.moved(&s.desired.key.namespace, &s.desired.key.name, &moved);
+        ctx.metrics.moved(&snapshot.desired.key.namespace, &snapshot.desired.key.name, &progress);
     }
 }

@@ -36,20 +36,20 @@ const DURING_HEAD_START: Duration = Duration::from_millis(50);
 
 /// Maximum delay while primaries have different function libraries. Only polling reveals when a client
 /// has finished updating a library on all of them.
-const FUNCTIONS_DIFFER: Duration = Duration::from_secs(1);
+const WHILE_FUNCTIONS_DIFFER: Duration = Duration::from_secs(1);
 
 /// Initial delay during a rewind (an in-place restore). Its phases advance without any step, and
 /// clients are blocked until it ends.
 const DURING_REWIND: Duration = Duration::from_millis(100);
 
 /// Maximum delay while the continuous backup journal is healthy. Its report is only read during a pass.
-const JOURNAL_HEALTHY: Duration = Duration::from_secs(5);
+const WHILE_JOURNAL_HEALTHY: Duration = Duration::from_secs(5);
 
 /// Maximum delay while polling.
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The delay doubles after this many consecutive passes with an unchanged plan.
-const DOUBLING_PASSES: u32 = 50;
+const PASSES_PER_DOUBLING: u32 = 50;
 
 /// Bounds for a settled cluster's base delay, in milliseconds. Jitter can double the delay.
 const SETTLED_MS: RangeInclusive<u64> = 20_000..=40_000;
@@ -58,19 +58,19 @@ const SETTLED_MS: RangeInclusive<u64> = 20_000..=40_000;
 /// passes therefore use no more CPU for 200 clusters than for 100.
 const SETTLED_MS_PER_CLUSTER: u64 = 200;
 
-/// Returns the delay until the next pass. `clusters` is the number of clusters that the operator
+/// Returns the delay until the next pass. `cluster_count` is the number of clusters that the operator
 /// manages.
 pub(super) fn requeue_delay(
     snapshot: &Snapshot,
     plan: &Plan,
     results: &[StepResult],
     memory: &ClusterMemory,
-    clusters: usize,
+    cluster_count: usize,
 ) -> Duration {
     if plan.is_left_to_leader {
         return DURING_HEAD_START;
     }
-    let mut delay = delay_for_plan(snapshot, plan, results, memory.published.repeats, clusters);
+    let mut delay = delay_for_plan(snapshot, plan, results, memory.published.repeats, cluster_count);
     if memory.history.observations.losses.found != snapshot.history.losses.found {
         // This pass detected data loss, which the next pass reports.
         delay = AFTER_STEP;
@@ -81,12 +81,12 @@ pub(super) fn requeue_delay(
     {
         delay = delay.min(doubled_delay(
             DURING_REWIND,
-            memory.published.repeats / DOUBLING_PASSES,
+            memory.published.repeats / PASSES_PER_DOUBLING,
             MAX_POLL_INTERVAL,
         ));
     }
     if memory.functions.is_repairable {
-        delay = delay.min(FUNCTIONS_DIFFER);
+        delay = delay.min(WHILE_FUNCTIONS_DIFFER);
     }
     // A monitor only reports changes that it observed. If only a pass saw a brief fault, such as a
     // `CLIENT PAUSE`, the monitor will not report the recovery.
@@ -101,8 +101,8 @@ pub(super) fn requeue_delay(
         delay = delay.min(Duration::from_millis(ms));
     }
     if journal_settings(snapshot).is_some() {
-        let is_whole = journal_report(snapshot).is_some_and(|report| report.is_whole);
-        delay = delay.min(if is_whole { JOURNAL_HEALTHY } else { PROGRESS_INTERVAL });
+        let is_journal_healthy = journal_report(snapshot).is_some_and(|report| report.is_whole);
+        delay = delay.min(if is_journal_healthy { WHILE_JOURNAL_HEALTHY } else { PROGRESS_INTERVAL });
     }
     // Monitors cannot detect a partition between two nodes, which blocks writers until the in-sync set
     // shrinks.
@@ -138,7 +138,7 @@ fn delay_for_plan(
     plan: &Plan,
     results: &[StepResult],
     repeats: u32,
-    clusters: usize,
+    cluster_count: usize,
 ) -> Duration {
     let awaits_only_kubelets = results.is_empty() && is_forming_and_responsive(snapshot);
     let soonest_poll = plan.waiting.iter().map(|wait| poll_interval(wait.stage, awaits_only_kubelets)).min();
@@ -147,13 +147,13 @@ fn delay_for_plan(
     } else if repeats == 0 && plan.waiting.iter().any(|wait| may_end_quickly(wait.stage)) {
         soonest_poll.map_or(FIRST_POLL, |interval| interval.min(FIRST_POLL))
     } else if let Some(interval) = soonest_poll {
-        doubled_delay(interval, repeats / DOUBLING_PASSES, MAX_POLL_INTERVAL)
+        doubled_delay(interval, repeats / PASSES_PER_DOUBLING, MAX_POLL_INTERVAL)
     } else if !results.is_empty() {
         AFTER_ATTEMPT
-    } else if plan.blocked.iter().any(may_end_by_itself) {
+    } else if plan.blocked.iter().any(may_clear_by_itself) {
         MAX_POLL_INTERVAL
     } else {
-        settled_delay(snapshot, clusters)
+        settled_delay(snapshot, cluster_count)
     }
 }
 
@@ -176,7 +176,7 @@ fn may_end_quickly(stage: Stage) -> bool {
 }
 
 /// Whether the block may clear without a spec change, which would trigger a pass anyway.
-fn may_end_by_itself(blocked: &Blocked) -> bool {
+fn may_clear_by_itself(blocked: &Blocked) -> bool {
     !matches!(blocked.code, BlockReason::Paused | BlockReason::SettingRefused)
 }
 
@@ -212,8 +212,8 @@ fn is_forming_and_responsive(snapshot: &Snapshot) -> bool {
 
 /// Returns the periodic resync delay for a settled cluster. It is jittered per cluster and per pass to
 /// spread the load.
-fn settled_delay(snapshot: &Snapshot, clusters: usize) -> Duration {
-    let base_ms = (clusters as u64 * SETTLED_MS_PER_CLUSTER).clamp(*SETTLED_MS.start(), *SETTLED_MS.end());
+fn settled_delay(snapshot: &Snapshot, cluster_count: usize) -> Duration {
+    let base_ms = (cluster_count as u64 * SETTLED_MS_PER_CLUSTER).clamp(*SETTLED_MS.start(), *SETTLED_MS.end());
     let mut hasher = DefaultHasher::new();
     (&snapshot.desired.key.uid, snapshot.now.0).hash(&mut hasher);
     Duration::from_millis(base_ms + hasher.finish() % base_ms)
@@ -267,17 +267,17 @@ mod tests {
 
     #[test]
     fn settled_delay_is_jittered_and_scales() {
-        for (clusters, base_ms) in [(0, 20_000), (100, 20_000), (150, 30_000), (200, 40_000), (5_000, 40_000)]
+        for (cluster_count, base_ms) in [(0, 20_000), (100, 20_000), (150, 30_000), (200, 40_000), (5_000, 40_000)]
         {
             let delay_for_uid = |uid: u32| {
                 let mut snapshot = Snapshot::default();
                 snapshot.desired.key.uid = uid.to_string();
-                requeue_delay(&snapshot, &Plan::default(), &[], &ClusterMemory::default(), clusters)
+                requeue_delay(&snapshot, &Plan::default(), &[], &ClusterMemory::default(), cluster_count)
                     .as_millis()
             };
             let delays: BTreeSet<u128> = (0..100).map(delay_for_uid).collect();
             assert!(delays.len() > 90, "{delays:?}");
-            assert!(delays.iter().all(|ms| (base_ms..2 * base_ms).contains(ms)), "{clusters}: {delays:?}");
+            assert!(delays.iter().all(|ms| (base_ms..2 * base_ms).contains(ms)), "{cluster_count}: {delays:?}");
         }
     }
 

@@ -22,7 +22,7 @@ pub(super) fn skip_pass(ctx: &Ctx, cluster: &ValkeyCluster, memory: &mut Cluster
     let (now, lost_connections) =
         (Instant::now(), key_of(cluster).map_or(0, |key| ctx.monitors.losses(&key)));
     let has_failure = memory.history.observations.primary_missing_since.is_some()
-        || memory.last_pass.is_some_and(|(_, before)| before != lost_connections);
+        || memory.last_pass.is_some_and(|(_, previous_count)| previous_count != lost_connections);
     let is_new = cluster.status.as_ref().is_none_or(|status| status.topology.is_empty());
     let since_last_pass = memory.last_pass.map(|(began, _)| now - began);
     let delay = time_to_skip(ctx.leadership.state(), since_last_pass, has_failure, is_new);

@@ -31,9 +31,9 @@ use crate::util::mutex::lock;
 const MAX_WRITE_ATTEMPTS: usize = 3;
 
 /// Part of the API server's error for a field that the installed CRD lacks.
-const NOT_DECLARED: &str = "field not declared in schema";
+const UNDECLARED_FIELD_ERROR: &str = "field not declared in schema";
 
-/// Delay before retrying the full status after a [`NOT_DECLARED`] error, in milliseconds. The CRD may
+/// Delay before retrying the full status after a [`UNDECLARED_FIELD_ERROR`] error, in milliseconds. The CRD may
 /// have been updated by then.
 const FULL_STATUS_RETRY_MS: i64 = 600_000;
 
@@ -59,7 +59,7 @@ pub(super) async fn write_changed_status(
     let is_recent = memory.published.written_at.is_some_and(|at| at.elapsed() < PROGRESS_INTERVAL);
     let deferred = is_recent && previous.is_some_and(|previous| is_creation_progress(previous, &status));
     if !deferred {
-        if previous.is_some_and(|previous| has_same_records(previous, &status)) {
+        if previous.is_some_and(|previous| has_same_recorded_state(previous, &status)) {
             let queue = &memory.published.queue;
             if queue.replace((Arc::clone(cr), status.clone())) {
                 ctx.status_writers.spawn(write_queued(Arc::clone(ctx), Arc::clone(queue)).in_current_span());
@@ -75,7 +75,7 @@ pub(super) async fn write_changed_status(
 }
 
 /// Whether two statuses agree on the last data loss and on every field that later passes read back.
-fn has_same_records(a: &ValkeyClusterStatus, b: &ValkeyClusterStatus) -> bool {
+fn has_same_recorded_state(a: &ValkeyClusterStatus, b: &ValkeyClusterStatus) -> bool {
     recorded_state(a) == recorded_state(b)
         && (&a.hand_over, &a.functions, &a.last_loss) == (&b.hand_over, &b.functions, &b.last_loss)
 }
@@ -139,12 +139,12 @@ async fn write_status(
     // never owned.
     let desired = &ValkeyClusterStatus { in_sync: Vec::new(), ..desired.clone() };
     let now = ctx.clock.now();
-    let recent =
-        lock(&ctx.crd_outdated).filter(|(refused_at, _)| now.since(*refused_at) < FULL_STATUS_RETRY_MS);
-    let mut crd = recent.map_or(InstalledCrd::Current, |(_, crd)| crd);
+    let recent_rejection =
+        lock(&ctx.crd_outdated).filter(|(rejected_at, _)| now.since(*rejected_at) < FULL_STATUS_RETRY_MS);
+    let mut crd = recent_rejection.map_or(InstalledCrd::Current, |(_, crd)| crd);
     loop {
         match (apply_status(ctx, cr, &crd.prune_status(desired), queue).await, crd.previous_version()) {
-            (Err(Error::Kube(error)), Some(earlier)) if is_not_declared(&error) => {
+            (Err(Error::Kube(error)), Some(earlier)) if is_undeclared_field(&error) => {
                 crd = earlier;
                 if lock(&ctx.crd_outdated).replace((now, crd)).is_none() {
                     tracing::warn!(
@@ -159,8 +159,8 @@ async fn write_status(
     }
 }
 
-fn is_not_declared(error: &kube::Error) -> bool {
-    matches!(error, kube::Error::Api(status) if status.message.contains(NOT_DECLARED))
+fn is_undeclared_field(error: &kube::Error) -> bool {
+    matches!(error, kube::Error::Api(status) if status.message.contains(UNDECLARED_FIELD_ERROR))
 }
 
 /// Applies the status. Returns `false` if the object is gone, or has a newer spec or rewind.
@@ -196,11 +196,11 @@ async fn apply_status(
             Err(kube::Error::Api(s)) if s.is_not_found() => return Ok(false),
             Err(kube::Error::Api(s)) if s.is_conflict() && attempt < MAX_WRITE_ATTEMPTS => {
                 let live = read_untyped(ctx, cr).await?;
-                match live.filter(|l| l.uid() == cr.uid()) {
+                match live.filter(|latest| latest.uid() == cr.uid()) {
                     // Do not overwrite a newer spec's status with results for an older spec.
-                    Some(l) if l.metadata.generation != cr.metadata.generation => return Ok(false),
-                    Some(l) if has_newer_rewind(&l, desired) => return Ok(false),
-                    Some(l) => version = l.resource_version(),
+                    Some(latest) if latest.metadata.generation != cr.metadata.generation => return Ok(false),
+                    Some(latest) if has_newer_rewind(&latest, desired) => return Ok(false),
+                    Some(latest) => version = latest.resource_version(),
                     None => return Ok(false),
                 }
             }

@@ -76,8 +76,8 @@ impl Default for Timeouts {
 pub async fn infer_config() -> anyhow::Result<Config> {
     let mut config = match read_kubeconfig().await {
         Ok((mut config, proxy)) => {
-            let variable = |name: &str| std::env::var(name).ok();
-            config.proxy_url = proxy_for(&config.cluster_url, proxy.as_deref(), variable)?;
+            let env_var = |name: &str| std::env::var(name).ok();
+            config.proxy_url = proxy_for(&config.cluster_url, proxy.as_deref(), env_var)?;
             config
         }
         Err(kubeconfig_error) => Config::incluster().map_err(|in_cluster_error| {
@@ -110,17 +110,17 @@ fn current_cluster(file: Kubeconfig) -> Option<Cluster> {
 /// Fails if the configured certificates or credentials are unusable.
 pub fn create_clients(config: Config, qps: NonZeroU32, timeouts: Timeouts) -> anyhow::Result<Clients> {
     let config = with_user_agent(config)?;
-    let mut watch = config.clone();
-    watch.connect_timeout = Some(timeouts.connect);
-    watch.read_timeout = Some(WATCH_TIMEOUT + WATCH_GRACE);
-    watch.reset_reader_on_write = true;
+    let mut watch_config = config.clone();
+    watch_config.connect_timeout = Some(timeouts.connect);
+    watch_config.read_timeout = Some(WATCH_TIMEOUT + WATCH_GRACE);
+    watch_config.reset_reader_on_write = true;
     let mut request_config = config;
     request_config.default_retry = false;
     request_config.connect_timeout = Some(timeouts.connect);
     request_config.read_timeout = Some(timeouts.response);
     request_config.reset_reader_on_write = true;
     Ok(Clients {
-        watch: Client::try_from(watch)?,
+        watch: Client::try_from(watch_config)?,
         api: ClientBuilder::try_from(request_config.clone())?
             .with_layer(&BufferLayer::new(QUEUE_CAPACITY))
             .with_layer(&layer_fn(|inner| rate_limited(inner, qps)))
@@ -182,15 +182,15 @@ impl<B> Policy<Request<Body>, Response<B>, BoxError> for RetryAfterPolicy {
         request: &mut Request<Body>,
         result: &mut Result<Response<B>, BoxError>,
     ) -> Option<Self::Future> {
-        let refusal = result.as_ref().ok().filter(|r| r.status() == StatusCode::TOO_MANY_REQUESTS)?;
+        let response = result.as_ref().ok().filter(|r| r.status() == StatusCode::TOO_MANY_REQUESTS)?;
         // A disruption budget also rejects evictions with 429, which the caller must see.
         if request.uri().path().ends_with("/eviction") {
             return None;
         }
-        let seconds: u64 = refusal.headers().get(RETRY_AFTER)?.to_str().ok()?.parse().ok()?;
-        let pause = Duration::from_secs(seconds.max(1));
-        self.budget = self.budget.checked_sub(pause)?;
-        Some(tokio::time::sleep(pause))
+        let seconds: u64 = response.headers().get(RETRY_AFTER)?.to_str().ok()?.parse().ok()?;
+        let delay = Duration::from_secs(seconds.max(1));
+        self.budget = self.budget.checked_sub(delay)?;
+        Some(tokio::time::sleep(delay))
     }
 
     fn clone_request(&mut self, request: &Request<Body>) -> Option<Request<Body>> {
@@ -233,17 +233,17 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap()).parse().unwrap();
         let (count, head) = (Arc::new(AtomicUsize::new(0)), Arc::new(std::sync::Mutex::new(String::new())));
-        let (counted, last_request) = (Arc::clone(&count), Arc::clone(&head));
+        let (request_count, last_request) = (Arc::clone(&count), Arc::clone(&head));
         tokio::spawn(async move {
             while let Ok((mut stream, _)) = listener.accept().await {
-                let (counted, last_request) = (Arc::clone(&counted), Arc::clone(&last_request));
+                let (request_count, last_request) = (Arc::clone(&request_count), Arc::clone(&last_request));
                 tokio::spawn(async move {
                     let mut buffer = vec![0; 4096];
                     while let Ok(read @ 1..) = stream.read(&mut buffer).await {
-                        let before = counted.fetch_add(1, Ordering::SeqCst);
+                        let index = request_count.fetch_add(1, Ordering::SeqCst);
                         *last_request.lock().unwrap() =
                             String::from_utf8_lossy(&buffer[..read]).to_lowercase();
-                        let Some(response) = responses.get(before).or(responses.last()) else { continue };
+                        let Some(response) = responses.get(index).or(responses.last()) else { continue };
                         stream.write_all(response.as_bytes()).await.unwrap();
                     }
                 });
@@ -256,7 +256,7 @@ mod tests {
 
     #[tokio::test]
     async fn does_not_retry_rejected_eviction() {
-        let (clients, count, head) = server(&[BUSY_FOR_A_SECOND]).await;
+        let (clients, count, last_request) = server(&[BUSY_FOR_A_SECOND]).await;
         let began = Instant::now();
         let pods: Api<Pod> = Api::namespaced(clients.api, "ns");
         let error = pods.evict("p", &EvictParams::default()).await.unwrap_err();
@@ -264,7 +264,7 @@ mod tests {
         assert_eq!(count.load(Ordering::SeqCst), 1);
         assert!(began.elapsed() < Duration::from_millis(900), "an eviction should ignore Retry-After");
         let agent = format!("user-agent: valkey-cluster-operator/{}", env!("CARGO_PKG_VERSION"));
-        assert!(head.lock().unwrap().contains(&agent), "{}", head.lock().unwrap());
+        assert!(last_request.lock().unwrap().contains(&agent), "{}", last_request.lock().unwrap());
     }
 
     #[tokio::test]
@@ -282,8 +282,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn stops_retrying_when_budget_is_spent() {
         let mut policy = RetryAfterPolicy { budget: RETRY_BUDGET };
-        let mut retries = |after: &str| {
-            let refusal = Response::builder().status(429).header(RETRY_AFTER, after).body(()).unwrap();
+        let mut retries = |retry_after: &str| {
+            let refusal = Response::builder().status(429).header(RETRY_AFTER, retry_after).body(()).unwrap();
             policy.retry(&mut Request::new(Body::empty()), &mut Ok(refusal)).is_some()
         };
         assert!(!retries("6") && !retries("soon"), "excessive or invalid delays should not be retried");

@@ -109,7 +109,7 @@ async fn write_event(api: &Api<Event>, event: &Event) -> kube::Result<Event> {
         match api.patch(&event.name_any(), &PatchParams::default(), &Patch::Merge(&series_patch)).await {
             // The event has been deleted or was never created.
             Err(kube::Error::Api(s)) if s.is_not_found() => {}
-            done => return done,
+            result => return result,
         }
     }
     api.create(&PostParams::default(), &Event { series: None, ..event.clone() }).await
@@ -126,19 +126,19 @@ impl RecentEvents {
     /// Returns the event to write: either a new event, or an earlier duplicate with an incremented
     /// count.
     fn deduplicate(&mut self, event: Event, now: Timestamp) -> Event {
-        self.events.retain(|_, all| {
-            all.retain(|e| last_write_time(e).is_some_and(|at| at + DEDUP_WINDOW > now));
-            !all.is_empty()
+        self.events.retain(|_, same_reason| {
+            same_reason.retain(|e| last_write_time(e).is_some_and(|at| at + DEDUP_WINDOW > now));
+            !same_reason.is_empty()
         });
         let uid = event.regarding.as_ref().and_then(|r| r.uid.clone()).unwrap_or_default();
-        let all = self.events.entry((uid, event.reason.clone().unwrap_or_default())).or_default();
+        let same_reason = self.events.entry((uid, event.reason.clone().unwrap_or_default())).or_default();
         let is_duplicate =
             |e: &Event| e.note == event.note && e.type_ == event.type_ && e.related == event.related;
-        let at = all
+        let at = same_reason
             .iter()
             .position(is_duplicate)
-            .or_else(|| all.len().checked_sub(1).filter(|_| all.len() >= MAX_DISTINCT_EVENTS));
-        if let Some(earlier) = at.and_then(|at| all.get_mut(at)) {
+            .or_else(|| same_reason.len().checked_sub(1).filter(|_| same_reason.len() >= MAX_DISTINCT_EVENTS));
+        if let Some(earlier) = at.and_then(|at| same_reason.get_mut(at)) {
             let count = earlier.series.as_ref().map_or(1, |s| s.count) + 1;
             earlier.series = Some(EventSeries { count, last_observed_time: MicroTime(now) });
             return earlier.clone();
@@ -149,14 +149,14 @@ impl RecentEvents {
         let name = Some(format!("{object_name}.{:x}", self.last));
         let metadata = ObjectMeta { name, ..event.metadata.clone() };
         let event = Event { metadata, event_time: Some(MicroTime(now)), ..event };
-        all.push(event.clone());
+        same_reason.push(event.clone());
         event
     }
 
     /// Removes an event that could not be written, so that it is created again the next time.
     fn forget(&mut self, name: &str) {
-        for all in self.events.values_mut() {
-            all.retain(|e| e.metadata.name.as_deref() != Some(name));
+        for same_reason in self.events.values_mut() {
+            same_reason.retain(|e| e.metadata.name.as_deref() != Some(name));
         }
     }
 }

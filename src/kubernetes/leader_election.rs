@@ -73,7 +73,7 @@ struct ApiContact {
 }
 
 /// Minimum interval between attempts.
-const EARLY_RETRY: Duration = Duration::from_millis(250);
+const MIN_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Copy, Debug)]
 enum Validity {
@@ -192,13 +192,13 @@ impl Election {
     /// Only cancel `stop` after all tasks that make changes have finished. Cancelling releases the
     /// Lease, and the standby takes over on its next attempt.
     pub async fn run(mut self, stop: CancellationToken) -> ElectionOutcome {
-        let (mut logged_holder, mut refused_since) = (None, None);
+        let (mut logged_holder, mut unauthorized_since) = (None, None);
         loop {
             let began = Instant::now();
             let attempt = timeout(self.settings.retry * 2, self.attempt()).await;
-            let is_refused = matches!(&attempt, Ok(Err(kube::Error::Api(status))) if status.code == 401);
-            refused_since = is_refused.then(|| refused_since.unwrap_or(began));
-            if refused_since.is_some_and(|since| began - since >= UNAUTHORIZED_TIMEOUT) {
+            let is_unauthorized = matches!(&attempt, Ok(Err(kube::Error::Api(status))) if status.code == 401);
+            unauthorized_since = is_unauthorized.then(|| unauthorized_since.unwrap_or(began));
+            if unauthorized_since.is_some_and(|since| began - since >= UNAUTHORIZED_TIMEOUT) {
                 return ElectionOutcome::Unauthorized;
             }
             match attempt {
@@ -220,7 +220,7 @@ impl Election {
                 Err(_) => self.record_failure("the API server did not respond in time"),
             }
             let early_retry = async {
-                tokio::time::sleep_until(began + EARLY_RETRY).await;
+                tokio::time::sleep_until(began + MIN_RETRY_INTERVAL).await;
                 self.contact.retry_now.notified().await;
             };
             tokio::select! {
@@ -248,12 +248,12 @@ impl Election {
     }
 
     fn record_failure(&self, error: &str) {
-        let valid = match *self.validity.borrow() {
+        let is_lease_valid = match *self.validity.borrow() {
             Validity::Until(deadline) => Instant::now() < deadline,
             Validity::Standby | Validity::Always => false,
         };
-        self.metrics.set_leader(valid);
-        if valid || !self.was_held() {
+        self.metrics.set_leader(is_lease_valid);
+        if is_lease_valid || !self.was_held() {
             tracing::warn!(error, lease = %self.settings.name, "failed to renew the lease");
         } else {
             tracing::warn!(error, lease = %self.settings.name, "lease expired, changes are suspended");

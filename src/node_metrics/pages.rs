@@ -100,10 +100,10 @@ impl<I: Inventory> NodePages<I> {
     }
 
     async fn metrics(&self, clusters: Vec<Cluster>, detail: Detail) -> Page {
-        let nodes: usize = clusters.iter().map(|cluster| cluster.nodes.len()).sum();
-        let nodes = u32::try_from(nodes).unwrap_or(u32::MAX).min(max_nodes(detail));
+        let node_count: usize = clusters.iter().map(|cluster| cluster.nodes.len()).sum();
+        let node_count = u32::try_from(node_count).unwrap_or(u32::MAX).min(max_nodes(detail));
         let Ok(Ok(permit)) =
-            timeout(PERMIT_TIMEOUT, Arc::clone(&self.permits).acquire_many_owned(nodes)).await
+            timeout(PERMIT_TIMEOUT, Arc::clone(&self.permits).acquire_many_owned(node_count)).await
         else {
             return error_page(StatusCode::SERVICE_UNAVAILABLE, "too many concurrent scrapes");
         };
@@ -180,8 +180,8 @@ fn discovery_targets(names: &[Name], host: &str) -> Page {
             "labels": { "__metrics_path__": path, "namespace": namespace, "cluster": cluster },
         })
     };
-    let all: Vec<_> = names.iter().map(target).collect();
-    Page { status: StatusCode::OK, media_type: "application/json", body: json!(all).to_string().into() }
+    let targets: Vec<_> = names.iter().map(target).collect();
+    Page { status: StatusCode::OK, media_type: "application/json", body: json!(targets).to_string().into() }
 }
 
 #[cfg(test)]

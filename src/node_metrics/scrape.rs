@@ -64,7 +64,7 @@ pub async fn scrape_nodes(clusters: &[Cluster], connector: &dyn Connector, detai
     let mut queries: Vec<BoxFuture<'_, bool>> = Vec::with_capacity(nodes.len());
     for (cluster, node) in nodes {
         let page = &page;
-        let add = async move {
+        let scrape_node = async move {
             let result = cluster.query(node, connector, detail, deadline).await;
             // Render each reply as it arrives, to avoid buffering them all.
             match &result {
@@ -76,7 +76,7 @@ pub async fn scrape_nodes(clusters: &[Cluster], connector: &dyn Connector, detai
             }
             matches!(result, ScrapeResult::Unknown)
         };
-        queries.push(add.boxed());
+        queries.push(scrape_node.boxed());
     }
     let left_out =
         parallel::join_limited(queries, CONCURRENCY).await.into_iter().filter(|unknown| *unknown).count();
@@ -105,10 +105,10 @@ impl Cluster {
             return timeout_result;
         }
         let replies = async {
-            match self.replies(address, connector, detail).await {
+            match self.fetch_info(address, connector, detail).await {
                 // The pooled connection's server has exited. Reconnect in case another process is
                 // listening at this address.
-                Err(ValkeyError::Reset) => self.replies(address, connector, detail).await,
+                Err(ValkeyError::Reset) => self.fetch_info(address, connector, detail).await,
                 replies => replies,
             }
         };
@@ -122,7 +122,7 @@ impl Cluster {
         }
     }
 
-    async fn replies(
+    async fn fetch_info(
         &self,
         address: SocketAddr,
         connector: &dyn Connector,
@@ -134,9 +134,9 @@ impl Cluster {
         let node = self.pool.connector(connector).connect(address, &access).await?;
         let pipeline = [[&["INFO"], detail.sections()].concat(), vec!["CLUSTER", "INFO"]];
         let mut results = node.call_many(&pipeline).await.into_iter();
-        let mut next = || results.next().unwrap_or(Err(ValkeyError::Reset));
+        let mut next_reply = || results.next().unwrap_or(Err(ValkeyError::Reset));
         let text = |reply: &Reply| reply.lossy_text().map(std::borrow::Cow::into_owned);
-        Ok((text(&next()?)?, text(&next()?)?))
+        Ok((text(&next_reply()?)?, text(&next_reply()?)?))
     }
 }
 

@@ -122,9 +122,9 @@ impl GaugeFamilies {
     pub(super) fn export(&self, namespace: &str, cluster: &str, gauges: &ClusterGauges) {
         let mut exported = lock(&self.exported);
         let old = exported.entry((namespace.to_owned(), cluster.to_owned())).or_default();
-        replace(&self.blocked, namespace, cluster, &mut old.blocked, &gauges.blocked);
-        replace(&self.shards, namespace, cluster, &mut old.shards, &gauges.shards);
-        replace(&self.members, namespace, cluster, &mut old.members, &gauges.members);
+        replace_series(&self.blocked, namespace, cluster, &mut old.blocked, &gauges.blocked);
+        replace_series(&self.shards, namespace, cluster, &mut old.shards, &gauges.shards);
+        replace_series(&self.members, namespace, cluster, &mut old.members, &gauges.members);
         self.load.export(namespace, cluster, &mut old.loads, gauges.load.as_ref());
         let values = [
             Some(gauges.worker_spread),
@@ -144,7 +144,7 @@ impl GaugeFamilies {
         let current = conditions.iter().map(|c| (c.type_.clone(), i64::from(c.status == "True"))).collect();
         let mut exported = lock(&self.exported);
         let old = exported.entry((namespace.to_owned(), cluster.to_owned())).or_default();
-        replace(&self.conditions, namespace, cluster, &mut old.conditions, &current);
+        replace_series(&self.conditions, namespace, cluster, &mut old.conditions, &current);
     }
 
     /// Sets the number of a cluster's tripped fences, or removes its series.
@@ -157,11 +157,11 @@ impl GaugeFamilies {
         self.set_tripped_fences(namespace, cluster, None);
         let mut exported = lock(&self.exported);
         let Some(mut old) = exported.remove(&(namespace.to_owned(), cluster.to_owned())) else { return };
-        let none = BTreeMap::new();
-        replace(&self.conditions, namespace, cluster, &mut old.conditions, &none);
-        replace(&self.blocked, namespace, cluster, &mut old.blocked, &none);
-        replace(&self.shards, namespace, cluster, &mut old.shards, &none);
-        replace(&self.members, namespace, cluster, &mut old.members, &none);
+        let empty = BTreeMap::new();
+        replace_series(&self.conditions, namespace, cluster, &mut old.conditions, &empty);
+        replace_series(&self.blocked, namespace, cluster, &mut old.blocked, &empty);
+        replace_series(&self.shards, namespace, cluster, &mut old.shards, &empty);
+        replace_series(&self.members, namespace, cluster, &mut old.members, &empty);
         self.load.export(namespace, cluster, &mut old.loads, None);
         for gauge in self.single_gauges() {
             let _ = gauge.remove_label_values(&cluster_labels(namespace, cluster, &[]));
@@ -178,7 +178,7 @@ fn set_or_remove(gauge: &IntGaugeVec, labels: &[&str], value: Option<i64>) {
 
 /// Replaces a cluster's series in a family that has one extra label. `exported` tracks that label's
 /// exported values.
-fn replace(
+fn replace_series(
     family: &IntGaugeVec,
     namespace: &str,
     cluster: &str,

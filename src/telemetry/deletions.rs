@@ -23,13 +23,13 @@ const HELP: &str = "1 for 15 minutes after a cluster is deleted; its other serie
 pub(super) struct Deletions {
     gauge: IntGaugeVec,
     /// When each cluster was deleted, by namespace and name.
-    since: Arc<Mutex<BTreeMap<(String, String), Instant>>>,
+    deleted_at: Arc<Mutex<BTreeMap<(String, String), Instant>>>,
 }
 
 impl Deletions {
     pub(super) fn new() -> prometheus::Result<Self> {
         let gauge = IntGaugeVec::new(metric_opts("cluster_deleted", HELP), &cluster_label_names(&[]))?;
-        Ok(Self { gauge, since: Arc::default() })
+        Ok(Self { gauge, deleted_at: Arc::default() })
     }
 
     pub(super) fn collector(&self) -> Box<dyn Collector> {
@@ -40,8 +40,8 @@ impl Deletions {
     pub(super) fn mark(&self, namespace: &str, cluster: &str) {
         // Prune here too, or expired markers would accumulate when nothing scrapes the metrics.
         self.remove_expired();
-        let mut since = lock(&self.since);
-        since.insert((namespace.to_owned(), cluster.to_owned()), Instant::now());
+        let mut deleted_at = lock(&self.deleted_at);
+        deleted_at.insert((namespace.to_owned(), cluster.to_owned()), Instant::now());
         self.gauge.with_label_values(&cluster_labels(namespace, cluster, &[])).set(1);
     }
 
@@ -52,12 +52,12 @@ impl Deletions {
 
     /// Removes expired markers.
     pub(super) fn remove_expired(&self) {
-        self.remove_where(|_, since| since.elapsed() >= MARKER_TTL);
+        self.remove_where(|_, deleted_at| deleted_at.elapsed() >= MARKER_TTL);
     }
 
     fn remove_where(&self, should_remove: impl Fn((&str, &str), Instant) -> bool) {
-        lock(&self.since).retain(|(namespace, cluster), since| {
-            let should_remove = should_remove((namespace, cluster), *since);
+        lock(&self.deleted_at).retain(|(namespace, cluster), deleted_at| {
+            let should_remove = should_remove((namespace, cluster), *deleted_at);
             if should_remove {
                 let _ = self.gauge.remove_label_values(&cluster_labels(namespace, cluster, &[]));
             }

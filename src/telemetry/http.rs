@@ -29,7 +29,7 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Grace period for open connections at shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum lifetime of a connection, after which the client must reconnect.
-const LIFETIME: Duration = Duration::from_mins(1);
+const CONNECTION_LIFETIME: Duration = Duration::from_mins(1);
 /// Timeout for sending the last response after the connection's lifetime. Without it, a client that
 /// stops reading would pin the response in memory.
 const LAST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -191,19 +191,19 @@ async fn serve_connection(stream: TcpStream, pages: Arc<dyn Pages>, stop: Cancel
         let pages = Arc::clone(&pages);
         async move { Ok::<_, Infallible>(respond_to(&request, pages.as_ref()).await) }
     });
-    let served = http1::Builder::new()
+    let connection = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(HEADER_TIMEOUT)
         .serve_connection(TokioIo::new(stream), service);
-    tokio::pin!(served);
-    let ended = tokio::select! {
-        ended = served.as_mut() => Some(ended),
-        _ = tokio::time::timeout(LIFETIME, stop.cancelled()) => {
-            served.as_mut().graceful_shutdown();
-            tokio::time::timeout(LAST_RESPONSE_TIMEOUT, served).await.ok()
+    tokio::pin!(connection);
+    let result = tokio::select! {
+        result = connection.as_mut() => Some(result),
+        _ = tokio::time::timeout(CONNECTION_LIFETIME, stop.cancelled()) => {
+            connection.as_mut().graceful_shutdown();
+            tokio::time::timeout(LAST_RESPONSE_TIMEOUT, connection).await.ok()
         }
     };
-    match ended {
+    match result {
         Some(Ok(())) => {}
         Some(Err(error)) => tracing::debug!(%error, "HTTP connection failed"),
         None => tracing::debug!("HTTP client has not read its response"),

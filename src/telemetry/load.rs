@@ -44,14 +44,14 @@ pub(super) struct LoadMetrics {
 
 impl LoadMetrics {
     pub(super) fn new() -> prometheus::Result<Self> {
-        let cluster = cluster_label_names(&[]);
+        let label_names = cluster_label_names(&[]);
         Ok(Self {
             shards: GaugeVec::new(
                 metric_opts("shard_load_ratio", SHARD_HELP),
                 &cluster_label_names(&["shard"]),
             )?,
-            hottest: GaugeVec::new(metric_opts("hottest_slot_ratio", HOTTEST_RATIO_HELP), &cluster)?,
-            hottest_slot: IntGaugeVec::new(metric_opts("hottest_slot", HOTTEST_HELP), &cluster)?,
+            hottest: GaugeVec::new(metric_opts("hottest_slot_ratio", HOTTEST_RATIO_HELP), &label_names)?,
+            hottest_slot: IntGaugeVec::new(metric_opts("hottest_slot", HOTTEST_HELP), &label_names)?,
         })
     }
 
@@ -124,7 +124,7 @@ mod tests {
     #[test]
     fn series_track_current_shards() {
         let metrics = Metrics::new().unwrap();
-        let three = ratios(3, &["load weights 7=1000 8=500 6000=1250 12000=250"]);
+        let three_shards = ratios(3, &["load weights 7=1000 8=500 6000=1250 12000=250"]);
         let expected = [
             "hottest_slot{} 6000",
             "hottest_slot_ratio{} 1.25",
@@ -132,11 +132,11 @@ mod tests {
             r#"shard_load_ratio{,shard="1"} 1.25"#,
             r#"shard_load_ratio{,shard="2"} 0.25"#,
         ];
-        assert_eq!(exported(&metrics, three.clone()), expected);
-        let one = ["hottest_slot{} 7", "hottest_slot_ratio{} 0.5", r#"shard_load_ratio{,shard="0"} 1"#];
-        assert_eq!(exported(&metrics, ratios(1, &["load weights 7-8=10"])), one);
+        assert_eq!(exported(&metrics, three_shards.clone()), expected);
+        let one_shard = ["hottest_slot{} 7", "hottest_slot_ratio{} 0.5", r#"shard_load_ratio{,shard="0"} 1"#];
+        assert_eq!(exported(&metrics, ratios(1, &["load weights 7-8=10"])), one_shard);
         assert!(exported(&metrics, None).is_empty());
-        assert_eq!(exported(&metrics, three), expected);
+        assert_eq!(exported(&metrics, three_shards), expected);
         metrics.forget_cluster("ns", "a");
         assert!(series(&metrics).is_empty());
     }

@@ -46,9 +46,9 @@ pub struct PhaseTimer<'a> {
 
 impl PhaseTimer<'_> {
     /// Records the time since the previous phase ended as this phase's duration.
-    pub fn finish(&mut self, part: Part) {
+    pub fn finish(&mut self, phase: Part) {
         let began = std::mem::replace(&mut self.began, Instant::now());
-        self.seconds.with_label_values(&[part.label()]).observe((self.began - began).as_secs_f64());
+        self.seconds.with_label_values(&[phase.label()]).observe((self.began - began).as_secs_f64());
     }
 }
 
@@ -91,13 +91,13 @@ impl Metrics {
     pub fn new() -> prometheus::Result<Self> {
         // Do not set a registry-wide prefix, because it would also apply to `process_*`.
         let registry = Registry::new();
-        let count = |name: &str, help: &str| IntCounter::with_opts(metric_opts(name, help));
+        let counter = |name: &str, help: &str| IntCounter::with_opts(metric_opts(name, help));
         let labelled_counter =
             |name: &str, help: &str, labels: &[&str]| IntCounterVec::new(metric_opts(name, help), labels);
         let per_cluster =
             |name: &str, help: &str| IntCounterVec::new(metric_opts(name, help), &cluster_label_names(&[]));
-        let this = Self {
-            reconciles: count("reconciles_total", "Completed reconciliations, including failed ones.")?,
+        let metrics = Self {
+            reconciles: counter("reconciles_total", "Completed reconciliations, including failed ones.")?,
             reconcile_errors: labelled_counter("reconcile_errors_total", RECONCILE_ERRORS_HELP, &["reason"])?,
             reconcile_seconds: Histogram::with_opts(seconds_histogram(
                 "reconcile_duration_seconds",
@@ -111,7 +111,7 @@ impl Metrics {
                 &["part"],
             )?,
             steps: labelled_counter("steps_total", STEPS_HELP, &["step", "why", "outcome"])?,
-            link_losses: count("link_losses_total", "Lost connections to Valkey nodes.")?,
+            link_losses: counter("link_losses_total", "Lost connections to Valkey nodes.")?,
             unreadable: labelled_counter(
                 "unreadable_objects_total",
                 "Kubernetes objects that could not be read. Each one is logged.",
@@ -138,10 +138,10 @@ impl Metrics {
             deletions: Deletions::new()?,
             registry,
         };
-        for collector in this.collectors()? {
-            this.registry.register(collector)?;
+        for collector in metrics.collectors()? {
+            metrics.registry.register(collector)?;
         }
-        Ok(this)
+        Ok(metrics)
     }
 
     /// Returns all collectors, including those without any series yet.
@@ -174,9 +174,9 @@ impl Metrics {
     }
 
     /// Records a completed pass. `reason` labels its error, if any (see `Error::reason`).
-    pub fn reconciled(&self, took: Duration, reason: Option<&'static str>) {
+    pub fn reconciled(&self, elapsed: Duration, reason: Option<&'static str>) {
         self.reconciles.inc();
-        self.reconcile_seconds.observe(took.as_secs_f64());
+        self.reconcile_seconds.observe(elapsed.as_secs_f64());
         if let Some(reason) = reason {
             self.count_error(reason);
         }

@@ -13,9 +13,9 @@ use prometheus::{Counter, Gauge, Opts};
 const CPU: (&str, &str) = ("process_cpu_seconds_total", "Total user and system CPU time spent in seconds.");
 const OPEN_FILES: (&str, &str) = ("process_open_fds", "Number of open file descriptors.");
 const MAX_FILES: (&str, &str) = ("process_max_fds", "Maximum number of open file descriptors.");
-const VIRTUAL: (&str, &str) = ("process_virtual_memory_bytes", "Virtual memory size in bytes.");
-const RESIDENT: (&str, &str) = ("process_resident_memory_bytes", "Resident memory size in bytes.");
-const START: (&str, &str) =
+const VIRTUAL_MEMORY: (&str, &str) = ("process_virtual_memory_bytes", "Virtual memory size in bytes.");
+const RESIDENT_MEMORY: (&str, &str) = ("process_resident_memory_bytes", "Resident memory size in bytes.");
+const START_TIME: (&str, &str) =
     ("process_start_time_seconds", "Start time of the process since unix epoch in seconds.");
 const THREADS: (&str, &str) = ("process_threads", "Number of OS threads in the process.");
 
@@ -37,12 +37,12 @@ pub(super) struct Process {
 impl Process {
     pub(super) fn new() -> Self {
         let auxv = fs::read("/proc/self/auxv").unwrap_or_default();
-        let all = [CPU, OPEN_FILES, MAX_FILES, VIRTUAL, RESIDENT, START, THREADS];
+        let families = [CPU, OPEN_FILES, MAX_FILES, VIRTUAL_MEMORY, RESIDENT_MEMORY, START_TIME, THREADS];
         let describe = |(name, help): (&str, &str)| {
             Desc::new(name.to_owned(), help.to_owned(), Vec::new(), std::collections::HashMap::new()).ok()
         };
         Self {
-            descriptions: all.into_iter().filter_map(describe).collect(),
+            descriptions: families.into_iter().filter_map(describe).collect(),
             ticks_per_second: auxiliary_value(&auxv, AT_CLKTCK).unwrap_or(DEFAULT_TICKS_PER_SECOND),
             page_size: auxiliary_value(&auxv, AT_PAGESZ).unwrap_or(DEFAULT_PAGE_SIZE),
         }
@@ -50,16 +50,16 @@ impl Process {
 
     /// Returns the gauges whose values the kernel reports.
     fn gauges(&self, stat: Option<&Stat>) -> Vec<((&'static str, &'static str), f64)> {
-        let open = fs::read_dir("/proc/self/fd").ok().and_then(|files| u64::try_from(files.count()).ok());
-        let limit = fs::read_to_string("/proc/self/limits").ok().and_then(|limits| parse_max_files(&limits));
-        let booted = fs::read_to_string("/proc/stat").ok().and_then(|stat| parse_boot_time(&stat));
-        let started = booted.zip(stat).map(|(booted, stat)| booted + stat.started / self.ticks_per_second);
+        let open_files = fs::read_dir("/proc/self/fd").ok().and_then(|files| u64::try_from(files.count()).ok());
+        let max_files = fs::read_to_string("/proc/self/limits").ok().and_then(|limits| parse_max_files(&limits));
+        let boot_time = fs::read_to_string("/proc/stat").ok().and_then(|stat| parse_boot_time(&stat));
+        let start_time = boot_time.zip(stat).map(|(boot_time, stat)| boot_time + stat.started / self.ticks_per_second);
         let values = [
-            (OPEN_FILES, open),
-            (MAX_FILES, limit),
-            (VIRTUAL, stat.map(|stat| stat.virtual_bytes)),
-            (RESIDENT, stat.map(|stat| stat.resident_pages * self.page_size)),
-            (START, started),
+            (OPEN_FILES, open_files),
+            (MAX_FILES, max_files),
+            (VIRTUAL_MEMORY, stat.map(|stat| stat.virtual_bytes)),
+            (RESIDENT_MEMORY, stat.map(|stat| stat.resident_pages * self.page_size)),
+            (START_TIME, start_time),
             (THREADS, stat.map(|stat| stat.threads)),
         ];
         values.into_iter().filter_map(|(family, value)| Some((family, as_float(value?)))).collect()
@@ -112,8 +112,8 @@ impl Stat {
     /// Parses the text. The second field is the program name in parentheses, which may contain any
     /// character.
     fn read(stat: &str) -> Option<Self> {
-        let (_, after) = stat.rsplit_once(')')?;
-        let fields: Vec<&str> = after.split_whitespace().collect();
+        let (_, after_name) = stat.rsplit_once(')')?;
+        let fields: Vec<&str> = after_name.split_whitespace().collect();
         // Fields are numbered as in the man page, where the first field after the name is field 3.
         let field = |number: usize| fields.get(number.checked_sub(3)?)?.parse::<u64>().ok();
         Some(Self {
@@ -190,10 +190,10 @@ mod tests {
         let now = Stat::read(&fs::read_to_string("/proc/self/stat").unwrap()).unwrap();
         // The test itself uses a few ticks at most between the two readings.
         assert!((as_float(now.cpu_ticks) / as_float(process.ticks_per_second) - value(CPU.0)).abs() < 0.5);
-        assert!(value(RESIDENT.0) > 1e6 && value(RESIDENT.0) < value(VIRTUAL.0));
+        assert!(value(RESIDENT_MEMORY.0) > 1e6 && value(RESIDENT_MEMORY.0) < value(VIRTUAL_MEMORY.0));
         assert!(value(THREADS.0) >= 1.0 && value(OPEN_FILES.0) >= 3.0);
         let age = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_secs_f64()
-            - value(START.0);
+            - value(START_TIME.0);
         assert!((-1.0..86_400.0).contains(&age), "started {age} s ago");
     }
 }

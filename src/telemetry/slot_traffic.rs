@@ -45,64 +45,64 @@ impl SlotTraffic {
     }
 
     /// Returns the migration activity since the previous observation.
-    pub fn record_snapshot(&mut self, s: &Snapshot) -> MigrationActivity {
-        let mut moved = MigrationActivity::default();
-        self.slots(s, &mut moved);
-        self.jobs(s, &mut moved);
-        moved
+    pub fn record_snapshot(&mut self, snapshot: &Snapshot) -> MigrationActivity {
+        let mut activity = MigrationActivity::default();
+        self.slots(snapshot, &mut activity);
+        self.count_finished_jobs(snapshot, &mut activity);
+        activity
     }
 
-    fn slots(&mut self, s: &Snapshot, moved: &mut MigrationActivity) {
-        let mut now: BTreeMap<Shard, (Slots, u64)> = BTreeMap::new();
-        for pod in s.kubernetes.pods.values() {
+    fn slots(&mut self, snapshot: &Snapshot, activity: &mut MigrationActivity) {
+        let mut current_owners: BTreeMap<Shard, (Slots, u64)> = BTreeMap::new();
+        for pod in snapshot.kubernetes.pods.values() {
             let Some(node) =
-                s.valkey.nodes.get(&pod.uid).and_then(Observed::reported).filter(|n| !n.slots().is_empty())
+                snapshot.valkey.nodes.get(&pod.uid).and_then(Observed::reported).filter(|n| !n.slots().is_empty())
             else {
                 continue;
             };
-            let average = node.memory.map_or(0, |m| m.data / u64::from(node.slots().len()).max(1));
-            let (slots, bytes) = now.entry(pod.shard).or_default();
-            (*slots, *bytes) = (slots.or(node.slots()), average);
+            let average_bytes = node.memory.map_or(0, |m| m.data / u64::from(node.slots().len()).max(1));
+            let (slots, bytes) = current_owners.entry(pod.shard).or_default();
+            (*slots, *bytes) = (slots.or(node.slots()), average_bytes);
         }
-        for (shard, (slots, _)) in &now {
-            for (other, (previous_slots, average)) in
+        for (shard, (slots, _)) in &current_owners {
+            for (other, (previous_slots, average_bytes)) in
                 self.owners.iter_mut().filter(|(other, _)| *other != shard)
             {
                 // Do not count slots that the old owner still claims.
-                let retained = now.get(other).map_or_else(Slots::none, |(retained, _)| retained.clone());
+                let retained = current_owners.get(other).map_or_else(Slots::none, |(retained, _)| retained.clone());
                 let migrated = previous_slots.and(slots).minus(&retained);
-                moved.slots += u64::from(migrated.len());
-                moved.bytes += u64::from(migrated.len()) * *average;
+                activity.slots += u64::from(migrated.len());
+                activity.bytes += u64::from(migrated.len()) * *average_bytes;
                 *previous_slots = previous_slots.minus(&migrated);
             }
         }
         // Keep an unresponsive shard's last known slots.
-        self.owners.extend(now);
+        self.owners.extend(current_owners);
         self.owners.retain(|_, (slots, _)| !slots.is_empty());
     }
 
-    fn jobs(&mut self, s: &Snapshot, moved: &mut MigrationActivity) {
+    fn count_finished_jobs(&mut self, snapshot: &Snapshot, activity: &mut MigrationActivity) {
         let mut ended: BTreeMap<MigrationKey, MigrationState> = BTreeMap::new();
-        for node in s.valkey.nodes.values().filter_map(Observed::reported) {
+        for node in snapshot.valkey.nodes.values().filter_map(Observed::reported) {
             for job in node.slot_migrations.iter().filter(|j| !j.incoming) {
                 let Some(other) = job.other.clone() else { continue };
                 let key = (node.id.clone(), other, job.slots.clone());
                 match job.state {
-                    MigrationState::Running => drop(self.running.entry(key).or_insert(s.now)),
+                    MigrationState::Running => drop(self.running.entry(key).or_insert(snapshot.now)),
                     // Jobs are listed newest first, so the first entry wins.
                     state => drop(ended.entry(key).or_insert(state)),
                 }
             }
         }
         let responsive: Vec<&NodeId> =
-            s.valkey.nodes.values().filter_map(Observed::reported).map(|n| &n.id).collect();
+            snapshot.valkey.nodes.values().filter_map(Observed::reported).map(|n| &n.id).collect();
         self.running.retain(|key, since| match ended.get(key) {
             Some(MigrationState::Done) => {
-                moved.jobs_ms.push(s.now.since(*since));
+                activity.jobs_ms.push(snapshot.now.since(*since));
                 false
             }
             Some(MigrationState::Failed) => {
-                moved.failed += 1;
+                activity.failed += 1;
                 false
             }
             Some(MigrationState::Running) => true,

@@ -36,8 +36,8 @@ impl Clock {
             Some(last) => {
                 let elapsed_ms = at.saturating_duration_since(last.at).as_millis();
                 let elapsed_ms = i64::try_from(elapsed_ms).unwrap_or(i64::MAX / 2);
-                let gap = system_time.0.saturating_sub(last.now.0);
-                last.now.plus_ms(gap.clamp(elapsed_ms / 2, elapsed_ms + elapsed_ms / 2))
+                let gap_ms = system_time.0.saturating_sub(last.now.0);
+                last.now.plus_ms(gap_ms.clamp(elapsed_ms / 2, elapsed_ms + elapsed_ms / 2))
             }
         };
         // Keep the last reading if the time has not advanced. Otherwise many readings within a
@@ -57,12 +57,12 @@ mod tests {
 
     const START: i64 = 1_767_323_045_000;
 
-    /// Reads the clock every `step` ms while the system clock is off by `skew_ms(elapsed_ms)` ms.
+    /// Reads the clock every `step_ms` ms while the system clock is off by `skew_ms(elapsed_ms)` ms.
     /// Returns the times relative to the start.
-    fn read_clock(step: u64, count: u64, skew_ms: impl Fn(u64) -> i64) -> Vec<i64> {
+    fn read_clock(step_ms: u64, count: u64, skew_ms: impl Fn(u64) -> i64) -> Vec<i64> {
         let (clock, start_time) = (Clock::default(), Instant::now());
         let read = |i: u64| {
-            let elapsed_ms = i * step;
+            let elapsed_ms = i * step_ms;
             let system_time = START + i64::try_from(elapsed_ms).unwrap() + skew_ms(elapsed_ms);
             clock.read(start_time + Duration::from_millis(elapsed_ms), Moment(system_time)).0 - START
         };

@@ -76,28 +76,28 @@ impl<K: Resource<DynamicType = ()> + Clone + Debug + Send + Sync + 'static> Cach
 
     /// Consumes the watches forever and reports each change. Expects one watch per scope, in the same
     /// order.
-    pub async fn follow(mut self, watches: Vec<Watch<K>>, mut report: impl FnMut(ObjectChange<K>)) {
-        let tagged = watches
+    pub async fn follow(mut self, watches: Vec<Watch<K>>, mut on_change: impl FnMut(ObjectChange<K>)) {
+        let indexed_watches = watches
             .into_iter()
             .enumerate()
-            .map(|(at, (_, watch))| watch.map(move |event| (at, event)).boxed());
-        let mut events: SelectAll<_> = tagged.collect();
+            .map(|(scope_index, (_, watch))| watch.map(move |event| (scope_index, event)).boxed());
+        let mut events: SelectAll<_> = indexed_watches.collect();
         let mut last_error = String::new();
-        while let Some((at, event)) = events.next().await {
+        while let Some((scope_index, event)) = events.next().await {
             match event {
                 Ok(event) => {
                     last_error.clear();
-                    self.take(at, event).into_iter().for_each(&mut report);
+                    self.take(scope_index, event).into_iter().for_each(&mut on_change);
                 }
                 Err(error) => {
-                    let (text, kind) = (error.to_string(), K::kind(&()));
+                    let (message, kind) = (error.to_string(), K::kind(&()));
                     // An unreachable API server causes an error every few seconds. Only warn once until
                     // the next event arrives.
-                    if last_error == text {
-                        tracing::debug!(%kind, error = text, "watch failed again");
+                    if last_error == message {
+                        tracing::debug!(%kind, error = message, "watch failed again");
                     } else {
-                        tracing::warn!(%kind, error = text, "watch failed, retrying; cached data may be stale");
-                        last_error = text;
+                        tracing::warn!(%kind, error = message, "watch failed, retrying; cached data may be stale");
+                        last_error = message;
                     }
                 }
             }
@@ -105,8 +105,8 @@ impl<K: Resource<DynamicType = ()> + Clone + Debug + Send + Sync + 'static> Cach
     }
 
     /// Applies an event from the scope with this index.
-    fn take(&mut self, at: usize, event: Event<K>) -> Vec<ObjectChange<K>> {
-        let Some(scope) = self.scopes.get_mut(at) else { return Vec::new() };
+    fn take(&mut self, scope_index: usize, event: Event<K>) -> Vec<ObjectChange<K>> {
+        let Some(scope) = self.scopes.get_mut(scope_index) else { return Vec::new() };
         match event {
             Event::Init => scope.listing.clear(),
             Event::InitApply(object) => {
@@ -172,8 +172,8 @@ impl<K: Resource<DynamicType = ()> + Clone + Debug + Send + Sync + 'static> Cach
     }
 
     fn upsert_object(&mut self, object: K) -> Vec<ObjectChange<K>> {
-        let at = ObjectRef::from_obj(&object);
-        let mut old = self.reader.get(&at);
+        let object_ref = ObjectRef::from_obj(&object);
+        let mut old = self.reader.get(&object_ref);
         if old.as_ref().is_some_and(|old| {
             old.uid() == object.uid() && old.resource_version() == object.resource_version()
         }) {
@@ -181,19 +181,19 @@ impl<K: Resource<DynamicType = ()> + Clone + Debug + Send + Sync + 'static> Cach
         }
         let mut changes = Vec::new();
         // The object was recreated under the same name, and the watch missed the deletion.
-        if let Some(before) = old.take_if(|old| old.uid() != object.uid()) {
-            changes.push(ObjectChange::Gone(before));
+        if let Some(replaced) = old.take_if(|old| old.uid() != object.uid()) {
+            changes.push(ObjectChange::Gone(replaced));
         }
         self.writer.apply_watcher_event(&Event::Apply(object));
-        changes.extend(self.reader.get(&at).map(|new| ObjectChange::Set { old, new }));
+        changes.extend(self.reader.get(&object_ref).map(|new| ObjectChange::Set { old, new }));
         changes
     }
 
     fn remove_object(&mut self, object: K) -> Vec<ObjectChange<K>> {
-        let known = self.reader.get(&ObjectRef::from_obj(&object)).is_some();
+        let was_cached = self.reader.get(&ObjectRef::from_obj(&object)).is_some();
         let last = Arc::new(object.clone());
         self.writer.apply_watcher_event(&Event::Delete(object));
-        if known { vec![ObjectChange::Gone(last)] } else { Vec::new() }
+        if was_cached { vec![ObjectChange::Gone(last)] } else { Vec::new() }
     }
 }
 
@@ -221,7 +221,7 @@ mod tests {
         }
     }
 
-    fn text(changes: Vec<ObjectChange<ConfigMap>>) -> Vec<String> {
+    fn describe_changes(changes: Vec<ObjectChange<ConfigMap>>) -> Vec<String> {
         let uid = |o: &ConfigMap| format!("{}:{}", o.name_any(), o.uid().unwrap());
         let describe = |change| match change {
             ObjectChange::Set { old: None, new } => format!("new {}", uid(&new)),
@@ -240,12 +240,12 @@ mod tests {
         lines
     }
 
-    fn list(cache: &mut Cache<ConfigMap>, at: usize, objects: &[ConfigMap]) -> Vec<String> {
-        cache.take(at, Event::Init);
+    fn list(cache: &mut Cache<ConfigMap>, scope_index: usize, objects: &[ConfigMap]) -> Vec<String> {
+        cache.take(scope_index, Event::Init);
         for object in objects {
-            cache.take(at, Event::InitApply(object.clone()));
+            cache.take(scope_index, Event::InitApply(object.clone()));
         }
-        text(cache.take(at, Event::InitDone))
+        describe_changes(cache.take(scope_index, Event::InitDone))
     }
 
     #[test]
@@ -281,12 +281,12 @@ mod tests {
     fn ignores_duplicate_events() {
         let mut cache = Cache::new([None]);
         list(&mut cache, 0, &[object("n", "a", "1", 1)]);
-        assert_eq!(text(cache.take(0, Event::Apply(object("n", "a", "1", 2)))), ["a:1 1->2"]);
+        assert_eq!(describe_changes(cache.take(0, Event::Apply(object("n", "a", "1", 2)))), ["a:1 1->2"]);
         assert!(
             cache.take(0, Event::Apply(object("n", "a", "1", 2))).is_empty(),
             "a duplicate update should be ignored"
         );
-        assert_eq!(text(cache.take(0, Event::Delete(object("n", "a", "1", 3)))), ["gone a:1"]);
+        assert_eq!(describe_changes(cache.take(0, Event::Delete(object("n", "a", "1", 3)))), ["gone a:1"]);
         assert!(
             cache.take(0, Event::Delete(object("n", "a", "1", 3))).is_empty(),
             "a duplicate deletion should be ignored"
@@ -298,9 +298,9 @@ mod tests {
         let mut cache = Cache::<ConfigMap>::new([Some("n".into()), Some("m".into())]);
         let reader = cache.reader();
         list(&mut cache, 1, &[]);
-        let soon = std::time::Duration::from_millis(10);
-        assert!(tokio::time::timeout(soon, reader.wait_until_ready()).await.is_err());
+        let short_wait = std::time::Duration::from_millis(10);
+        assert!(tokio::time::timeout(short_wait, reader.wait_until_ready()).await.is_err());
         list(&mut cache, 0, &[]);
-        assert!(tokio::time::timeout(soon, reader.wait_until_ready()).await.is_ok());
+        assert!(tokio::time::timeout(short_wait, reader.wait_until_ready()).await.is_ok());
     }
 }

@@ -115,13 +115,13 @@ pub fn start_watches(
         Namespaces::All => vec![None],
         Namespaces::Only(names) => names.iter().cloned().map(Some).collect(),
     };
-    let managed = watcher_config().labels(&labels::managed_selector());
+    let managed_config = watcher_config().labels(&labels::managed_selector());
     let clusters = Cache::new(scopes.clone());
     let pods = Cache::new(scopes.clone());
     let workers = Cache::<Node>::new([None]);
     let services = Cache::<Service>::new(scopes.clone());
     let slices = Cache::<EndpointSlice>::new(scopes.clone());
-    let own_slices = watcher_config().labels(&name_slices::managed_selector());
+    let slices_config = watcher_config().labels(&name_slices::managed_selector());
     let config_maps = Cache::<ConfigMap>::new(scopes.clone());
     let budgets = Cache::<PodDisruptionBudget>::new(scopes.clone());
     let policies = Cache::<NetworkPolicy>::new(scopes.clone());
@@ -144,38 +144,38 @@ pub fn start_watches(
         synced: CancellationToken::new(),
     };
     let triggers = ReconcileTriggers::default();
-    let (s, w) = (stores.clone(), triggers.clone());
-    let source = Source { client: client.clone(), metrics: metrics.clone() };
-    let drive = async move {
-        let nodes = vec![source.watch(None, Api::all(source.client.clone()), watcher_config(), strip_worker)];
+    let (task_stores, task_triggers) = (stores.clone(), triggers.clone());
+    let source = WatchFactory { client: client.clone(), metrics: metrics.clone() };
+    let watch_task = async move {
+        let worker_watches = vec![source.watch(None, Api::all(source.client.clone()), watcher_config(), strip_worker)];
         let namespace_watch = is_cluster_wide
             .then(|| source.watch(None, Api::all(source.client.clone()), watcher_config(), strip_nothing));
         tokio::join!(
-            s.wait(),
-            clusters.follow(source.watches(&scopes, &watcher_config(), strip_nothing), |c| w
-                .on_cluster(&c, &s.secrets)),
-            pods.follow(source.watches(&scopes, &managed, strip_nothing), |c| {
-                s.worker_pods.update(&c);
-                w.on_pod(&c, &s.clusters, &s.secrets);
+            task_stores.wait(),
+            clusters.follow(source.watches(&scopes, &watcher_config(), strip_nothing), |change| task_triggers
+                .on_cluster(&change, &task_stores.secrets)),
+            pods.follow(source.watches(&scopes, &managed_config, strip_nothing), |change| {
+                task_stores.worker_pods.update(&change);
+                task_triggers.on_pod(&change, &task_stores.clusters, &task_stores.secrets);
             }),
-            workers.follow(nodes, |c| w.on_worker(&c, &s.clusters, &s.pods, &s.worker_pods)),
-            services.follow(source.watches(&scopes, &managed, strip_nothing), |c| {
-                s.cluster_services.update(&c);
-                w.on_owned(&c);
+            workers.follow(worker_watches, |change| task_triggers.on_worker(&change, &task_stores.clusters, &task_stores.pods, &task_stores.worker_pods)),
+            services.follow(source.watches(&scopes, &managed_config, strip_nothing), |change| {
+                task_stores.cluster_services.update(&change);
+                task_triggers.on_owned(&change);
             }),
-            slices.follow(source.watches(&scopes, &own_slices, strip_nothing), |c| {
-                s.endpoint_slices.update(&c);
-                w.on_owned(&c);
+            slices.follow(source.watches(&scopes, &slices_config, strip_nothing), |change| {
+                task_stores.endpoint_slices.update(&change);
+                task_triggers.on_owned(&change);
             }),
-            config_maps.follow(source.watches(&scopes, &managed, strip_nothing), |c| w.on_owned(&c)),
-            budgets.follow(source.watches(&scopes, &managed, strip_nothing), |c| w.on_owned(&c)),
-            policies.follow(source.watches(&scopes, &managed, strip_nothing), |c| w.on_owned(&c)),
-            secrets.follow(source.watches(&scopes, &watcher_config(), strip_secret), |c| w
-                .on_secret(&c, &s.clusters)),
-            namespaces.follow(namespace_watch.into_iter().collect(), |c| w.on_namespace(&c, &s.clusters)),
+            config_maps.follow(source.watches(&scopes, &managed_config, strip_nothing), |change| task_triggers.on_owned(&change)),
+            budgets.follow(source.watches(&scopes, &managed_config, strip_nothing), |change| task_triggers.on_owned(&change)),
+            policies.follow(source.watches(&scopes, &managed_config, strip_nothing), |change| task_triggers.on_owned(&change)),
+            secrets.follow(source.watches(&scopes, &watcher_config(), strip_secret), |change| task_triggers
+                .on_secret(&change, &task_stores.clusters)),
+            namespaces.follow(namespace_watch.into_iter().collect(), |change| task_triggers.on_namespace(&change, &task_stores.clusters)),
         );
     };
-    (stores, triggers, Box::pin(drive))
+    (stores, triggers, Box::pin(watch_task))
 }
 
 fn watcher_config() -> watcher::Config {
@@ -184,12 +184,12 @@ fn watcher_config() -> watcher::Config {
 }
 
 /// Source of the watched objects.
-struct Source {
+struct WatchFactory {
     client: Client,
     metrics: Metrics,
 }
 
-impl Source {
+impl WatchFactory {
     fn watches<K>(&self, scopes: &[Scope], config: &watcher::Config, strip: fn(&mut K)) -> Vec<Watch<K>>
     where
         K: Watched + Resource<Scope = NamespaceResourceScope>,
@@ -279,7 +279,7 @@ impl Iterator for CappedBackoff {
     type Item = Duration;
 
     fn next(&mut self) -> Option<Duration> {
-        self.0.next().map(|pause| pause.min(MAX_BACKOFF))
+        self.0.next().map(|delay| delay.min(MAX_BACKOFF))
     }
 }
 

@@ -24,8 +24,8 @@ pub struct Item<K> {
 }
 
 impl<'de, K: DeserializeOwned + Salvage> Deserialize<'de> for Item<K> {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let mut value = Value::deserialize(from)?;
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let mut value = Value::deserialize(deserializer)?;
         // The managed fields are half of an object's size and are not used.
         if let Some(metadata) = value.get_mut("metadata").and_then(Value::as_object_mut) {
             metadata.remove("managedFields");
@@ -148,16 +148,16 @@ mod tests {
             // Go's maximum timestamp, which jiff cannot represent.
             "managedFields": [{"time": "9999-12-31T23:59:59Z"}], "creationTimestamp": "9999-12-31T23:59:59Z"
         });
-        let (pod, why) = read::<Pod>(json!({"metadata": metadata, "spec": {"containers": "none"}}));
+        let (pod, parse_error) = read::<Pod>(json!({"metadata": metadata, "spec": {"containers": "none"}}));
         assert!(
-            why.starts_with("metadata.creationTimestamp: ") || why.starts_with("spec.containers: "),
-            "{why}"
+            parse_error.starts_with("metadata.creationTimestamp: ") || parse_error.starts_with("spec.containers: "),
+            "{parse_error}"
         );
         assert_eq!((pod.name_any(), pod.uid(), pod.spec), ("a".into(), Some("u".into()), None));
         assert_eq!(pod.metadata.labels.unwrap()["k"], "v");
         let taint = json!({"key": "k", "effect": "NoSchedule", "timeAdded": "9999-12-31T23:59:59Z"});
-        let (node, why) = read::<Node>(json!({"metadata": {"name": "w"}, "spec": {"taints": [taint]}}));
-        assert!(why.starts_with("spec.taints[0].timeAdded: "), "{why}");
+        let (node, parse_error) = read::<Node>(json!({"metadata": {"name": "w"}, "spec": {"taints": [taint]}}));
+        assert!(parse_error.starts_with("spec.taints[0].timeAdded: "), "{parse_error}");
         assert_eq!((node.name_any(), node.spec), ("w".to_owned(), None));
     }
 
@@ -165,15 +165,15 @@ mod tests {
     fn parses_spec_and_status_independently() {
         let object =
             |spec: Value, status: Value| json!({"metadata": {"name": "c"}, "spec": spec, "status": status});
-        let (cluster, why) =
+        let (cluster, parse_error) =
             read::<ValkeyCluster>(object(json!({"shards": 3}), json!({"formed": "long ago"})));
         assert_eq!((cluster.spec.shards, cluster.spec.unreadable, cluster.status), (3, None, None));
-        assert!(why.starts_with("status.formed: "), "{why}");
+        assert!(parse_error.starts_with("status.formed: "), "{parse_error}");
         let invalid_spec = json!({"shards": 3, "networking": {"allowedClients": [{"podSelector": {"matchLabels": {"a": true}}}]}});
-        let (cluster, why) = read::<ValkeyCluster>(object(invalid_spec, json!({"formed": true})));
+        let (cluster, parse_error) = read::<ValkeyCluster>(object(invalid_spec, json!({"formed": true})));
         let field = "spec.networking.allowedClients[0].podSelector.matchLabels.a: invalid type: boolean";
-        assert!(why.starts_with(field), "{why}");
-        assert_eq!(cluster.spec.unreadable.as_ref(), Some(&why));
+        assert!(parse_error.starts_with(field), "{parse_error}");
+        assert_eq!(cluster.spec.unreadable.as_ref(), Some(&parse_error));
         assert!(cluster.status.as_ref().unwrap().formed, "the status should be preserved");
         assert!(serde_json::to_value(&cluster).is_err(), "an unreadable spec should not serialize");
     }

@@ -46,8 +46,8 @@ pub(super) fn affected_clusters(
     };
     let mut affected = [by_worker.group(&worker.metadata.name), by_worker.group(&None)].concat();
     if may_be_newly_schedulable {
-        let (all, mut occupied) = (pods.state(), BTreeSet::new());
-        for pod in &all {
+        let (all_pods, mut occupied) = (pods.state(), BTreeSet::new());
+        for pod in &all_pods {
             let worker_name = pod.spec.as_ref().and_then(|spec| spec.node_name.as_ref());
             if !occupied.insert((pod.labels().get(labels::CLUSTER_UID), worker_name)) {
                 affected.push(Arc::clone(pod));
@@ -60,11 +60,11 @@ pub(super) fn affected_clusters(
 /// Whether the change is relevant to this cluster. Most label changes are not.
 pub(super) fn matters_to(change: &ObjectChange<Node>, cluster: &ValkeyCluster) -> bool {
     let ObjectChange::Set { old: Some(old), new } = change else { return true };
-    let differs = |desired: Desired| {
+    let differs_for_planner = |desired: Desired| {
         let planner_view = |node: &Node| (runs_linux(node), worker_from_node(node, &desired.template));
         planner_view(old) != planner_view(new)
     };
-    !same_state(old, new) || api::desired(cluster).ok().is_none_or(differs)
+    !same_state(old, new) || api::desired(cluster).ok().is_none_or(differs_for_planner)
 }
 
 fn same_worker(old: &Node, new: &Node) -> bool {

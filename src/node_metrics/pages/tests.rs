@@ -9,14 +9,14 @@ use crate::plan::analysis::load::load_facts;
 use crate::plan::cluster_view;
 use crate::valkey::{Connector, FredConnector};
 
-struct Clusters {
+struct FakeInventory {
     all: BTreeMap<Name, Option<Cluster>>,
     loads: BTreeMap<Name, Arc<LoadFacts>>,
     ready: bool,
     is_leader: bool,
 }
 
-impl Inventory for Clusters {
+impl Inventory for FakeInventory {
     fn is_ready(&self) -> bool {
         self.ready
     }
@@ -44,13 +44,13 @@ impl Inventory for Clusters {
 
 /// Returns endpoints for two clusters: `shop/cache`, whose only node is down, and `shop/new`, whose
 /// credentials are not known yet.
-fn pages(is_leader: bool, detail: Option<Detail>) -> NodePages<Clusters> {
+fn pages(is_leader: bool, detail: Option<Detail>) -> NodePages<FakeInventory> {
     let name = |name: &str| ("shop".to_owned(), name.to_owned());
     let all = BTreeMap::from([(name("cache"), Some(cluster(&[None]))), (name("new"), None)]);
-    NodePages::new(Clusters { all, loads: BTreeMap::new(), ready: true, is_leader }, detail)
+    NodePages::new(FakeInventory { all, loads: BTreeMap::new(), ready: true, is_leader }, detail)
 }
 
-async fn get(pages: &NodePages<Clusters>, path: &str) -> (u16, String) {
+async fn get(pages: &NodePages<FakeInventory>, path: &str) -> (u16, String) {
     let page = pages.page(path, "operator:8080").await;
     page.map_or((0, String::new()), |page| {
         (page.status.as_u16(), String::from_utf8(page.body.to_vec()).unwrap())
@@ -97,23 +97,23 @@ async fn unknown_cluster_suggests_similar_names() {
 async fn per_cluster_targets_use_host_header() {
     let pages = pages(false, Some(Detail::Basic));
     let (status, text) = get(&pages, "/metrics/targets").await;
-    let all: serde_json::Value = serde_json::from_str(&text).unwrap();
+    let targets: serde_json::Value = serde_json::from_str(&text).unwrap();
     let labels =
         json!({ "__metrics_path__": "/metrics/nodes/shop/cache", "namespace": "shop", "cluster": "cache" });
-    assert_eq!((status, &all[0]), (200, &json!({ "targets": ["operator:8080"], "labels": labels })));
-    assert_eq!(all.as_array().unwrap().len(), 2);
+    assert_eq!((status, &targets[0]), (200, &json!({ "targets": ["operator:8080"], "labels": labels })));
+    assert_eq!(targets.as_array().unwrap().len(), 2);
     assert_eq!(pages.page("/metrics/targets", "").await.unwrap().status, 400);
 }
 
 #[tokio::test]
 async fn fails_when_disabled_or_not_ready() {
-    let off = pages(true, None);
-    let (status, text) = get(&off, "/metrics/nodes").await;
+    let disabled = pages(true, None);
+    let (status, text) = get(&disabled, "/metrics/nodes").await;
     assert!(status == 404 && text.contains("--node-metrics=basic"), "{status} {text}");
-    let mut early = pages(true, Some(Detail::Basic));
-    early.inventory.ready = false;
+    let mut not_ready = pages(true, Some(Detail::Basic));
+    not_ready.inventory.ready = false;
     // An empty target list would stop all scrapes.
-    assert_eq!(get(&early, "/metrics/targets").await.0, 503);
+    assert_eq!(get(&not_ready, "/metrics/targets").await.0, 503);
 }
 
 #[tokio::test]

@@ -55,20 +55,20 @@ async fn reports_unresponsive_nodes_down_without_blocking() {
     let hung_server =
         MockServer::start(|argv| (argv.len() > 2 && argv[0] == "INFO").then(|| SILENCE.to_owned())).await;
     let closed_addr = MockServer::start(|_| None).await.addr;
-    let all =
+    let scraped_cluster =
         cluster(&[Some(primary.addr), Some(replica.addr), Some(hung_server.addr), Some(closed_addr), None]);
     for _ in 0..2 {
         let began = Instant::now();
-        let text = scrape_nodes(std::slice::from_ref(&all), &FredConnector, Detail::Basic).await;
+        let text = scrape_nodes(std::slice::from_ref(&scraped_cluster), &FredConnector, Detail::Basic).await;
         assert!(began.elapsed() < Duration::from_millis(2500), "{:?}", began.elapsed());
         assert_eq!((count_up_series(&text, " 1"), count_up_series(&text, " 0")), (2, 3), "{text}");
-        let role = |role: &str| text.matches(&format!("redis_up{{{}", identity(role))).count();
+        let role = |role: &str| text.matches(&format!("redis_up{{{}", series_labels(role))).count();
         assert_eq!((role("master"), role("slave")), (1, 0), "{text}");
         assert!(text.contains(r#"pod="valkey-cache-0-1",role="slave""#), "{text}");
     }
 }
 
-fn identity(role: &str) -> String {
+fn series_labels(role: &str) -> String {
     let standard_labels = r#"namespace="shop",cluster="cache",shard="0",pod="valkey-cache-0-0""#;
     let prefixed_labels = r#"valkey_namespace="shop",valkey_cluster="cache",valkey_pod="valkey-cache-0-0""#;
     format!(r#"{standard_labels},{prefixed_labels},role="{role}""#)
@@ -97,20 +97,20 @@ async fn scrapes_many_nodes() {
         let server = if index.is_multiple_of(3) { &primary } else { &replica };
         Some(SocketAddr::from((ip, server.addr.port())))
     };
-    let all = cluster(&(0..count).map(address).collect::<Vec<_>>());
+    let scraped_cluster = cluster(&(0..count).map(address).collect::<Vec<_>>());
     for detail in [Detail::Basic, Detail::All] {
         let mut nodes_up = 0;
         // The first scrapes open the connections.
         for round in 0..8 {
-            let (began, used) = (Instant::now(), cpu_seconds());
-            let text = scrape_nodes(std::slice::from_ref(&all), &FredConnector, detail).await;
+            let (began, cpu_before) = (Instant::now(), cpu_seconds());
+            let text = scrape_nodes(std::slice::from_ref(&scraped_cluster), &FredConnector, detail).await;
             nodes_up = count_up_series(&text, " 1");
             println!(
                 "{detail:?} {round}: {nodes_up} of {count} nodes, {} series, {:.2} MB, {:.2} s, {:.2} s of CPU time",
                 text.lines().filter(|line| !line.starts_with('#')).count(),
                 text.len() as f64 / 1e6,
                 began.elapsed().as_secs_f64(),
-                cpu_seconds() - used,
+                cpu_seconds() - cpu_before,
             );
             assert!(began.elapsed() < Duration::from_secs(5), "{:?}", began.elapsed());
             assert!(nodes_up < count || text.len() / count < 100_000, "{} bytes", text.len());

@@ -7,8 +7,8 @@ use super::*;
 /// Returns the page without the labels that repeat the namespace and the name.
 fn page(metrics: &Metrics) -> String {
     let text = metrics.encode().unwrap();
-    let repeated = |name: &str| format!(r#",valkey_cluster="{name}",valkey_namespace="ns""#);
-    text.replace(&repeated("a"), "").replace(&repeated("b"), "")
+    let prefixed_labels = |name: &str| format!(r#",valkey_cluster="{name}",valkey_namespace="ns""#);
+    text.replace(&prefixed_labels("a"), "").replace(&prefixed_labels("b"), "")
 }
 
 /// Returns the series of the cluster `a`.
