@@ -175,7 +175,7 @@ fn may_end_quickly(stage: Stage) -> bool {
     matches!(stage, Stage::JoiningNodes | Stage::Syncing)
 }
 
-/// Whether the block may clear without a spec change, which would trigger a pass anyway.
+/// Whether the blocking condition may clear without a spec change, which would trigger a pass anyway.
 fn may_clear_by_itself(blocked: &Blocked) -> bool {
     !matches!(blocked.code, BlockReason::Paused | BlockReason::SettingRefused)
 }

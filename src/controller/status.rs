@@ -33,7 +33,7 @@ const MAX_WRITE_ATTEMPTS: usize = 3;
 /// Part of the API server's error for a field that the installed CRD lacks.
 const UNDECLARED_FIELD_ERROR: &str = "field not declared in schema";
 
-/// Delay before retrying the full status after a [`UNDECLARED_FIELD_ERROR`] error, in milliseconds. The CRD may
+/// Delay before retrying the full status after an [`UNDECLARED_FIELD_ERROR`], in milliseconds. The CRD may
 /// have been updated by then.
 const FULL_STATUS_RETRY_MS: i64 = 600_000;
 

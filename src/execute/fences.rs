@@ -1,4 +1,4 @@
-//! Forwards a plan's fence orders to the tasks that renew the fences. A fence protects against split
+//! Forwards a plan's fence instructions to the tasks that renew the fences. A fence protects against split
 //! brain: it trips unless the operator keeps renewing it, and the primary then rejects writes unless it
 //! can reach its replicas.
 

@@ -119,6 +119,7 @@ async fn write_event(api: &Api<Event>, event: &Event) -> kube::Result<Event> {
 #[derive(Default)]
 struct RecentEvents {
     events: BTreeMap<(String, String), Vec<Event>>,
+    /// The name suffix of the newest event, in Unix nanoseconds.
     last: i128,
 }
 

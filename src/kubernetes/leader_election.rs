@@ -151,7 +151,7 @@ pub enum ElectionOutcome {
 /// recreated.
 pub const UNAUTHORIZED_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Result of one attempt.
+/// Result of one attempt to acquire or renew the Lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Attempt {
     Held,
@@ -341,7 +341,7 @@ impl Election {
                 spec.holder_identity = Some(String::new());
                 spec.renew_time = Some(MicroTime(jiff::Timestamp::now()));
             }
-            // Another process already has it.
+            // Another process already holds the Lease.
             Some(_) | None => return Ok(()),
         }
         self.api.replace(&self.settings.name, &PostParams::default(), &lease).await.map(drop)

@@ -29,7 +29,7 @@ pub struct Node {
     pub member: NodeLabels,
     /// The node's client address, or `None` if its Pod is not running.
     pub address: Option<SocketAddr>,
-    /// Whether the operator has an open connection to it.
+    /// Whether the operator has an open connection to the node.
     pub connected: bool,
 }
 

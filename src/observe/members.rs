@@ -50,7 +50,7 @@ pub(super) fn cached_pods(ctx: &Ctx, key: &ClusterKey) -> CachedPods {
     CachedPods { other_names: names.filter(|name| !pods.contains_key(name)).collect(), pods, unreadable }
 }
 
-/// Returns the Pods together with the transfers, the Services and the workers that can run members.
+/// Builds the snapshot's Kubernetes state: the Pods, the transfers, the Services and the workers that can run members.
 pub(super) fn kubernetes_state(
     ctx: &Ctx,
     desired: &Desired,

@@ -85,7 +85,7 @@ pub async fn observe(
     Ok(snapshot)
 }
 
-/// The first part of an observation.
+/// A partial snapshot, taken after observing the Pods and their nodes.
 struct ObservedMembers {
     snapshot: Snapshot,
     /// Whether a failover is urgent. If so, live API reads are deferred to a later pass.

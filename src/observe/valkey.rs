@@ -62,7 +62,7 @@ impl Default for ProbeLimits {
     }
 }
 
-/// Node to observe.
+/// A node to observe.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Probe {
     /// The UID of the node's Pod.

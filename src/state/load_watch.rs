@@ -49,7 +49,7 @@ impl LoadWatch {
         Self { since, config, latest, task: tokio::spawn(measure(config_updates, results, connector)) }
     }
 
-    /// Whether this watch uses the metric and window that `settings` specifies.
+    /// Whether this sampler uses the metric and window that `settings` specifies.
     pub fn matches_settings(&self, settings: &BalanceSettings) -> bool {
         let current = self.config.borrow().settings;
         (current.by, current.window_ms) == (settings.by, settings.window_ms)

@@ -310,8 +310,9 @@ pub(crate) type LibraryCounters = (u64, u64);
 #[derive(Debug, Default)]
 pub struct LibraryWatch {
     pub(crate) read_at: Option<Moment>,
-    /// Time of the last change.
+    /// When any node's libraries last changed.
     pub(crate) since: Moment,
+    /// Each slot owner's command counters and libraries, as last read.
     pub(crate) read: BTreeMap<NodeId, (LibraryCounters, NodeLibraries)>,
     /// Whether the libraries have a repairable mismatch, which shortens the requeue delay.
     pub is_repairable: bool,

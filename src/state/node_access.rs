@@ -54,6 +54,7 @@ pub struct CertificateState {
     built_from: Option<(Option<PublishedCertificates>, Option<CertificateSet>)>,
 }
 
+/// The certificate Secret that the spec references, as last read.
 #[derive(Debug)]
 pub(crate) struct Source {
     pub(crate) at: Moment,
@@ -92,6 +93,7 @@ pub(crate) struct NodeSecret {
     /// `None` if the Secret belongs to an earlier cluster with the same name.
     published_certs: Option<PublishedCertificates>,
     cert_store: CertificateStore,
+    /// Why the contents cannot be parsed, if the Secret was modified externally.
     altered: Option<String>,
     /// Whether the Secret must be rewritten to update its metadata.
     outdated: bool,

@@ -64,7 +64,7 @@ const MAX_AWAITED_SHARDS: usize = 8;
 struct CachedReport {
     /// The last full report, without its peer list.
     report: NodeReport,
-    /// Time of this report.
+    /// When the report was received.
     at: Moment,
     /// Whether the next observation needs a full report from this node.
     is_due: bool,

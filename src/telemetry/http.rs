@@ -50,14 +50,14 @@ impl Readiness {
     }
 }
 
-/// A response.
+/// An HTTP response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Page {
     /// The HTTP status code.
     pub status: StatusCode,
     /// Media type of the body.
     pub media_type: &'static str,
-    /// Body.
+    /// The response body.
     pub body: Bytes,
 }
 

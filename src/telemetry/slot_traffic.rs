@@ -52,6 +52,7 @@ impl SlotTraffic {
         activity
     }
 
+    /// Adds the slots that changed shards, and their estimated size, to `activity`.
     fn slots(&mut self, snapshot: &Snapshot, activity: &mut MigrationActivity) {
         let mut current_owners: BTreeMap<Shard, (Slots, u64)> = BTreeMap::new();
         for pod in snapshot.kubernetes.pods.values() {

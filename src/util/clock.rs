@@ -57,7 +57,7 @@ mod tests {
 
     const START: i64 = 1_767_323_045_000;
 
-    /// Reads the clock every `step_ms` ms while the system clock is off by `skew_ms(elapsed_ms)` ms.
+    /// Reads the clock every `step_ms` while the system clock is off by `skew_ms(elapsed_ms)` ms.
     /// Returns the times relative to the start.
     fn read_clock(step_ms: u64, count: u64, skew_ms: impl Fn(u64) -> i64) -> Vec<i64> {
         let (clock, start_time) = (Clock::default(), Instant::now());

@@ -33,9 +33,9 @@ pub enum Failover {
 /// The `CLUSTER RESET` mode. Both modes clear the slots and the peer list.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Reset {
-    /// The id stays the same.
+    /// The node ID stays the same.
     Soft,
-    /// The node gets a new id, and all epochs become 0.
+    /// The node gets a new ID, and all epochs become 0.
     Hard,
 }
 
@@ -417,7 +417,7 @@ pub async fn memory_usage(
 }
 
 /// Pipelines `MIGRATE … REPLACE AUTH2 … KEYS …` for each slot's keys. The keys keep their database
-/// number, and `total_timeout` is the total timeout for all slots.
+/// number, and `total_timeout` is split between the slots.
 ///
 /// An earlier attempt that timed out may have left a key on both nodes. The source's copy wins, because
 /// clients have been using it. Keys that no longer exist are skipped.

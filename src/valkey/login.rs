@@ -35,7 +35,8 @@ pub(super) async fn try_all<C: Login>(addr: SocketAddr, access: &ConnectOptions)
     Err(failure)
 }
 
-/// With TLS 1.3, a certificate is rejected after the handshake, which may look like a closed connection.
+/// Tries each client certificate. With TLS 1.3, a certificate is rejected after the handshake, which may
+/// look like a closed connection.
 async fn try_certificates<C: Login>(addr: SocketAddr, access: &ConnectOptions) -> Result<C, ValkeyError> {
     let Some(tls) = &access.tls else { return try_passwords(addr, access, None).await };
     let mut failure = ValkeyError::Reset;
@@ -53,7 +54,7 @@ async fn try_certificates<C: Login>(addr: SocketAddr, access: &ConnectOptions) -
     Err(failure)
 }
 
-/// During a rotation, the node may accept only the previous password.
+/// Tries both passwords. During a rotation, the node may accept only the previous password.
 async fn try_passwords<C: Login>(
     addr: SocketAddr,
     access: &ConnectOptions,

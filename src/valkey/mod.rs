@@ -45,9 +45,9 @@ pub const THREAD_STACK_BYTES: usize = 512 << 20;
 /// The ports that nodes listen on. Each node has its own IP address, so all nodes use the same ports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Ports {
-    /// For clients.
+    /// The client port.
     pub client: u16,
-    /// For the cluster bus.
+    /// The cluster bus port.
     pub bus: u16,
 }
 

@@ -157,7 +157,7 @@ pub(crate) fn scripted_replies(
 pub(crate) const VERSIONS: [&str; 3] = ["8.0", "8.1", "9.1"];
 
 /// Returns a reply recorded from a real server, stored in
-/// `core/src/protocol/testdata/<line>-<what>.txt`.
+/// `core/src/protocol/testdata/<version>-<fixture>.txt`.
 pub(crate) fn recorded(version: &str, fixture: &str) -> String {
     let path = format!("{}/core/src/protocol/testdata/{version}-{fixture}.txt", env!("CARGO_MANIFEST_DIR"));
     std::fs::read_to_string(&path).unwrap_or_else(|e| panic!("{path}: {e}"))

@@ -130,7 +130,7 @@ impl Executor<'_> {
         Api::namespaced(self.ctx.clients.api.clone(), &self.snapshot.desired.key.namespace)
     }
 
-    /// Runs an effect that can break authentication between nodes, but only if the snapshot contains
+    /// Runs a write that can break authentication between nodes, but only if the snapshot contains
     /// every Pod. A node missing from the snapshot may still use the old certificates or password.
     async fn run_if_all_pods_observed(
         &self,

@@ -21,8 +21,8 @@ impl Executor<'_> {
     /// Writes an object with server-side apply.
     ///
     /// Server-side apply keeps other managers' fields, which can make the result invalid, for example
-    /// through a duplicate port name. In that case a merge patch overwrites them, and removes any
-    /// `exclusive_fields` spec field that the operator does not set.
+    /// through a duplicate port name. In that case a merge patch overwrites them, and removes any spec
+    /// field in `exclusive_fields` that the operator does not set.
     pub(super) async fn apply<K>(&self, object: &K, exclusive_fields: &[&str]) -> kube::Result<Outcome>
     where
         K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>

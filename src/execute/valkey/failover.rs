@@ -137,7 +137,7 @@ impl ValkeyExecutor {
         Ok((facts, link))
     }
 
-    /// Finds out who listens at the dead primary's address. Uses a new connection, because an existing
+    /// Identifies the process that listens at the dead primary's address. Uses a new connection, because an existing
     /// one does not show whether the address still accepts connections.
     async fn probe_address(&self, primary_ip: Option<IpAddr>, request: FailoverRequest<'_>) -> AddressOwner {
         let Some(ip) = primary_ip else { return AddressOwner::Free };

@@ -16,7 +16,7 @@ pub struct FailoverRequest<'a> {
     pub offset: u64,
 }
 
-/// Who responds at the dead primary's address.
+/// The process that responds at the dead primary's address.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AddressOwner {
     /// Nothing is listening, or the probe timed out.
@@ -43,7 +43,7 @@ pub struct FailoverFacts {
     pub queried: usize,
     /// The state of each queried node that replied.
     pub others: Vec<Witness>,
-    /// Who responds at the dead primary's address.
+    /// The process that responds at the dead primary's address.
     pub address_owner: AddressOwner,
 }
 

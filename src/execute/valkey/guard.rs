@@ -32,7 +32,7 @@ pub struct NodeFacts {
     pub own: NodeLine,
     /// The node's peers, including pending handshakes.
     pub others: Vec<NodeLine>,
-    /// The number of keys that it holds, in all databases.
+    /// The number of keys that the node holds, in all databases.
     pub keys: u64,
     /// The node's clock in Unix milliseconds, or 0 if it was not read.
     pub now_ms: i64,
@@ -70,7 +70,7 @@ impl NodeFacts {
         self.known_peers().find(|node| node.id == *id)
     }
 
-    /// The nodes that it lists as its own replicas.
+    /// The peers that this node lists as its own replicas.
     fn replicas(&self) -> impl Iterator<Item = &NodeLine> {
         self.known_peers().filter(|node| node.primary.as_ref() == Some(&self.own.id))
     }
@@ -79,12 +79,12 @@ impl NodeFacts {
         self.own.primary.as_ref() == Some(primary)
     }
 
-    /// The slots that it is importing or migrating.
+    /// The slots that this node is importing or migrating.
     fn open_slots(&self) -> Slots {
         self.own.open_slots.iter().map(|open| open.slot).collect()
     }
 
-    /// The slots for which it lists an owner, including itself.
+    /// The slots for which this node lists an owner, including itself.
     fn assigned_slots(&self) -> Slots {
         self.own.slots.or(&self.peer_slots_except(&[&self.own.id]))
     }
@@ -107,7 +107,7 @@ impl NodeFacts {
         Slots::from_ranges(others.flat_map(|node| node.slots.ranges().iter().copied()))
     }
 
-    /// Whether it lists no other nodes, owns no slots and holds no keys.
+    /// Whether this node lists no other nodes, owns no slots and holds no keys.
     fn is_unused(&self) -> bool {
         self.others.is_empty() && self.own.slots.is_empty() && self.keys == 0
     }

@@ -87,7 +87,7 @@ impl TimeBudget {
     }
 }
 
-/// The two nodes of a migration.
+/// The source (`on`) and target (`to`) of a migration.
 struct MigrationPath<'a> {
     on: MigrationEndpoint<'a>,
     to: MigrationEndpoint<'a>,
@@ -97,7 +97,7 @@ struct MigrationPath<'a> {
     key_bytes: u64,
 }
 
-/// A node, this pass's connection to it, and its report from the start of the step.
+/// A node, this pass's connection to it, and its state at the start of the step.
 struct MigrationEndpoint<'a> {
     member: &'a Target,
     node: Arc<dyn Connection>,
@@ -156,7 +156,7 @@ impl ValkeyExecutor {
         let Some((path, remaining)) = self.migration_path(on, to, slots).await? else { return Ok(()) };
         self.copy_all_libraries(to, path.to.node.as_ref(), &path.to.facts, on, path.on.node.as_ref()).await?;
         let RemainingSlots { mut open, mut closed } = remaining;
-        // Reopens the slots even if both primaries have them open. A replica of the target may have closed
+        // Reopen the slots even if both primaries have them open. A replica of the target may have closed
         // them when the source failed over (Valkey 8.1.1), and cannot take over until it has them again.
         for group in open.chunks(path.lanes) {
             self.open_slots(&path, group).await?;

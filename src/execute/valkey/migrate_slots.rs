@@ -37,7 +37,7 @@ impl ValkeyExecutor {
         }
         self.copy_all_libraries(to, target_node.as_ref(), &target, on, node.as_ref()).await?;
         match commands::migrate_slots(node.as_ref(), &remaining, &to.node).await {
-            // An earlier pass started it, and the reply was lost.
+            // An earlier pass started the migration, and the reply was lost.
             Err(ValkeyError::Server(text)) if text.contains("already migrating") => {
                 Err(stale_error(on, &text))
             }

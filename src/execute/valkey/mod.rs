@@ -274,6 +274,7 @@ impl ValkeyExecutor {
         }
     }
 
+    /// Connects to the target node, reads its state and verifies its identity.
     pub(super) async fn facts(&self, on: &Target) -> QueriedNode {
         let node = self.node(on.ip).await.map_err(|e| unreachable_error(on, &e))?;
         let facts = self.read_facts(node.as_ref()).await.map_err(|e| unreachable_error(on, &e))?;

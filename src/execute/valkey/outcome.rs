@@ -1,4 +1,4 @@
-//! The results of steps on a node.
+//! Error and result types for steps that run on a Valkey node.
 
 use crate::model::{Outcome, Target};
 use crate::valkey::protocol::error::ValkeyError;
@@ -18,6 +18,7 @@ impl From<StepError> for Outcome {
     }
 }
 
+/// The result of a step on a node: `Ok` if the step succeeded.
 pub(crate) type Done = Result<(), StepError>;
 
 pub(crate) fn stale_error(target: &Target, why: &str) -> StepError {

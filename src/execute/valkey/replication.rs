@@ -58,7 +58,7 @@ impl ValkeyExecutor {
         commands::cluster_replicate(node.as_ref(), primary).await.map_err(|e| refusal_error(target, &e))
     }
 
-    /// Sends the order to this primary's fork guard, starting the guard if necessary.
+    /// Sends the request to this primary's fork guard, starting the guard if necessary.
     pub(super) async fn guard_fork(&self, target: &Target, request: Order) -> Done {
         let mut result = self.guards.renew(&target.uid, request.clone()).await;
         if result == Err(Refusal::Ended) {

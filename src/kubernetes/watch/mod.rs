@@ -183,7 +183,7 @@ fn watcher_config() -> watcher::Config {
     watcher::Config::default().timeout(u32::try_from(WATCH_TIMEOUT.as_secs()).unwrap_or(u32::MAX))
 }
 
-/// Source of the watched objects.
+/// Creates watches that share one client.
 struct WatchFactory {
     client: Client,
     metrics: Metrics,

@@ -31,7 +31,7 @@ pub struct Renewal {
     pub addr: SocketAddr,
     /// Credentials and TLS settings.
     pub access: ConnectOptions,
-    /// The fence.
+    /// The fence to arm.
     pub fence: Fence,
     /// See [`Permit`].
     pub permit: Permit,

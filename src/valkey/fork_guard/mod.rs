@@ -27,7 +27,7 @@ pub use task::Primary;
 /// Pod.
 const FAILURE_RETENTION: Duration = Duration::from_mins(10);
 
-/// Why a guard rejected an order.
+/// Why a guard rejected a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Refusal {
     /// There is not enough memory for the fork.
@@ -57,7 +57,7 @@ impl ForkGuards {
         guards.iter().map(|(uid, guard)| (uid.clone(), guard.shared.current_state())).collect()
     }
 
-    /// Sends an order to a Pod's running guard and waits for it to take effect.
+    /// Sends a request to a Pod's running guard and waits for it to take effect.
     ///
     /// # Errors
     /// If no guard is running, or there is not enough memory for the fork.
@@ -68,7 +68,7 @@ impl ForkGuards {
         response.await.map_err(|_| Refusal::Ended)?.map_err(Refusal::Failed)
     }
 
-    /// Starts a guard on a dedicated connection and waits for the order to take effect.
+    /// Starts a guard on a dedicated connection and waits for the request to take effect.
     ///
     /// # Errors
     /// If the node is unresponsive or not a primary, or there is not enough memory for the fork.

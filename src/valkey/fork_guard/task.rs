@@ -38,7 +38,7 @@ pub struct Primary {
     pub access: ConnectOptions,
 }
 
-/// An order, and the channel for confirming that it has taken effect.
+/// A guard request, and the channel for confirming that it has taken effect.
 pub(super) type Request = (Order, oneshot::Sender<Result<(), GuardFailure>>);
 
 /// State shared between a guard task and the reconcile passes.
@@ -74,7 +74,7 @@ struct Task {
     is_switch_renewed: bool,
     shared: Arc<Shared>,
     guard: ForkGuard,
-    /// Notifies the waiting pass once the order has taken effect.
+    /// Notifies the waiting pass once the request has taken effect.
     reply: Option<oneshot::Sender<Result<(), GuardFailure>>>,
     reading: Reading,
     began: Instant,
@@ -123,7 +123,7 @@ pub(super) async fn run_fork_guard(
         state.slows_writers = false;
         state.failure = failure.or(state.failure);
     });
-    // Answer an order that was never confirmed. Dropping `reply` reports `Refusal::Ended`, and sending
+    // Answer a request that was never confirmed. Dropping `reply` reports `Refusal::Ended`, and sending
     // only fails if the reconcile pass is no longer waiting.
     let Some(reply) = task.reply else { return };
     if let Some(failure) = failure {

@@ -88,9 +88,9 @@ impl MonitorSettings {
 pub struct Event<C, M> {
     /// The member's cluster.
     pub cluster: C,
-    /// The member.
+    /// The monitored member.
     pub member: M,
-    /// What has changed.
+    /// The change that the monitor detected.
     pub change: Change,
     /// When the change was detected.
     pub at: Instant,

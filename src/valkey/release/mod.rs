@@ -74,7 +74,7 @@ impl Releaser {
     }
 }
 
-/// Only the last command has to succeed: `WAIT` fails on a node that has become a replica.
+/// Sends a burst. Only the last command has to succeed: `WAIT` fails on a node that has become a replica.
 async fn send(burst: &HeldBurst<'_>) -> Result<(), ValkeyError> {
     burst.send().await.pop().ok_or(ValkeyError::Reset)?.map(drop)
 }

@@ -75,7 +75,7 @@ fn operator_access() -> ConnectOptions {
     }
 }
 
-/// The three connections of a guard.
+/// A fork guard's control connection, and the two connections of its releaser.
 struct Guard(Box<dyn Connection>, Releaser);
 
 impl Guard {

@@ -36,8 +36,8 @@ pub(super) fn group_size(counts: &[u64], key_bytes: u64) -> usize {
     fitting.count().max(1)
 }
 
-/// Returns how many keys to list per slot when `open_slots` slots are open. This is enough to list a typical
-/// slot in one call.
+/// Returns how many keys to list per slot when the number of open slots is `open_slots`. This is enough
+/// to list a typical slot in one call.
 pub(super) fn keys_to_list(open_slots: usize) -> usize {
     let total = usize::try_from(2 * MAX_GROUP_KEYS).unwrap_or(usize::MAX);
     (total / open_slots.max(1)).clamp(1, MAX_LISTED_KEYS)

@@ -10,8 +10,7 @@ use crate::valkey::FredConnector;
 use crate::valkey::testing::{MockServer, SILENCE, access, bulk};
 use crate::valkey::testing::{VERSIONS, recorded};
 
-/// Returns a handler that answers the observation pipeline with replies recorded from the given release
-/// line.
+/// Returns a handler that answers the observation pipeline with replies recorded from the given Valkey version.
 fn recorded_server(
     version: &'static str,
     nodes: &'static str,

@@ -101,7 +101,7 @@ async fn migrates_during_pfcount_on_real_servers() {
         let (cluster, _) = TestCluster::formed(&program, &[]).await;
         write_keys(&cluster, "0").await;
         let node = client(&cluster, 0, "0").await;
-        // Makes the snapshot slow.
+        // Slow down the snapshot.
         node.call(&["CONFIG", "SET", "rdb-key-save-delay", "1000"]).await.unwrap().ok().unwrap();
         node.call(&["PFADD", "{b}", "0"]).await.unwrap();
         cluster.run_ok(NodeStep::MigrateSlots { on: cluster.target(0), to: cluster.target(1), slots: SLOT.parse().unwrap() })
