@@ -11,7 +11,7 @@ use crate::model::{ExecutionLane, Outcome, Proposal, Step, StepResult};
 use crate::util::parallel;
 
 /// Maximum number of concurrent lanes.
-const PARALLEL: usize = 16;
+const MAX_CONCURRENT_LANES: usize = 16;
 
 /// Maximum number of API server steps per pass. Most take one or two requests, so at the default rate
 /// limit a pass over a large cluster finishes in about two seconds.
@@ -26,15 +26,15 @@ where
     O: Future<Output = Outcome> + Send,
 {
     let mut lanes: BTreeMap<ExecutionLane, Vec<&'a Proposal>> = BTreeMap::new();
-    for p in steps {
-        lanes.entry(p.step.lane()).or_default().push(p);
+    for proposal in steps {
+        lanes.entry(proposal.step.lane()).or_default().push(proposal);
     }
-    let (mut results, api_steps) = (Vec::with_capacity(steps.len()), AtomicUsize::new(0));
+    let (mut results, api_step_count) = (Vec::with_capacity(steps.len()), AtomicUsize::new(0));
     if let Some(urgent) = lanes.remove(&ExecutionLane::Urgent) {
-        results.extend(run_lane(urgent, &effect, &api_steps).await);
+        results.extend(run_lane(urgent, &effect, &api_step_count).await);
     }
     if let Some(first) = lanes.remove(&ExecutionLane::First) {
-        let first = run_lane(first, &effect, &api_steps).await;
+        let first = run_lane(first, &effect, &api_step_count).await;
         for failed in first.iter().filter(|result| result.outcome != Outcome::Done) {
             for steps in lanes.values_mut() {
                 steps.retain(|later| !failed.proposal.step.is_needed_by(&later.step));
@@ -44,25 +44,25 @@ where
     }
     let mut runs: Vec<BoxFuture<'_, Vec<StepResult>>> = Vec::with_capacity(lanes.len());
     for steps in lanes.into_values() {
-        runs.push(run_lane(steps, &effect, &api_steps).boxed());
+        runs.push(run_lane(steps, &effect, &api_step_count).boxed());
     }
-    results.extend(parallel::join_limited(runs, PARALLEL).await.into_iter().flatten());
+    results.extend(parallel::join_limited(runs, MAX_CONCURRENT_LANES).await.into_iter().flatten());
     results
 }
 
-async fn run_lane<'a, F, O>(steps: Vec<&'a Proposal>, effect: &F, api_steps: &AtomicUsize) -> Vec<StepResult>
+async fn run_lane<'a, F, O>(steps: Vec<&'a Proposal>, run_step: &F, api_step_count: &AtomicUsize) -> Vec<StepResult>
 where
     F: Fn(&'a Step) -> O + Sync,
     O: Future<Output = Outcome> + Send,
 {
     let mut results = Vec::with_capacity(steps.len());
-    for p in steps {
-        if matches!(p.step, Step::Api(_)) && api_steps.fetch_add(1, Ordering::Relaxed) >= API_STEPS {
+    for proposal in steps {
+        if matches!(proposal.step, Step::Api(_)) && api_step_count.fetch_add(1, Ordering::Relaxed) >= API_STEPS {
             break;
         }
-        let outcome = effect(&p.step).await;
-        let should_continue = outcome == Outcome::Done || p.step.may_fail_alone();
-        results.push(StepResult { proposal: p.clone(), outcome });
+        let outcome = run_step(&proposal.step).await;
+        let should_continue = outcome == Outcome::Done || proposal.step.may_fail_alone();
+        results.push(StepResult { proposal: proposal.clone(), outcome });
         if !should_continue {
             break;
         }

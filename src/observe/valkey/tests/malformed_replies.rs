@@ -172,16 +172,16 @@ async fn isolates_incorrect_replies() {
         observe_nodes(probes, &[], &access(), &FredConnector, &ProbeLimits::default()).await
     };
     let baseline = observe_all(&[probe(&good_uid, good.addr)]).await.remove(&good_uid);
-    let own = baseline.as_ref().and_then(Observed::reported).unwrap().id.clone();
-    for (what, changes, (is_own, slots, epoch, failed)) in CASES {
+    let own_id = baseline.as_ref().and_then(Observed::reported).unwrap().id.clone();
+    for (what, edits, (keeps_own_id, slots, epoch, failed)) in CASES {
         let altered_reply =
-            |what| changes.iter().fold(reply(what), |text, (from, to)| text.replace(from, to));
+            |what| edits.iter().fold(reply(what), |text, (from, to)| text.replace(from, to));
         let (nodes, info) = (altered_reply("nodes-formed"), altered_reply("cluster-info-formed"));
-        let rest = correct_script();
+        let fallback = correct_script();
         let bad = MockServer::start(move |argv| match argv.join(" ").as_str() {
             "CLUSTER NODES" => Some(bulk(&nodes)),
             "CLUSTER INFO" => Some(bulk(&info)),
-            _ => rest(argv),
+            _ => fallback(argv),
         })
         .await;
         let mut reports = observe_all(&[probe(&bad_uid, bad.addr), probe(&good_uid, good.addr)]).await;
@@ -189,8 +189,8 @@ async fn isolates_incorrect_replies() {
         let reports = reports.remove(&bad_uid);
         let report = reports.as_ref().and_then(Observed::reported).unwrap();
         assert_eq!(
-            (report.id == own, report.slots().to_string().as_str(), report.epoch),
-            (*is_own, *slots, *epoch),
+            (report.id == own_id, report.slots().to_string().as_str(), report.epoch),
+            (*keeps_own_id, *slots, *epoch),
             "{what}"
         );
         assert_eq!(report.peers.values().filter(|p| p.failed).count(), *failed, "{what}");
